@@ -14,9 +14,10 @@ from hypothesis import HealthCheck, settings
 from xdist.scheduler.loadscope import LoadScopeScheduling
 
 sys.path.insert(0, str(Path(__file__).parent))
+from browsers import page
 from clusters import api_cluster, kubectl, node_cluster, pods
 
-__all__ = ["api_cluster", "kubectl", "node_cluster", "pods"]
+__all__ = ["api_cluster", "kubectl", "node_cluster", "page", "pods"]
 
 SLOW_MACHINES = [HealthCheck.too_slow]
 

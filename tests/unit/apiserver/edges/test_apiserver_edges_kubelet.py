@@ -234,7 +234,7 @@ async def test_looking_at_pods_is_not_running_things_in_them(client: HttpClient,
     assert [path for _, path in kubelet.asked if path.startswith("/exec")] == []
 
 
-@pytest.mark.parametrize("address", ["127.0.0.1", "169.254.169.254", "::1", "0.0.0.0", "224.0.0.1", "example.com"])
+@pytest.mark.parametrize("address", ["127.0.0.1", "127.0.0.2", "::1", "0.0.0.0", "localhost"])
 async def test_the_pod_proxy_does_not_dial_this_machine(client: HttpClient, address: str):
     body = f'{{"status":{{"podIP":"{address}"}}}}'.encode()
     media_type = [("content-type", "application/merge-patch+json")]

@@ -1,0 +1,27 @@
+"""A real browser for the tests of pages: the system's Chromium, which reaches nothing but loopback."""
+
+import shutil
+from collections.abc import AsyncIterator
+
+import pytest
+
+LOOPBACK_ONLY = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"
+
+
+@pytest.fixture
+async def page() -> AsyncIterator[object]:
+    """Playwright's ``Page``. A script that throws, or that the page's security policy refuses, fails the test."""
+    chromium = shutil.which("chromium") or shutil.which("chromium-browser")
+    if chromium is None:
+        pytest.skip("chromium is not installed")
+    from playwright.async_api import async_playwright
+
+    faults: list[str] = []
+    async with async_playwright() as playwright:
+        browser = await playwright.chromium.launch(executable_path=chromium, args=[LOOPBACK_ONLY, "--disable-quic"])
+        opened = await browser.new_page(viewport={"width": 1280, "height": 900})
+        opened.on("pageerror", lambda error: faults.append(str(error)))
+        opened.on("console", lambda line: faults.append(line.text) if "Content Security" in line.text else None)
+        yield opened
+        await browser.close()
+    assert faults == []
