@@ -4,6 +4,8 @@ import asyncio
 import heapq
 import itertools
 import time
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Protocol
 
 
@@ -71,3 +73,24 @@ class VirtualClock:
     async def _settle(self) -> None:
         for _ in range(10):
             await asyncio.sleep(0)  # noqa: TID251 - a plain yield
+
+
+def timeout(clock: Clock, seconds: float | None) -> AbstractAsyncContextManager[asyncio.Timeout]:
+    """``asyncio.timeout`` by ``clock``: the block ends with ``TimeoutError`` once that clock has moved ``seconds`` on."""
+    if seconds is None or isinstance(clock, SystemClock):
+        return asyncio.timeout(seconds)
+    return _timeout_by_sleeping(clock, clock.monotonic() + seconds)
+
+
+@asynccontextmanager
+async def _timeout_by_sleeping(clock: Clock, deadline: float) -> AsyncIterator[asyncio.Timeout]:
+    async def expire(scope: asyncio.Timeout) -> None:
+        await clock.sleep(deadline - clock.monotonic())
+        scope.reschedule(0)
+
+    async with asyncio.timeout(None) as scope:
+        timer = asyncio.create_task(expire(scope))
+        try:
+            yield scope
+        finally:
+            timer.cancel()

@@ -1,12 +1,17 @@
-"""JSON with its duplicate keys told."""
+"""The types of JSON documents, and a parser that reports duplicate keys."""
 
 import re
+from collections.abc import Mapping
 from json import loads as standard_loads
 from typing import Any
 
 import orjson
 
 from sextant.foundation.errors import SextantError
+
+JSONObject = dict[str, Any]
+JSONMapping = Mapping[str, Any]
+"""A JSON object that is only read."""
 
 _STRING = re.compile(rb'"(?:[^"\\]|\\.)*"', re.DOTALL)
 
