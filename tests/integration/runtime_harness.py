@@ -15,9 +15,9 @@ import pytest
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
+from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.net.bridge import BridgeConfig
-from sextant.runtime.oci.layout import FileEntry, write_archive, write_layer
 from sextant.runtime.server import RuntimeServer
 from sextant.wire.http.client import HttpClient
 

@@ -11,9 +11,8 @@ from typing import Any
 
 import orjson
 
-from sextant.runtime.content import ContentStore
-from sextant.runtime.errors import ImageError, InvalidArgumentError
-from sextant.runtime.oci.manifest import (
+from sextant.images.content import ContentStore
+from sextant.images.oci.manifest import (
     DOCKER_CONFIG,
     DOCKER_LAYER,
     DOCKER_MANIFEST,
@@ -26,8 +25,9 @@ from sextant.runtime.oci.manifest import (
     load_object,
     parse_manifest,
 )
-from sextant.runtime.oci.platform import Platform, select
-from sextant.runtime.oci.reference import is_digest, parse_reference
+from sextant.images.oci.platform import Platform, select
+from sextant.images.oci.reference import is_digest, parse_reference
+from sextant.runtime.errors import ImageError, InvalidArgumentError
 from sextant.runtime.unpack.stream import decompress, read_pieces
 from sextant.runtime.unpack.tar import REGULAR, SYMLINK, ByteSource, Entry, TarReader
 

@@ -15,12 +15,12 @@ from typing import Any
 
 import orjson
 
-from sextant.runtime.content import ContentStore
+from sextant.images.content import ContentStore
+from sextant.images.oci.manifest import ImageConfig, Manifest, chain_ids, parse_config, parse_manifest
+from sextant.images.oci.platform import Platform, check_config
+from sextant.images.oci.reference import is_digest, parse_reference
 from sextant.runtime.errors import ImageError, InternalError, InvalidArgumentError, NotFoundError
 from sextant.runtime.keyed import KeyedLocks
-from sextant.runtime.oci.manifest import ImageConfig, Manifest, chain_ids, parse_config, parse_manifest
-from sextant.runtime.oci.platform import Platform, check_config
-from sextant.runtime.oci.reference import is_digest, parse_reference
 from sextant.runtime.records import RecordStore
 from sextant.runtime.snapshots import Snapshotter
 

@@ -11,9 +11,10 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host, Status
 from sextant.foundation.files import LockFile
 from sextant.foundation.programs import find_program
+from sextant.images.content import ContentStore
+from sextant.images.oci.platform import host_platform
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.containers import ContainerService
-from sextant.runtime.content import ContentStore
 from sextant.runtime.cri.endpoint import Endpoint
 from sextant.runtime.cri.image_service import ImageService
 from sextant.runtime.cri.runtime_service import RuntimeService
@@ -24,7 +25,6 @@ from sextant.runtime.images import ImageStore
 from sextant.runtime.imagevolumes import owner_of
 from sextant.runtime.monitor_link import running_monitors
 from sextant.runtime.net.bridge import BridgeNetwork
-from sextant.runtime.oci.platform import host_platform
 from sextant.runtime.probe import Findings, probe
 from sextant.runtime.records import RecordStore
 from sextant.runtime.runc import Runc

@@ -8,15 +8,15 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from sextant.foundation.clock import Clock
-from sextant.runtime.content import ContentStore
+from sextant.images.content import ContentStore
+from sextant.images.oci.manifest import Descriptor, Index, Manifest, parse_manifest
+from sextant.images.oci.platform import Platform, select
+from sextant.images.oci.reference import Reference, parse_reference
+from sextant.images.remote.client import Credentials, Registry, is_loopback
+from sextant.images.remote.hosts import PULL, RESOLVE, hosts_of
 from sextant.runtime.errors import CRIError, UnavailableError
 from sextant.runtime.images import Image, ImageStore
 from sextant.runtime.keyed import KeyedLocks
-from sextant.runtime.oci.manifest import Descriptor, Index, Manifest, parse_manifest
-from sextant.runtime.oci.platform import Platform, select
-from sextant.runtime.oci.reference import Reference, parse_reference
-from sextant.runtime.registry import Credentials, Registry, is_loopback
-from sextant.runtime.registryhosts import PULL, RESOLVE, hosts_of
 from sextant.wire.http.messages import TransportError
 
 _PARALLEL_BLOBS = 3

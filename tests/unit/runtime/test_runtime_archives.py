@@ -7,11 +7,11 @@ from pathlib import Path
 import orjson
 import pytest
 
+from sextant.images.content import ContentStore
+from sextant.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant.images.oci.platform import host_platform
 from sextant.runtime.archive import import_archive
-from sextant.runtime.content import ContentStore
 from sextant.runtime.errors import InvalidArgumentError
-from sextant.runtime.oci.layout import FileEntry, write_archive, write_layer
-from sextant.runtime.oci.platform import host_platform
 
 NAME = "docker.io/library/app:1"
 

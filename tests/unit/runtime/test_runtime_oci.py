@@ -5,8 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.runtime.errors import ImageError, InvalidArgumentError
-from sextant.runtime.oci.manifest import (
+from sextant.images.oci.manifest import (
     OCI_INDEX,
     OCI_MANIFEST,
     Descriptor,
@@ -17,8 +16,9 @@ from sextant.runtime.oci.manifest import (
     parse_config,
     parse_manifest,
 )
-from sextant.runtime.oci.platform import Platform, check_config, select
-from sextant.runtime.oci.reference import parse_reference
+from sextant.images.oci.platform import Platform, check_config, select
+from sextant.images.oci.reference import parse_reference
+from sextant.runtime.errors import ImageError, InvalidArgumentError
 
 DIGEST = "sha256:" + "a" * 64
 OTHER = "sha256:" + "b" * 64

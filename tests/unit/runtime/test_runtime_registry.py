@@ -14,17 +14,17 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.runtime.content import ContentStore
+from sextant.images.content import ContentStore
+from sextant.images.oci.manifest import OCI_CONFIG, OCI_INDEX, OCI_LAYER, OCI_MANIFEST, Descriptor, digest_of
+from sextant.images.oci.platform import host_platform
+from sextant.images.oci.reference import parse_reference
+from sextant.images.remote.auth import parse_challenges
+from sextant.images.remote.client import Credentials, Registry, is_loopback
+from sextant.images.remote.hosts import hosts_of
+from sextant.images.remote.http import proxy_for
 from sextant.runtime.errors import ImageError, NotFoundError, PermissionDeniedError, UnavailableError
 from sextant.runtime.images import ImageStore
-from sextant.runtime.oci.manifest import OCI_CONFIG, OCI_INDEX, OCI_LAYER, OCI_MANIFEST, Descriptor, digest_of
-from sextant.runtime.oci.platform import host_platform
-from sextant.runtime.oci.reference import parse_reference
 from sextant.runtime.records import RecordStore
-from sextant.runtime.registry import Credentials, Registry, is_loopback
-from sextant.runtime.registryauth import parse_challenges
-from sextant.runtime.registryhosts import hosts_of
-from sextant.runtime.registryhttp import proxy_for
 from sextant.runtime.snapshots import Snapshotter
 from sextant.runtime.transfer import Transfer
 from sextant.wire.http.messages import Reply, Request, Response

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Any
 
 from sextant.foundation.clock import Clock
+from sextant.images.content import ContentStore
+from sextant.images.oci.platform import Platform
 from sextant.runtime.archive import import_archive
-from sextant.runtime.content import ContentStore
 from sextant.runtime.errors import InvalidArgumentError
 from sextant.runtime.images import ImageStore
-from sextant.runtime.oci.platform import Platform
 from sextant.runtime.snapshots import Snapshotter
 from sextant.runtime.state import State
 from sextant.runtime.transfer import Transfer

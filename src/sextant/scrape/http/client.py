@@ -189,16 +189,8 @@ def request_head(method: str, url: str, way: Route, headers: Sequence[tuple[str,
         RequestError: a header has characters that it must not have.
 
     """
-    parts = urlsplit(url)
-    target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    if way.is_absolute:
-        target = f"{way.origin}{target}"
-        headers = [*headers, *way.proxy_fields]
-    fields = [("host", way.origin.authority), *headers]
-    if length or method not in {"GET", "HEAD"}:
-        fields.append(("content-length", str(length)))
     try:
-        return heads.request_head(method, target, fields)
+        return way.request_head(method, url, headers, length)
     except ValueError as error:
         raise RequestError(str(error)) from error
 

@@ -7,15 +7,11 @@ from collections.abc import Mapping, Sequence
 from ipaddress import ip_address, ip_network
 
 from sextant.foundation.clock import Clock
-from sextant.runtime.registryhosts import RegistryHost
-from sextant.scrape.http.client import request_head
-from sextant.scrape.http.dialing import Route, TlsSource, connect, route
-from sextant.scrape.http.errors import RequestError
-from sextant.scrape.settings.http_client import TLS, Proxy
-from sextant.scrape.settings.quantities import Url
+from sextant.images.remote.hosts import RegistryHost
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
 from sextant.wire.http.messages import Headers, TransportError
 from sextant.wire.http.pool import Origin
+from sextant.wire.http.proxies import Route
 from sextant.wire.limits import ClientLimits
 
 IDLE_SECONDS = 60.0
@@ -58,11 +54,10 @@ def _covers(exception: str, origin: Origin) -> bool:
         )
 
 
-class RegistryTLS(TlsSource):
+class RegistryTLS:
     """The machine's authorities, and what ``hosts.toml`` adds for one host."""
 
     def __init__(self, host: RegistryHost) -> None:
-        super().__init__(TLS())
         self._host = host
         self._made: ssl.SSLContext | None = None
 
@@ -140,7 +135,7 @@ class RegistryHttp:
         try:
             origin = Origin.parse(url.partition("?")[0])
             way = self._route(Origin(origin.host, origin.port, "", "", origin.is_tls))
-            head = request_head(method, url, way, headers, len(body))
+            head = way.request_head(method, url, headers, len(body))
             connection, was_kept = await self._take(way)
             try:
                 return await self._exchange(way.origin, connection, method, head, body)
@@ -150,12 +145,12 @@ class RegistryHttp:
             return await self._exchange(way.origin, await self._connect(way), method, head, body)
         except TimeoutError as problem:
             raise TransportError(f"{method} {url}: no answer within {self._silence:g} s", sent=True) from problem
-        except (BrokenConnectionError, RequestError, ValueError) as problem:
+        except (BrokenConnectionError, OSError, ValueError) as problem:
             raise TransportError(f"{method} {url}: {problem}", sent=True) from problem
 
     def _route(self, origin: Origin) -> Route:
         url = proxy_for(origin, os.environ)
-        return route(origin, Proxy(proxy_url=Url(url)) if url else Proxy())
+        return Route.through(url, origin) if url else Route(origin)
 
     async def _exchange(
         self, origin: Origin, connection: ClientConnection, method: str, head: bytes, body: bytes
@@ -183,7 +178,7 @@ class RegistryHttp:
     async def _connect(self, way: Route) -> ClientConnection:
         is_own = (way.origin.host, way.origin.port) == (self._host.host, self._host.port)
         async with asyncio.timeout(self._limits.connect_seconds):
-            return await connect(way, self._own if is_own else self._others, "", self._limits)
+            return await way.connect((self._own if is_own else self._others).context, "", self._limits)
 
     def give_back(self, origin: Origin, connection: ClientConnection) -> None:
         """Keep a connection whose reply was read to the end; end any other."""

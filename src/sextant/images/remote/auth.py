@@ -15,8 +15,8 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import orjson
 
 from sextant.foundation.clock import Clock
-from sextant.runtime.errors import ImageError, PermissionDeniedError
-from sextant.runtime.registryhttp import RegistryHttp, RegistryReply
+from sextant.images.errors import ImageError, PermissionDeniedError
+from sextant.images.remote.http import RegistryHttp, RegistryReply
 
 BEARER, BASIC = "bearer", "basic"
 MAX_TOKEN_BYTES = 1 << 20
@@ -28,7 +28,7 @@ _RETRIED = frozenset({408, 429, 500, 502, 503, 504})
 _OTHER_WAY = frozenset({400, 401, 404, 405})
 _PART = re.compile(r'([\w!#$%&\'*+.^`|~-]+)(\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]*)))?')
 
-logger = logging.getLogger("sextant.runtime.registry")
+logger = logging.getLogger("sextant.images.remote")
 
 
 @dataclass(frozen=True, slots=True)

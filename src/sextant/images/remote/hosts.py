@@ -12,15 +12,15 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from sextant.runtime.errors import InvalidArgumentError
-from sextant.runtime.oci.reference import DEFAULT_HOST
+from sextant.images.errors import InvalidArgumentError
+from sextant.images.oci.reference import DEFAULT_HOST
 
 PULL, RESOLVE = "pull", "resolve"
 _CAPABILITIES = frozenset({PULL, RESOLVE, "push", "referrers"})
 _HUB = "registry-1.docker.io"
 _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0}
 
-logger = logging.getLogger("sextant.runtime.registry")
+logger = logging.getLogger("sextant.images.remote")
 
 
 @dataclass(frozen=True, slots=True)

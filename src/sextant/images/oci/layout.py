@@ -10,8 +10,8 @@ from typing import Any
 
 import orjson
 
-from sextant.runtime.oci.manifest import OCI_CONFIG, OCI_INDEX, OCI_LAYER, OCI_MANIFEST, Descriptor, digest_of
-from sextant.runtime.oci.platform import Platform, host_platform
+from sextant.images.oci.manifest import OCI_CONFIG, OCI_INDEX, OCI_LAYER, OCI_MANIFEST, Descriptor, digest_of
+from sextant.images.oci.platform import Platform, host_platform
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,18 +13,18 @@ from email.utils import parsedate_to_datetime
 from urllib.parse import urlencode, urljoin, urlsplit
 
 from sextant.foundation.clock import Clock
-from sextant.runtime.content import ContentStore, Ingest
-from sextant.runtime.errors import CRIError, ImageError, NotFoundError, PermissionDeniedError, UnavailableError
-from sextant.runtime.oci.manifest import ACCEPT, MAX_MANIFEST_BYTES, Descriptor, digest_of
-from sextant.runtime.oci.reference import Reference, is_digest
-from sextant.runtime.registryauth import Authorizer, Credentials, read_all
-from sextant.runtime.registryhosts import RegistryHost, default_host
-from sextant.runtime.registryhttp import RegistryHttp, RegistryReply, is_loopback
+from sextant.images.content import ContentStore, Ingest
+from sextant.images.errors import CodedError, ImageError, NotFoundError, PermissionDeniedError, UnavailableError
+from sextant.images.oci.manifest import ACCEPT, MAX_MANIFEST_BYTES, Descriptor, digest_of
+from sextant.images.oci.reference import Reference, is_digest
+from sextant.images.remote.auth import Authorizer, Credentials, read_all
+from sextant.images.remote.hosts import RegistryHost, default_host
+from sextant.images.remote.http import RegistryHttp, RegistryReply, is_loopback
 from sextant.wire.http.messages import Headers, TransportError
 
 __all__ = ["Credentials", "Registry", "is_loopback"]
 
-logger = logging.getLogger("sextant.runtime.registry")
+logger = logging.getLogger("sextant.images.remote")
 _ATTEMPTS = 5
 _CHALLENGES = 2
 _REDIRECTS = 10
@@ -183,7 +183,7 @@ class Registry:
         raise UnavailableError(f"registry {first.netloc} redirects more than {_REDIRECTS} times")
 
 
-def _refusal(reference: Reference, status: int, body: bytes) -> CRIError:
+def _refusal(reference: Reference, status: int, body: bytes) -> CodedError:
     text = body[:300].decode(errors="replace").strip()
     if status == 404:
         return NotFoundError(f'failed to resolve image "{reference}": {reference}: not found')

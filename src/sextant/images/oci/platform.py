@@ -4,8 +4,8 @@ import platform as machine
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from sextant.runtime.errors import ImageError
-from sextant.runtime.oci.manifest import Descriptor
+from sextant.images.errors import ImageError
+from sextant.images.oci.manifest import Descriptor
 
 _ARCHITECTURES = {
     "x86_64": ("amd64", ""),

@@ -13,9 +13,9 @@ from types import TracebackType
 from typing import Self
 
 from sextant.foundation.files import fsync_dir
-from sextant.runtime.errors import ImageError, InternalError, NotFoundError
-from sextant.runtime.oci.manifest import digest_of
-from sextant.runtime.oci.reference import is_digest
+from sextant.images.errors import ImageError, InternalError, NotFoundError
+from sextant.images.oci.manifest import digest_of
+from sextant.images.oci.reference import is_digest
 
 _PIECE_BYTES = 1 << 20
 

@@ -3,7 +3,7 @@
 import re
 from dataclasses import dataclass, replace
 
-from sextant.runtime.errors import InvalidArgumentError
+from sextant.images.errors import InvalidArgumentError
 
 DEFAULT_HOST = "docker.io"
 DEFAULT_TAG = "latest"

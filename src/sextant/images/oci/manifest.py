@@ -6,8 +6,8 @@ from typing import Any
 
 import orjson
 
-from sextant.runtime.errors import ImageError
-from sextant.runtime.oci.reference import is_digest
+from sextant.images.errors import ImageError
+from sextant.images.oci.reference import is_digest
 
 OCI_INDEX = "application/vnd.oci.image.index.v1+json"
 OCI_MANIFEST = "application/vnd.oci.image.manifest.v1+json"
