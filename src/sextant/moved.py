@@ -12,6 +12,13 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     # cli
     # controllers, scheduler
     # images
+    "sextant.runtime.content": "sextant.images.content",
+    "sextant.runtime.oci": "sextant.images.oci",
+    "sextant.runtime.oci.layout": "sextant.images.oci.layout",
+    "sextant.runtime.oci.manifest": "sextant.images.oci.manifest",
+    "sextant.runtime.oci.platform": "sextant.images.oci.platform",
+    "sextant.runtime.oci.reference": "sextant.images.oci.reference",
+    "sextant.runtime.registry": "sextant.images.remote.client",
     # node, runtime
     # store, wire
     "sextant.store.crc32c": "sextant.foundation.crc32c",
