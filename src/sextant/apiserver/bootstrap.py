@@ -13,8 +13,10 @@ from sextant.api import bootstrap as policy
 from sextant.api.bootstrap.rules import RBAC_GROUP
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.context import JSONObject, RegisteredResource, ResourceRegistry, ResourceStore
+from sextant.apiserver.objects.contract import ResourceStore
+from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
 
 AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"
 SERVICE_NAME = "kubernetes"

@@ -8,9 +8,11 @@ import orjson
 from sextant.api.kinds import Resource, Subresource
 from sextant.apimachinery.gvk import format_api_version
 from sextant.apimachinery.status import failure, not_acceptable, page_not_found
-from sextant.apiserver.context import JSONObject, RequestContext, Routes
-from sextant.apiserver.replies import JSON, accepted, cached_reply, etag_of, json_reply
-from sextant.apiserver.served import ServedGroup, ServedResources, ServedVersion
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.replies import JSON, accepted, cached_reply, etag_of, json_reply
+from sextant.apiserver.request.routes import Routes
+from sextant.apiserver.request.served import ServedGroup, ServedResources, ServedVersion
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Reply
 
 _AGGREGATED_GROUP = "apidiscovery.k8s.io"

@@ -27,22 +27,23 @@ from sextant.apiserver.authz.index import (
 )
 from sextant.apiserver.authz.node import NodeAuthorizer, NodeIndex
 from sextant.apiserver.authz.rbac import EscalationGuard, RBACAuthorizer, UnionAuthorizer
+from sextant.apiserver.authz.reviews import Reviews
 from sextant.apiserver.bootstrap import Bootstrap, BootstrapConfig
-from sextant.apiserver.context import Observer, ResourceRegistry, ResourceStore, WatchEvent
 from sextant.apiserver.crd.admission import CustomResourceAdmission
 from sextant.apiserver.crd.controller import CustomResources
 from sextant.apiserver.discovery import Discovery
 from sextant.apiserver.health import KUBERNETES_VERSION
-from sextant.apiserver.kubelet_proxy import Kubelets
-from sextant.apiserver.lookup import RegistryLookup
+from sextant.apiserver.objects.contract import Observer, ResourceStore, WatchEvent
+from sextant.apiserver.objects.lookup import RegistryLookup
+from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.apiserver.openapi.handler import OpenAPI
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.policies.asking import Asking
 from sextant.apiserver.policies.mutating import MutatingPolicies
 from sextant.apiserver.policies.parameters import Parameters
 from sextant.apiserver.policies.validating import ValidatingPolicies
-from sextant.apiserver.reviews import Reviews
-from sextant.apiserver.served import ServedResources
+from sextant.apiserver.proxy.kubelets import Kubelets
+from sextant.apiserver.request.served import ServedResources
 from sextant.apiserver.server import ApiServer
 from sextant.apiserver.subresources.pods import PodSubresources
 from sextant.apiserver.subresources.scale import Scales

@@ -7,8 +7,8 @@ import orjson
 
 from sextant import __version__
 from sextant.apimachinery import status
-from sextant.apiserver.chain import RequestStats
-from sextant.apiserver.context import ApiHandler, RequestContext
+from sextant.apiserver.request.chain import RequestStats
+from sextant.apiserver.request.context import ApiHandler, RequestContext
 from sextant.wire.http.messages import Reply, Response
 from sextant.wire.http.server import Stats
 

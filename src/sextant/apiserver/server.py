@@ -13,15 +13,17 @@ from typing import Any
 from sextant.apiserver import health
 from sextant.apiserver.admission.builtin import built_in_plugins
 from sextant.apiserver.admission.chain import AdmissionChain
-from sextant.apiserver.allocators import ServiceAllocation, ServiceRanges
-from sextant.apiserver.authorization import AllowAll
-from sextant.apiserver.chain import HandlerChain
-from sextant.apiserver.compaction import compact_regularly
-from sextant.apiserver.context import Attributes, Authenticator, Authorizer, Decision, ResourceRegistry, Routes
-from sextant.apiserver.dispatch import Dispatcher
+from sextant.apiserver.cache.watchers import WatchTimers
+from sextant.apiserver.handlers.dispatch import Dispatcher
 from sextant.apiserver.handlers.options import Environment
-from sextant.apiserver.registry import ResourceBuilder
-from sextant.apiserver.watchers import WatchTimers
+from sextant.apiserver.objects.allocators import ServiceAllocation, ServiceRanges
+from sextant.apiserver.objects.builder import ResourceBuilder
+from sextant.apiserver.objects.resources import ResourceRegistry
+from sextant.apiserver.persistence.compaction import compact_regularly
+from sextant.apiserver.request.authorization import AllowAll, Attributes, Authorizer, Decision
+from sextant.apiserver.request.chain import HandlerChain
+from sextant.apiserver.request.routes import Routes
+from sextant.apiserver.request.user import Authenticator
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Host, Status
 from sextant.store.engine import Engine

@@ -13,7 +13,10 @@ from sextant.apiserver.authn.chain import RequestAuthenticator, TokenChain
 from sextant.apiserver.authn.impersonation import Impersonation
 from sextant.apiserver.authn.serviceaccount import ISSUER, Reference, ServiceAccountTokens, TokenIssuer, TokenOrder
 from sextant.apiserver.authn.tokens import BootstrapTokens, StaticTokens
-from sextant.apiserver.context import ANONYMOUS, Attributes, Decision, RequestContext, RequestInfo, UserInfo
+from sextant.apiserver.request.authorization import Attributes, Decision
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.path import RequestInfo
+from sextant.apiserver.request.user import ANONYMOUS, UserInfo
 from sextant.foundation.clock import VirtualClock
 from sextant.wire.http.messages import Headers, Peer, Reply, Request, Response, TLSIdentity
 

@@ -11,7 +11,9 @@ from sextant.apiserver.authz.index import RoleIndex
 from sextant.apiserver.authz.node import NodeAuthorizer, NodeIndex, node_name
 from sextant.apiserver.authz.rbac import EscalationGuard, RBACAuthorizer, UnionAuthorizer
 from sextant.apiserver.authz.rules import Rule, parse, uncovered, url_matches
-from sextant.apiserver.context import Attributes, UserInfo, WatchEvent
+from sextant.apiserver.objects.contract import WatchEvent
+from sextant.apiserver.request.authorization import Attributes
+from sextant.apiserver.request.user import UserInfo
 
 ALICE = UserInfo("alice", groups=("dev", "system:authenticated"))
 READ_PODS = {"apiGroups": [""], "resources": ["pods"], "verbs": ["get", "list"]}

@@ -3,7 +3,9 @@
 import pytest
 
 from sextant.apimachinery import status
-from sextant.apiserver.context import Decision, UserInfo, resolve
+from sextant.apiserver.request.authorization import Decision
+from sextant.apiserver.request.path import resolve
+from sextant.apiserver.request.user import UserInfo
 
 from .conftest import running_api
 

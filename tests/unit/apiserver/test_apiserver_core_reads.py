@@ -4,8 +4,8 @@ import gzip
 
 import pytest
 
-from sextant.apiserver.listing import decode_continue, encode_continue
-from sextant.apiserver.negotiation import negotiate, parse_accept
+from sextant.apiserver.cache.listing import decode_continue, encode_continue
+from sextant.apiserver.request.negotiation import negotiate, parse_accept
 from sextant.store.engine import RangeRequest
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"

@@ -3,7 +3,7 @@
 import pytest
 
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.cacher import RING_MINIMUM, RING_SECONDS, WatchCache
+from sextant.apiserver.cache.cacher import RING_MINIMUM, RING_SECONDS, WatchCache
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.store.engine import RangeRequest
 

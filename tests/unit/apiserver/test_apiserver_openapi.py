@@ -7,16 +7,13 @@ import pytest
 
 from sextant.api.kinds import Resource, Subresource, catalog
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.context import (
-    ANONYMOUS,
-    RegisteredResource,
-    RequestContext,
-    ResourceRegistry,
-    Routes,
-    resolve,
-)
+from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.openapi.handler import PROTOBUF_V2, PROTOBUF_V2_ANSWERED, OpenAPI
-from sextant.apiserver.served import ServedResources
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.path import resolve
+from sextant.apiserver.request.routes import Routes
+from sextant.apiserver.request.served import ServedResources
+from sextant.apiserver.request.user import ANONYMOUS
 from sextant.foundation.clock import VirtualClock
 from sextant.wire.http.messages import Headers, Peer, Request, Response
 

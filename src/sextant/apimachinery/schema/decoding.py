@@ -8,15 +8,13 @@ import base64
 import binascii
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.field import format_float, quote
 from sextant.apimachinery.meta import JSONObject
 from sextant.apimachinery.quantity import Quantity, QuantityError
-
-if TYPE_CHECKING:
-    from sextant.apimachinery.schema.node import Schema
+from sextant.apimachinery.schema.navigation import SchemaNode
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +63,7 @@ _LIMITS = {"int32": 1 << 31, "int64": 1 << 63}
 _DATE_LAYOUTS = frozenset({"date-time", "datetime", "micro-time"})
 
 
-def build_decoder(schema: "Schema", *, in_place: bool) -> Decoder:
+def build_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
     """Build the walker of an object, list or map; leaves are handled by their parents."""
     if schema.preserves_unknown:
         return _opaque
@@ -93,7 +91,7 @@ def go_kind(value: Any) -> str:
     return "array" if isinstance(value, list) else "object"
 
 
-def go_type(schema: "Schema | None") -> str:
+def go_type(schema: SchemaNode | None) -> str:
     """Return the Go type behind a schema, as the decoder prints it."""
     if schema is None:
         return "interface {}"
@@ -118,10 +116,10 @@ class _Step(NamedTuple):
 
     plain: type | None
     leaf: Leaf | None
-    child: "Schema | None"
+    child: SchemaNode | None
 
 
-def _step(schema: "Schema") -> _Step:
+def _step(schema: SchemaNode) -> _Step:
     if schema.preserves_unknown:
         return _Step(None, _accept, None)
     if schema.kind_of in {"object", "array"}:
@@ -131,7 +129,7 @@ def _step(schema: "Schema") -> _Step:
     return _Step(plain, leaf, None)
 
 
-def _object_decoder(schema: "Schema", *, in_place: bool) -> Decoder:
+def _object_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
     struct, expected = schema.type_name, go_type(schema)
     steps: dict[str, _Step] = {}
     plain: dict[str, type | None] = {}
@@ -181,7 +179,7 @@ def _object_decoder(schema: "Schema", *, in_place: bool) -> Decoder:
     return decode
 
 
-def _is_empty(item: Any, child: "Schema") -> bool:
+def _is_empty(item: Any, child: SchemaNode) -> bool:
     """Whether Go would leave an optional list or map out when it writes it. An empty struct stays: it is a choice."""
     if child.kind_of == "array":
         return type(item) is list
@@ -196,7 +194,7 @@ def _settle(problems: Problems, value: JSONObject, key: str, problem: DecodeErro
         value[key] = problem.text
 
 
-def _descend(problems: Problems, part: str, child: "Schema", item: Any, struct: str, *, in_place: bool) -> None:
+def _descend(problems: Problems, part: str, child: SchemaNode, item: Any, struct: str, *, in_place: bool) -> None:
     found = (child.decoder if in_place else child.type_finder)(item)
     if found:
         for path, problem in found:
@@ -212,7 +210,7 @@ def _owned(problem: DecodeError | None, path: str, struct: str) -> DecodeError |
     return problem if problem.struct else replace(problem, struct=struct, below_field=len(path))
 
 
-def _list_decoder(schema: "Schema", *, in_place: bool) -> Decoder:
+def _list_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
     items = schema.items
     expected = go_type(schema)
     step = _step(items) if items is not None else _Step(None, _accept, None)
@@ -237,7 +235,7 @@ def _list_decoder(schema: "Schema", *, in_place: bool) -> Decoder:
     return decode
 
 
-def _leaf_decoder(schema: "Schema") -> Decoder:
+def _leaf_decoder(schema: SchemaNode) -> Decoder:
     leaf = _leaf(schema)
 
     def decode(value: Any) -> Problems | None:
@@ -251,7 +249,7 @@ def _accept(_value: Any, _struct: str) -> None:
     return None
 
 
-def _leaf(schema: "Schema") -> Leaf:
+def _leaf(schema: SchemaNode) -> Leaf:
     if schema.is_int_or_string:
         return _int_or_string
     kind, form = schema.kind_of, schema.format

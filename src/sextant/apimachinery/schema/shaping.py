@@ -6,12 +6,10 @@ front. So the common case, nothing to report, never builds a path.
 
 import copy
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from sextant.apimachinery.meta import JSONObject
-
-if TYPE_CHECKING:
-    from sextant.apimachinery.schema.node import Schema
+from sextant.apimachinery.schema.navigation import SchemaNode
 
 Pruner = Callable[[Any], "list[str] | None"]
 Defaulter = Callable[[Any], None]
@@ -24,12 +22,12 @@ def ignore(_value: Any) -> None:
     """Walk nothing: the node holds nothing that the walker could change."""
 
 
-def is_leaf(schema: "Schema") -> bool:
+def is_leaf(schema: SchemaNode) -> bool:
     """Whether nothing below can be known: scalars and opaque values."""
     return not (schema.properties or schema.items is not None or schema.additional is not None)
 
 
-def build_defaulter(schema: "Schema") -> Defaulter:
+def build_defaulter(schema: SchemaNode) -> Defaulter:
     if is_leaf(schema):
         return ignore
     defaults = {key: child.node["default"] for key, child in schema.properties.items() if child.has_default}
@@ -52,7 +50,7 @@ def build_defaulter(schema: "Schema") -> Defaulter:
     return default
 
 
-def _drop_nulls(value: JSONObject, schema: "Schema", refused: frozenset[str]) -> None:
+def _drop_nulls(value: JSONObject, schema: SchemaNode, refused: frozenset[str]) -> None:
     """Drop nulls of fields that may not be null; a default then fills the place."""
     additional = schema.additional
     for key in [key for key, item in value.items() if item is None]:
@@ -65,7 +63,7 @@ def _drop_nulls(value: JSONObject, schema: "Schema", refused: frozenset[str]) ->
                 del value[key]
 
 
-def _default_items(value: list[Any], items: "Schema") -> None:
+def _default_items(value: list[Any], items: SchemaNode) -> None:
     for position, item in enumerate(value):
         if item is None and items.has_default and not items.is_nullable:
             value[position] = copy.deepcopy(items.node["default"])
@@ -73,7 +71,7 @@ def _default_items(value: list[Any], items: "Schema") -> None:
             items.defaulter(item)
 
 
-def build_pruner(schema: "Schema", *, remove: bool, root: bool) -> Pruner:
+def build_pruner(schema: SchemaNode, *, remove: bool, root: bool) -> Pruner:
     """Build the walker that drops (or only finds) unknown fields; ``root`` spares the fields every object has."""
     if not root and is_leaf(schema) and schema.preserves_unknown:
         return ignore
@@ -91,7 +89,7 @@ def build_pruner(schema: "Schema", *, remove: bool, root: bool) -> Pruner:
     return prune
 
 
-def _object_pruner(schema: "Schema", *, remove: bool, root: bool) -> Callable[[JSONObject], "list[str] | None"]:
+def _object_pruner(schema: SchemaNode, *, remove: bool, root: bool) -> Callable[[JSONObject], "list[str] | None"]:
     embedded = root or schema.is_embedded_resource
     spared = frozenset(key for key in _TYPE_FIELDS if embedded and key not in schema.properties)
     # Leaves need no visit; None marks them, so that one lookup tells known, leaf and unknown apart.
@@ -128,11 +126,11 @@ def _inner(child: Any, item: Any, *, remove: bool) -> list[str] | None:
     return found
 
 
-def _is_scalar(schema: "Schema") -> bool:
+def _is_scalar(schema: SchemaNode) -> bool:
     return schema.kind_of in {"string", "integer", "number", "boolean"} or schema.is_int_or_string
 
 
-def _prune_items(value: list[Any], items: "Schema | None", *, remove: bool, keep: bool) -> list[str] | None:
+def _prune_items(value: list[Any], items: SchemaNode | None, *, remove: bool, keep: bool) -> list[str] | None:
     if items is None and keep:
         return None
     found: list[str] | None = None

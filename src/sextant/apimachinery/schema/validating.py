@@ -5,19 +5,17 @@ error once the whole path is known, because upstream repeats the path inside the
 """
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import orjson
 
 from sextant.apimachinery import field
 from sextant.apimachinery.field import FieldError
+from sextant.apimachinery.meta import JSONObject
 from sextant.apimachinery.schema.formats import compile_pattern, string_format
+from sextant.apimachinery.schema.navigation import SchemaNode
 from sextant.apimachinery.schema.regex import PatternError, SearchLimitError
 from sextant.apimachinery.schema.uniqueness import list_map_problems, list_set_problems
-
-if TYPE_CHECKING:
-    from sextant.apimachinery.meta import JSONObject
-    from sextant.apimachinery.schema.node import Schema
 
 Build = Callable[[str], FieldError]
 Problem = tuple[str, Build]
@@ -33,7 +31,7 @@ def json_type(value: Any) -> str:
     return "null" if value is None else _NAMES[type(value)]
 
 
-def build_validator(schema: "Schema") -> Validator:
+def build_validator(schema: SchemaNode) -> Validator:
     check_type = _type_rule(schema)
     by_type = _rules_by_type(schema)
 
@@ -56,7 +54,7 @@ def _joined(found: list[Problem] | None, more: Iterable[Problem]) -> list[Proble
     return found
 
 
-def _rules_by_type(schema: "Schema") -> dict[type, list[Rule]]:
+def _rules_by_type(schema: SchemaNode) -> dict[type, list[Rule]]:
     """Order the rules of each JSON type as upstream runs its validators."""
     node = schema.node
     any_value, enum = _junctors(schema), _enum(node)
@@ -89,7 +87,7 @@ def type_problem(expected: str, got: str) -> list[Problem]:
     return _problem(lambda path: field.type_invalid(path or "<nil>", got, f"{path} in body {text}"))
 
 
-def _type_rule(schema: "Schema") -> Rule:
+def _type_rule(schema: SchemaNode) -> Rule:
     kind = "integer,string" if schema.is_int_or_string else schema.kind_of
     if not kind:
         return lambda _value: None
@@ -134,7 +132,7 @@ def _identity(value: Any) -> Any:
     return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
 
 
-def _string_rules(schema: "Schema") -> list[Rule]:
+def _string_rules(schema: SchemaNode) -> list[Rule]:
     node = schema.node
     rules: list[Rule] = []
     maximum, minimum, pattern = node.get("maxLength"), node.get("minLength"), node.get("pattern")
@@ -227,7 +225,7 @@ def _range_rules(node: "JSONObject") -> list[Rule]:
     return [_limit(lambda value: not -limit <= value < limit, problem)]
 
 
-def _array_rules(schema: "Schema") -> list[Rule]:
+def _array_rules(schema: SchemaNode) -> list[Rule]:
     node = schema.node
     rules: list[Rule] = []
     if schema.items is not None:
@@ -255,7 +253,7 @@ def _too_many(value: Any, maximum: int) -> list[Problem]:
     return _problem(lambda path: field.too_many(path or "<nil>", len(value), maximum))
 
 
-def _items_rule(items: "Schema") -> Rule:
+def _items_rule(items: SchemaNode) -> Rule:
     plain = _plain_type(items)
 
     def check(value: list[Any]) -> list[Problem] | None:
@@ -274,14 +272,14 @@ def _items_rule(items: "Schema") -> Rule:
 _CONSTRAINTS = ("enum", "pattern", "minLength", "maxLength", "format", "allOf", "anyOf", "oneOf", "not")
 
 
-def _plain_type(schema: "Schema") -> type | None:
+def _plain_type(schema: SchemaNode) -> type | None:
     """Return the Python type whose every value is valid, if there is one."""
     if any(key in schema.node for key in _CONSTRAINTS):
         return None
     return _PLAIN.get(schema.kind_of)
 
 
-def _object_rules(schema: "Schema") -> list[Rule]:
+def _object_rules(schema: SchemaNode) -> list[Rule]:
     node = schema.node
     rules: list[Rule] = []
     minimum, maximum = node.get("minProperties"), node.get("maxProperties")
@@ -302,7 +300,7 @@ def _object_rules(schema: "Schema") -> list[Rule]:
     return rules
 
 
-def _properties_rule(schema: "Schema") -> Rule:
+def _properties_rule(schema: SchemaNode) -> Rule:
     children, additional = schema.properties, schema.additional
     plain = {key: kind for key, child in children.items() if (kind := _plain_type(child)) is not None}
     other = _plain_type(additional) if additional is not None else None
@@ -325,7 +323,7 @@ def _properties_rule(schema: "Schema") -> Rule:
     return check
 
 
-def _closed_rule(schema: "Schema") -> Rule:
+def _closed_rule(schema: SchemaNode) -> Rule:
     known = schema.properties
 
     def check(value: "JSONObject") -> list[Problem] | None:
@@ -358,7 +356,7 @@ def _embedded(value: "JSONObject") -> list[Problem] | None:
     ] or None
 
 
-def _junctors(schema: "Schema") -> list[Rule]:
+def _junctors(schema: SchemaNode) -> list[Rule]:
     """Collect ``allOf anyOf oneOf not``, in the order in which upstream evaluates them."""
     node = schema.node
     rules: list[Rule] = []
@@ -381,7 +379,7 @@ def _composite(text: str) -> list[Problem]:
     return _problem(lambda path: FieldError(field.INVALID, "<nil>", "", f"{field.quote(path)} {text}"))
 
 
-def _any_of(parts: list["Schema"]) -> Rule:
+def _any_of(parts: list[SchemaNode]) -> Rule:
     def check(value: Any) -> list[Problem] | None:
         failures: list[list[Problem]] = []
         for part in parts:
@@ -394,7 +392,7 @@ def _any_of(parts: list["Schema"]) -> Rule:
     return check
 
 
-def _one_of(parts: list["Schema"]) -> Rule:
+def _one_of(parts: list[SchemaNode]) -> Rule:
     def check(value: Any) -> list[Problem] | None:
         failures = [found for part in parts if (found := part.validator(value))]
         valid = len(parts) - len(failures)
@@ -407,7 +405,7 @@ def _one_of(parts: list["Schema"]) -> Rule:
     return check
 
 
-def _all_of(parts: list["Schema"]) -> Rule:
+def _all_of(parts: list[SchemaNode]) -> Rule:
     def check(value: Any) -> list[Problem] | None:
         failures = [found for part in parts if (found := part.validator(value))]
         if not failures:

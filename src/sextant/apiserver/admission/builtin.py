@@ -13,7 +13,7 @@ from sextant.apiserver.admission.protection import StorageObjectInUseProtection
 from sextant.apiserver.admission.quota import ResourceQuota
 from sextant.apiserver.admission.runtimeclass import RuntimeClass
 from sextant.apiserver.admission.serviceaccount import ServiceAccount
-from sextant.apiserver.context import ResourceRegistry
+from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.foundation.clock import Clock
 
 

@@ -7,7 +7,8 @@ from cryptography.x509.oid import NameOID
 
 from sextant.apimachinery import status
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
-from sextant.apiserver.context import Attributes, Authorizer, JSONObject
+from sextant.apiserver.request.authorization import Attributes, Authorizer
+from sextant.foundation.jsonio import JSONObject
 
 GROUP, PLURAL = "certificates.k8s.io", "certificatesigningrequests"
 POD_REQUESTS, TRUST_BUNDLES = "podcertificaterequests", "clustertrustbundles"

@@ -5,7 +5,10 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from sextant.apimachinery.gvk import GroupResource
-from sextant.apiserver.context import JSONObject, RegisteredResource, RequestContext, UserInfo
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.user import UserInfo
+from sextant.foundation.jsonio import JSONObject
 
 CREATE, UPDATE, DELETE, CONNECT = "CREATE", "UPDATE", "DELETE", "CONNECT"
 

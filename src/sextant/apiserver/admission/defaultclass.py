@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from sextant.apimachinery import meta
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
 from sextant.apiserver.admission.live import LiveObjects
-from sextant.apiserver.context import JSONObject
+from sextant.foundation.jsonio import JSONObject
 
 _STORAGE_DEFAULTS = (
     "storageclass.kubernetes.io/is-default-class",

@@ -5,7 +5,7 @@ from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
 from sextant.apiserver.admission.chain import UPDATE, AdmissionRequest, PassivePlugin
 from sextant.apiserver.admission.live import LiveObjects
-from sextant.apiserver.context import JSONObject
+from sextant.foundation.jsonio import JSONObject
 
 _CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 

@@ -9,7 +9,10 @@ from sextant.apimachinery.cel import Budget, EvaluationError, Program, compile_e
 from sextant.apimachinery.cel.library import authorization
 from sextant.apimachinery.cel.types import BOOL, DYN, STRING, Type, list_of, map_of, object_of
 from sextant.apiserver.admission.chain import CREATE, DELETE, AdmissionRequest
-from sextant.apiserver.context import Attributes, Authorizer, Decision, JSONObject, RegisteredResource, UserInfo
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.request.authorization import Attributes, Authorizer, Decision
+from sextant.apiserver.request.user import UserInfo
+from sextant.foundation.jsonio import JSONObject
 
 MATCH_BUDGET: Final = 2_500_000
 _KIND: Final = object_of("kubernetes.GroupVersionKind", {"group": STRING, "version": STRING, "kind": STRING})

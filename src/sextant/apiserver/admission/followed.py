@@ -5,7 +5,9 @@ from typing import Final
 
 from sextant.apimachinery import meta
 from sextant.apiserver.admission.matching import GROUP
-from sextant.apiserver.context import JSONObject, ResourceRegistry, WatchEvent
+from sextant.apiserver.objects.contract import WatchEvent
+from sextant.apiserver.objects.resources import ResourceRegistry
+from sextant.foundation.jsonio import JSONObject
 
 KINDS: Final = (
     "mutatingwebhookconfigurations",

@@ -4,7 +4,8 @@ A cache may lag a write by a few milliseconds, as upstream's informers do; ``fre
 """
 
 from sextant.apimachinery import meta
-from sextant.apiserver.context import JSONObject, ResourceRegistry
+from sextant.apiserver.objects.resources import ResourceRegistry
+from sextant.foundation.jsonio import JSONObject
 
 
 class LiveObjects:

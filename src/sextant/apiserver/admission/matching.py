@@ -9,7 +9,8 @@ from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apiserver.admission.chain import DELETE, AdmissionRequest
 from sextant.apiserver.admission.live import LiveObjects
 from sextant.apiserver.admission.versions import Versions
-from sextant.apiserver.context import JSONObject, RegisteredResource
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.foundation.jsonio import JSONObject
 
 GROUP: Final = "admissionregistration.k8s.io"
 

@@ -13,8 +13,9 @@ from sextant.apimachinery.quantity import Quantity
 from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, PassivePlugin
 from sextant.apiserver.admission.live import LiveObjects
 from sextant.apiserver.admission.running_usage import RunningUsage
-from sextant.apiserver.context import JSONObject, ResourceRegistry
+from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
 
 # A write that has not shown up by then has failed: its reservation lapses.
 _RESERVATION_SECONDS = 10.0

@@ -3,8 +3,8 @@
 from collections.abc import Hashable
 
 from sextant.apiserver.admission.chain import AdmissionRequest
-from sextant.apiserver.context import JSONObject
-from sextant.apiserver.stored import copy
+from sextant.apiserver.persistence.encoded import copy
+from sextant.foundation.jsonio import JSONObject
 
 
 class Rounds:

@@ -4,7 +4,8 @@ from sextant.api.podresources import ResourceList
 from sextant.api.usage import usage_of
 from sextant.apimachinery import meta
 from sextant.apimachinery.quantity import Quantity
-from sextant.apiserver.context import ResourceRegistry, WatchEvent
+from sextant.apiserver.objects.contract import WatchEvent
+from sextant.apiserver.objects.resources import ResourceRegistry
 
 _ZERO = Quantity.of(0)
 

@@ -6,7 +6,7 @@ from sextant.api.podresources import parse_list
 from sextant.apimachinery import status
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
 from sextant.apiserver.admission.live import LiveObjects
-from sextant.apiserver.context import JSONObject
+from sextant.foundation.jsonio import JSONObject
 
 _UNLIKE = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
 _UNFOUNDED = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"

@@ -3,9 +3,10 @@
 from sextant.apimachinery import status
 from sextant.apiserver.admission.chain import AdmissionRequest
 from sextant.apiserver.admission.versions import Versions
-from sextant.apiserver.codec import clean
-from sextant.apiserver.context import JSONObject, RegisteredResource
 from sextant.apiserver.handlers.write import fill_defaults
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.request.body import clean
+from sextant.foundation.jsonio import JSONObject
 
 
 def shaped(obj: JSONObject, registered: RegisteredResource) -> JSONObject:

@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator
 
-from sextant.apiserver.context import JSONObject, RegisteredResource, ResourceRegistry
-from sextant.apiserver.stored import Stored
+from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
+from sextant.apiserver.persistence.encoded import Stored
+from sextant.foundation.jsonio import JSONObject
 
 
 class Versions:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from sextant.apiserver.authn.jws import TokenError, decode_segment
 from sextant.apiserver.authn.serviceaccount import CREDENTIAL_ID
 from sextant.apiserver.authn.tokens import TokenAnswer, TokenAuthenticator, refused
-from sextant.apiserver.context import ANONYMOUS, UserInfo
+from sextant.apiserver.request.user import ANONYMOUS, UserInfo
 from sextant.wire.http.messages import Request
 
 AUTHENTICATED = "system:authenticated"

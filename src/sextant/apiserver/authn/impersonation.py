@@ -7,7 +7,9 @@ from sextant.apimachinery.gvk import GroupResource
 from sextant.apimachinery.status import StatusError, bad_request, forbidden
 from sextant.apiserver.authn.chain import with_authenticated_group
 from sextant.apiserver.authn.serviceaccount import groups_of, split_user_name
-from sextant.apiserver.context import ANONYMOUS, ApiHandler, Attributes, Authorizer, RequestContext, UserInfo
+from sextant.apiserver.request.authorization import Attributes, Authorizer
+from sextant.apiserver.request.context import ApiHandler, RequestContext
+from sextant.apiserver.request.user import ANONYMOUS, UserInfo
 from sextant.wire.http.messages import Headers, Reply
 
 _EXTRA_PREFIX = "impersonate-extra-"

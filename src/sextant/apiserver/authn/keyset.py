@@ -3,8 +3,9 @@
 import orjson
 
 from sextant.apiserver.authn.serviceaccount import ServiceAccountTokens
-from sextant.apiserver.context import RequestContext, Routes
-from sextant.apiserver.replies import bytes_reply, json_reply
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.replies import bytes_reply, json_reply
+from sextant.apiserver.request.routes import Routes
 from sextant.wire.http.messages import Reply
 
 CONFIGURATION_PATH = "/.well-known/openid-configuration"

@@ -11,9 +11,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from sextant.apimachinery import meta
 from sextant.apiserver.authn import jws
 from sextant.apiserver.authn.tokens import TokenAnswer, refused
-from sextant.apiserver.context import JSONObject, UserInfo
-from sextant.apiserver.lookup import ObjectLookup
+from sextant.apiserver.objects.lookup import ObjectLookup
+from sextant.apiserver.request.user import UserInfo
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 USER_PREFIX = "system:serviceaccount:"

@@ -13,9 +13,10 @@ from typing import Protocol
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError, unauthorized
-from sextant.apiserver.context import JSONObject, UserInfo
-from sextant.apiserver.lookup import ObjectLookup
+from sextant.apiserver.objects.lookup import ObjectLookup
+from sextant.apiserver.request.user import UserInfo
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
 
 BOOTSTRAP_GROUP = "system:bootstrappers"
 _BOOTSTRAP_TOKEN = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})")

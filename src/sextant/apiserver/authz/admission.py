@@ -6,7 +6,7 @@ from sextant.apiserver.admission.chain import CREATE, DELETE, UPDATE, AdmissionR
 from sextant.apiserver.authz.index import GROUP
 from sextant.apiserver.authz.node import LEASE_NAMESPACE, NodeIndex, node_name, references_of
 from sextant.apiserver.authz.rbac import EscalationGuard
-from sextant.apiserver.context import JSONObject
+from sextant.foundation.jsonio import JSONObject
 
 MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 _RESTRICTED_LABELS = "node-restriction.kubernetes.io/"

@@ -9,7 +9,8 @@ import logging
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.authz.index import RoleIndex
-from sextant.apiserver.context import JSONObject, ResourceStore, WatchEvent
+from sextant.apiserver.objects.contract import ResourceStore, WatchEvent
+from sextant.foundation.jsonio import JSONObject
 
 _log = logging.getLogger("sextant.apiserver.authz")
 

@@ -8,7 +8,9 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.labels import NOTHING, Selector, SelectorError, selector_from_label_selector
 from sextant.apiserver.authn.serviceaccount import user_name
 from sextant.apiserver.authz.rules import Rule, parse
-from sextant.apiserver.context import JSONObject, UserInfo, WatchEvent
+from sextant.apiserver.objects.contract import WatchEvent
+from sextant.apiserver.request.user import UserInfo
+from sextant.foundation.jsonio import JSONObject
 
 GROUP = "rbac.authorization.k8s.io"
 CLUSTER_ROLES = "clusterroles"

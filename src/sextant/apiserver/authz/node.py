@@ -10,7 +10,9 @@ from collections.abc import Iterator
 
 from sextant.apimachinery import meta
 from sextant.apiserver.authz.rules import Rule
-from sextant.apiserver.context import Attributes, Decision, JSONObject, WatchEvent
+from sextant.apiserver.objects.contract import WatchEvent
+from sextant.apiserver.request.authorization import Attributes, Decision
+from sextant.foundation.jsonio import JSONObject
 
 NODE_PREFIX = "system:node:"
 NODES_GROUP = "system:nodes"

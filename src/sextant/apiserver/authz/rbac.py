@@ -8,7 +8,9 @@ from sextant.apimachinery.gvk import GroupResource
 from sextant.apimachinery.status import StatusError, forbidden, not_found
 from sextant.apiserver.authz.index import GROUP, RoleIndex
 from sextant.apiserver.authz.rules import Rule, describe, parse, uncovered
-from sextant.apiserver.context import Attributes, Authorizer, Decision, JSONObject, UserInfo
+from sextant.apiserver.request.authorization import Attributes, Authorizer, Decision
+from sextant.apiserver.request.user import UserInfo
+from sextant.foundation.jsonio import JSONObject
 
 MASTERS = "system:masters"
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from sextant.apiserver.context import Attributes
+from sextant.apiserver.request.authorization import Attributes
 
 ALL = "*"
 # A rule is a product of lists; a hostile one would multiply into billions of single grants.

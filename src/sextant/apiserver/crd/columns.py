@@ -8,7 +8,7 @@ import orjson
 from sextant.apimachinery import meta
 from sextant.apimachinery.jsonpath import find
 from sextant.apimachinery.table import TableColumn, human_duration
-from sextant.apiserver.context import JSONObject
+from sextant.foundation.jsonio import JSONObject
 
 _NAME = TableColumn("Name", "string", "name", "Name must be unique within a namespace.")
 _AGE: JSONObject = {

@@ -11,13 +11,16 @@ import orjson
 from sextant.api.kinds import Resource, catalog
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.context import JSONObject, ListOptions, ResourceRegistry, ResourceStore, WatchEvent
+from sextant.apiserver.cache.listing import ListOptions
 from sextant.apiserver.crd import definition, naming
 from sextant.apiserver.crd.definition import ESTABLISHED, FINALIZER
 from sextant.apiserver.crd.serving import CompiledVersion, register, scale_paths, served_versions
-from sextant.apiserver.registry import ResourceBuilder
+from sextant.apiserver.objects.builder import ResourceBuilder
+from sextant.apiserver.objects.contract import ResourceStore, WatchEvent
+from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.apiserver.webhooks.calls import WebhookCalls
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
 
 Spawn = Callable[[Coroutine[Any, Any, None], str], None]
 _RETRY_SECONDS = 0.5

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from sextant.apimachinery import status
-from sextant.apiserver.context import JSONObject
 from sextant.apiserver.webhooks.calls import CallError, WebhookCalls
+from sextant.foundation.jsonio import JSONObject
 
 _GROUP: Final = "apiextensions.k8s.io"
 _KNOWN: Final = ("v1", "v1beta1")
@@ -16,7 +16,7 @@ _FREE: Final = ("labels", "annotations")
 
 
 class WebhookConverter:
-    """A Converter (see context) that asks the webhook of a definition."""
+    """A Converter (see contract) that asks the webhook of a definition."""
 
     is_trivial = False
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from sextant.apimachinery import meta
-from sextant.apiserver.context import JSONObject
+from sextant.foundation.jsonio import JSONObject
 
 GROUP = "apiextensions.k8s.io"
 PLURAL = "customresourcedefinitions"

@@ -4,9 +4,9 @@ from collections.abc import Iterable
 
 from sextant.api.kinds import catalog
 from sextant.apimachinery import meta
-from sextant.apiserver.context import JSONObject
 from sextant.apiserver.crd import definition
 from sextant.apiserver.crd.definition import ESTABLISHED, NAMES_ACCEPTED, TERMINATING, with_condition
+from sextant.foundation.jsonio import JSONObject
 
 # Written by releases that did not call conversion webhooks.
 _FORMER_CONDITION = "ConversionWebhookReady"

@@ -13,13 +13,14 @@ from sextant.apimachinery.field import FieldError
 from sextant.apimachinery.gvk import format_api_version, version_priority_key
 from sextant.apimachinery.jsonpath import find
 from sextant.apimachinery.schema import Schema, compile_schema, resource_schema
-from sextant.apiserver.context import JSONObject, RegisteredResource
 from sextant.apiserver.crd import definition
 from sextant.apiserver.crd.columns import CustomColumns
 from sextant.apiserver.crd.conversion import WebhookConverter
 from sextant.apiserver.crd.rules import Node, check, compile_rules
-from sextant.apiserver.registry import ResourceBuilder
+from sextant.apiserver.objects.builder import ResourceBuilder
+from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.webhooks.calls import WebhookCalls
+from sextant.foundation.jsonio import JSONObject
 
 _VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 _SUBRESOURCE_VERBS = ("get", "patch", "update")

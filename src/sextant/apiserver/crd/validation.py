@@ -10,9 +10,9 @@ from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import FieldError, Path
 from sextant.apimachinery.schema import check_structural, compile_schema
 from sextant.apimachinery.validation import dns1035_label, dns1123_subdomain
-from sextant.apiserver.context import JSONObject
 from sextant.apiserver.crd import definition
 from sextant.apiserver.crd.rules import check_definition
+from sextant.foundation.jsonio import JSONObject
 
 APPROVAL_ANNOTATION = "api-approved.kubernetes.io"
 _COLUMN_TYPES = ("boolean", "date", "integer", "number", "string")

@@ -5,11 +5,14 @@ from dataclasses import replace
 import orjson
 
 from sextant.apimachinery import meta, status
-from sextant.apiserver.context import DeleteOptions, JSONObject, RegisteredResource, RequestContext, Written
 from sextant.apiserver.handlers.options import Environment, delete_options, list_options
 from sextant.apiserver.handlers.read import transformed, transformed_list
-from sextant.apiserver.negotiation import form_of, object_reply
-from sextant.apiserver.turns import Turns
+from sextant.apiserver.handlers.turns import Turns
+from sextant.apiserver.objects.contract import DeleteOptions, Written
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.negotiation import form_of, object_reply
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
 
 # Kinds whose deletion answers with the object; the others answer with a Status.

@@ -7,19 +7,14 @@ from typing import TYPE_CHECKING, Any
 from sextant.apimachinery import field, status
 from sextant.apimachinery.gvk import GroupKind
 from sextant.apiserver.admission.chain import AdmissionChain
-from sextant.apiserver.authorization import attributes_of, refusal
-from sextant.apiserver.codec import content_type, manager_of, parse, read_body
-from sextant.apiserver.context import (
-    Attributes,
-    Decision,
-    DeleteOptions,
-    JSONObject,
-    ListOptions,
-    RegisteredResource,
-    RequestContext,
-    WriteOptions,
-)
-from sextant.apiserver.requestinfo import is_true
+from sextant.apiserver.cache.listing import ListOptions
+from sextant.apiserver.objects.contract import DeleteOptions, WriteOptions
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.request.authorization import Attributes, Decision, attributes_of, refusal
+from sextant.apiserver.request.body import content_type, manager_of, parse, read_body
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.path import is_true
+from sextant.foundation.jsonio import JSONObject
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError

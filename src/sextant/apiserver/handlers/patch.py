@@ -16,15 +16,18 @@ from sextant.apimachinery.patch import json as json_patch
 from sextant.apimachinery.patch import merge as merge_patch
 from sextant.apimachinery.patch import strategic as strategic_patch
 from sextant.apimachinery.typed import TypedError
-from sextant.apiserver.codec import clean, complain, content_type, expect_kind, parse, read_body
-from sextant.apiserver.context import JSONObject, RegisteredResource, RequestContext, Transform
 from sextant.apiserver.handlers import patch_errors
 from sextant.apiserver.handlers.options import Environment, write_options
 from sextant.apiserver.handlers.read import transformed
 from sextant.apiserver.handlers.write import check_name, fill_defaults
-from sextant.apiserver.negotiation import form_of
-from sextant.apiserver.requestinfo import is_true
-from sextant.apiserver.stored import copy
+from sextant.apiserver.objects.contract import Transform
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.persistence.encoded import copy
+from sextant.apiserver.request.body import clean, complain, content_type, expect_kind, parse, read_body
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.negotiation import form_of
+from sextant.apiserver.request.path import is_true
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
 
 JSON_PATCH = "application/json-patch+json"

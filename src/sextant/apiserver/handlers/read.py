@@ -3,13 +3,15 @@
 import orjson
 
 from sextant.apimachinery import meta, status
-from sextant.apiserver.context import JSONObject, RegisteredResource, RequestContext
-from sextant.apiserver.encoders import META_VERSION, TableEncoder
+from sextant.apiserver.cache.reader import Listed
+from sextant.apiserver.handlers.encoders import META_VERSION, TableEncoder
 from sextant.apiserver.handlers.options import list_options
-from sextant.apiserver.negotiation import JSON, Accepted, document_reply, form_of, wants_pretty
-from sextant.apiserver.reader import Listed
-from sextant.apiserver.stored import Stored
-from sextant.apiserver.turns import Turns
+from sextant.apiserver.handlers.turns import Turns
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.persistence.encoded import Stored
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.negotiation import JSON, Accepted, document_reply, form_of, wants_pretty
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
 
 ROWS_AT_ONCE = 100

@@ -3,12 +3,14 @@
 from dataclasses import replace
 
 from sextant.apimachinery.fields import escape_value
-from sextant.apiserver.context import RegisteredResource, RequestContext
-from sextant.apiserver.encoders import Encoder, MetadataEncoder, ObjectEncoder, ProtobufEncoder, TableEncoder
+from sextant.apiserver.cache.listing import Consistency, ListPlan, check_watch, parse_revision, selectors
+from sextant.apiserver.cache.watchers import Encoder
+from sextant.apiserver.handlers.encoders import MetadataEncoder, ObjectEncoder, ProtobufEncoder, TableEncoder
 from sextant.apiserver.handlers.options import list_options
 from sextant.apiserver.handlers.read import include_object
-from sextant.apiserver.listing import Consistency, ListPlan, check_watch, parse_revision, selectors
-from sextant.apiserver.negotiation import JSON, PROTOBUF, Accepted, form_of
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.negotiation import JSON, PROTOBUF, Accepted, form_of
 from sextant.wire.http.messages import BodyStream, StreamingResponse
 
 # Without timeoutSeconds a watch ends after this long, spread so that clients do not all come back at once.

@@ -1,13 +1,15 @@
 """POST and PUT of whole objects."""
 
 from sextant.apimachinery import meta, status
-from sextant.apiserver.codec import read_resource
-from sextant.apiserver.context import JSONObject, RegisteredResource, RequestContext
 from sextant.apiserver.handlers.options import Environment, write_options
 from sextant.apiserver.handlers.read import transformed
-from sextant.apiserver.negotiation import form_of
-from sextant.apiserver.objectmeta import check_namespace
-from sextant.apiserver.stored import copy
+from sextant.apiserver.objects.metadata import check_namespace
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.persistence.encoded import copy
+from sextant.apiserver.request.body import read_resource
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.negotiation import form_of
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
 
 

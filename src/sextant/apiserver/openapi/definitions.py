@@ -5,8 +5,8 @@ from typing import Any
 
 from sextant.api import schemas
 from sextant.api.kinds import Resource, catalog
-from sextant.apiserver.context import JSONObject
 from sextant.apiserver.openapi.operations import META, Described
+from sextant.foundation.jsonio import JSONObject
 
 # The structural schema of a custom resource's version, None for built-in kinds.
 CustomSchema = Callable[[Resource], JSONObject | None]

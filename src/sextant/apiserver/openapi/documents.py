@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from typing import Any
 
-from sextant.apiserver.context import JSONObject
 from sextant.apiserver.openapi.definitions import CustomSchema, definitions_v2, definitions_v3
 from sextant.apiserver.openapi.operations import Described, Operation, Parameter, operations
+from sextant.foundation.jsonio import JSONObject
 
 _JSON_TYPES = ("application/json", "application/yaml")
 _REASONS = {200: "OK", 201: "Created", 202: "Accepted"}

@@ -6,13 +6,15 @@ from dataclasses import dataclass
 import orjson
 
 from sextant.apimachinery.status import failure, page_not_found
-from sextant.apiserver.context import JSONObject, RequestContext, Routes
 from sextant.apiserver.openapi.definitions import CustomSchema, describe
 from sextant.apiserver.openapi.documents import document_v2, document_v3
 from sextant.apiserver.openapi.operations import group_path
 from sextant.apiserver.openapi.protobuf import encode_v2
-from sextant.apiserver.replies import JSON, cached_reply, choose, etag_of
-from sextant.apiserver.served import ServedResources, ServedVersion
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.replies import JSON, cached_reply, choose, etag_of
+from sextant.apiserver.request.routes import Routes
+from sextant.apiserver.request.served import ServedResources, ServedVersion
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Reply, Response
 
 PROTOBUF_V2 = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"

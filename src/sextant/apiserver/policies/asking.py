@@ -12,9 +12,11 @@ from sextant.apiserver.admission.expressions import Conditions, variables_of
 from sextant.apiserver.admission.followed import Followed
 from sextant.apiserver.admission.matching import Matcher, excluded
 from sextant.apiserver.admission.versions import Versions
-from sextant.apiserver.context import Authorizer, JSONObject, RegisteredResource
+from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.policies.compiled import Compiled, Policies
 from sextant.apiserver.policies.parameters import ConfigurationError, Parameters
+from sextant.apiserver.request.authorization import Authorizer
+from sextant.foundation.jsonio import JSONObject
 
 
 class Asked(NamedTuple):

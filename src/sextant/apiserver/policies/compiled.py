@@ -8,7 +8,7 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.cel import Budget, CompileError, EvaluationError, Program, compile_expression
 from sextant.apimachinery.cel.types import DYN, STRING, Type, object_of
 from sextant.apiserver.admission.expressions import VARIABLES
-from sextant.apiserver.context import JSONObject
+from sextant.foundation.jsonio import JSONObject
 
 BUDGET: Final = 10_000_000
 LONGEST_MESSAGE: Final = 5 * 1024

@@ -12,10 +12,11 @@ from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
 from sextant.apiserver.admission.matching import is_exempt
 from sextant.apiserver.admission.rounds import Rounds
 from sextant.apiserver.admission.shaping import replaced, shaped
-from sextant.apiserver.context import JSONObject, RegisteredResource
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.persistence.encoded import copy
 from sextant.apiserver.policies.asking import Asked, Asking, applies
 from sextant.apiserver.policies.compiled import BUDGET, MUTATION, Policies
-from sextant.apiserver.stored import copy
+from sextant.foundation.jsonio import JSONObject
 
 _IDENTITY: Final = ("apiVersion", "kind")
 

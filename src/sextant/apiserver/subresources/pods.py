@@ -16,19 +16,15 @@ from sextant.apimachinery.status import (
     success,
     too_many_requests,
 )
-from sextant.apiserver.codec import manager_of, read_object
-from sextant.apiserver.context import (
-    DeleteOptions,
-    JSONObject,
-    RegisteredResource,
-    RequestContext,
-    ResourceRegistry,
-    Routes,
-    WriteOptions,
-)
-from sextant.apiserver.deletion import check_preconditions
 from sextant.apiserver.handlers.options import Environment, is_dry_run
-from sextant.apiserver.negotiation import object_reply
+from sextant.apiserver.objects.contract import DeleteOptions, WriteOptions
+from sextant.apiserver.objects.deletion import check_preconditions
+from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
+from sextant.apiserver.request.body import manager_of, read_object
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.negotiation import object_reply
+from sextant.apiserver.request.routes import Routes
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Reply
 
 _EVICTION_RETRY_SECONDS = 10

@@ -18,20 +18,16 @@ from sextant.apimachinery.labels import SelectorError, selector_from_label_selec
 from sextant.apimachinery.schema import Schema, compile_schema
 from sextant.apimachinery.status import StatusError, method_not_supported, page_not_found
 from sextant.apimachinery.status import invalid as invalid_status
-from sextant.apiserver.context import (
-    JSONObject,
-    RegisteredResource,
-    RequestContext,
-    Routes,
-    Transform,
-    WriteOptions,
-    Written,
-)
 from sextant.apiserver.handlers import patch, write
 from sextant.apiserver.handlers.options import Environment
 from sextant.apiserver.handlers.read import transformed
-from sextant.apiserver.negotiation import negotiate
-from sextant.apiserver.store import GenericStore
+from sextant.apiserver.objects.contract import Transform, WriteOptions, Written
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.objects.verbs import GenericStore
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.negotiation import negotiate
+from sextant.apiserver.request.routes import Routes
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Reply
 
 KIND = GroupVersionKind("autoscaling", "v1", "Scale")

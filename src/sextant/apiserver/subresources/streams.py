@@ -7,13 +7,16 @@ from urllib.parse import quote, urlencode
 from sextant.apimachinery import meta
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apimachinery.status import StatusError, bad_request, method_not_supported, not_found, service_unavailable
-from sextant.apiserver.authorization import attributes_of, refusal
-from sextant.apiserver.context import Authorizer, JSONObject, RegisteredResource, RequestContext, Routes
-from sextant.apiserver.kubelet_proxy import Kubelet, Kubelets
-from sextant.apiserver.lookup import ObjectLookup
-from sextant.apiserver.passthrough import forward, forward_page, forward_upgrade
-from sextant.apiserver.requestinfo import is_true
+from sextant.apiserver.objects.lookup import ObjectLookup
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.proxy.kubelets import Kubelet, Kubelets
+from sextant.apiserver.proxy.passthrough import forward, forward_page, forward_upgrade
+from sextant.apiserver.request.authorization import Authorizer, attributes_of, refusal
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.path import is_true
+from sextant.apiserver.request.routes import Routes
 from sextant.apiserver.subresources.logsocket import as_websocket
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Reply, Response
 
 _PODS = GroupResource("", "pods")

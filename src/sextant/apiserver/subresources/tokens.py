@@ -7,11 +7,14 @@ from sextant.apimachinery.gvk import GroupKind, GroupResource
 from sextant.apimachinery.status import bad_request, conflict, forbidden, invalid, method_not_supported, not_found
 from sextant.apiserver.authn.serviceaccount import Reference, TokenIssuer, TokenOrder
 from sextant.apiserver.authz.node import node_name
-from sextant.apiserver.codec import read_object
-from sextant.apiserver.context import JSONObject, RegisteredResource, RequestContext, Routes
 from sextant.apiserver.handlers.options import is_dry_run
-from sextant.apiserver.lookup import ObjectLookup
-from sextant.apiserver.negotiation import object_reply
+from sextant.apiserver.objects.lookup import ObjectLookup
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.request.body import read_object
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.negotiation import object_reply
+from sextant.apiserver.request.routes import Routes
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Reply
 
 GROUP = "authentication.k8s.io"

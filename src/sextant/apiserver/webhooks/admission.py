@@ -18,10 +18,12 @@ from sextant.apiserver.admission.matching import Matcher, is_exempt
 from sextant.apiserver.admission.rounds import Rounds
 from sextant.apiserver.admission.shaping import replaced, shaped
 from sextant.apiserver.admission.versions import Versions
-from sextant.apiserver.context import Authorizer, JSONObject, RegisteredResource
-from sextant.apiserver.stored import copy
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.persistence.encoded import copy
+from sextant.apiserver.request.authorization import Authorizer
 from sextant.apiserver.webhooks import review
 from sextant.apiserver.webhooks.calls import CallError, WebhookCalls
+from sextant.foundation.jsonio import JSONObject
 
 _log = logging.getLogger("sextant.apiserver.webhooks")
 

@@ -9,10 +9,10 @@ from urllib.parse import urlsplit
 
 import orjson
 
-from sextant.apiserver.context import JSONObject
 from sextant.apiserver.webhooks.services import Services, UnreachableServiceError, authority
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
 from sextant.wire.limits import ClientLimits

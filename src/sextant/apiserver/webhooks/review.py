@@ -9,8 +9,8 @@ import orjson
 
 from sextant.apimachinery import status
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.context import JSONObject
 from sextant.apiserver.webhooks.calls import CallError
+from sextant.foundation.jsonio import JSONObject
 
 _KNOWN: Final = ("v1", "v1beta1")
 _GROUP: Final = "admission.k8s.io"

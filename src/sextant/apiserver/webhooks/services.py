@@ -3,10 +3,10 @@
 import random
 from ipaddress import ip_address
 
-from sextant.apiserver.context import JSONObject
-from sextant.apiserver.lookup import ObjectLookup
+from sextant.apiserver.objects.lookup import ObjectLookup
 from sextant.apiserver.subresources.streams import is_proxyable
 from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
 
 
 class UnreachableServiceError(SextantError):

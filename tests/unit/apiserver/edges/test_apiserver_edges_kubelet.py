@@ -5,8 +5,8 @@ from contextlib import AsyncExitStack
 import pytest
 
 from sextant.apiserver.edges import Edges, EdgesConfig
-from sextant.apiserver.kubelet_proxy import Kubelets
 from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.apiserver.proxy.kubelets import Kubelets
 from sextant.apiserver.server import ApiServer, ApiServerConfig
 from sextant.apiserver.subresources.streams import is_proxyable
 from sextant.foundation.clock import SystemClock

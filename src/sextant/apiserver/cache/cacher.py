@@ -1,0 +1,353 @@
+"""The watch cache of one resource: its current objects, and its recent changes in order.
+
+Promises: one engine watch per resource, started on first use; listeners see every change exactly once, in revision order, and
+``revision`` never runs ahead of what they have seen; reads and joins are atomic within one turn of the event loop.
+Does not: keep history beyond its ring, or know HTTP. Upstream counterpart: k8s.io/apiserver/pkg/storage/cacher.
+"""
+
+import asyncio
+import logging
+from bisect import bisect_left, insort
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from typing import TYPE_CHECKING, Any, Protocol
+
+from sextant.apimachinery import status
+from sextant.apiserver.persistence.encoded import Stored
+from sextant.apiserver.persistence.keyrange import latest_revision
+from sextant.apiserver.persistence.keys import namespace_prefix
+from sextant.foundation.clock import Clock
+from sextant.store.engine import (
+    CompactedError,
+    Engine,
+    Event,
+    EventType,
+    KeyValue,
+    RangeRequest,
+    RangeResponse,
+    Watch,
+    WatchBatch,
+    WatchClosedError,
+    WatchRequest,
+    prefix_end,
+)
+
+if TYPE_CHECKING:
+    from sextant.wire.http.messages import SharedChunk
+
+# The ring keeps changes for RING_SECONDS; at least the first and at most the second number of them.
+RING_MINIMUM, RING_SIZE = 128, 4096
+RING_SECONDS = 300.0
+# Large objects are not kept so long: beyond this many bytes of them only RING_LEAST changes stay.
+RING_BYTES, RING_LEAST = 16 * 1024 * 1024, 16
+# How many revisions of history a starting cache asks the store for, so that watches from recent revisions still work.
+HISTORY_REVISIONS = 1000
+FRESHNESS_TIMEOUT_SECONDS = 3.0
+
+ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
+
+logger = logging.getLogger("sextant.apiserver.cache.cacher")
+
+
+class Change:
+    """One change. For DELETED ``new`` is the last content under the deletion's revision. ``frames`` caches encodings."""
+
+    __slots__ = ("_left", "at", "frames", "new", "old", "revision", "type")
+
+    def __init__(self, type_: str, revision: int, new: Stored, old: Stored | None, at: float = 0.0) -> None:
+        self.type = type_
+        self.revision = revision
+        self.new = new
+        self.old = old
+        self.at = at
+        self.frames: dict[tuple[str, str], SharedChunk] = {}
+        self._left: Stored | None = None
+
+    @property
+    def left(self) -> Stored:
+        """What somebody sees whose selector the object left: its old content under the new revision."""
+        if self._left is None:
+            assert self.old is not None
+            self._left = self.old.at(self.revision)
+        return self._left
+
+
+class Listener(Protocol):
+    """Told of every change; must not block."""
+
+    def on_change(self, change: Change) -> None: ...
+
+    def on_reset(self) -> None:
+        """The cache lost its place in history (a compaction): the changes that follow lead to the present, with gaps."""
+        ...
+
+
+class WatchCache:
+    """See the module. ``spawn`` runs the feeding task; ``prepare`` (optional) is awaited with the objects of each batch."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        prefix: bytes,
+        clock: Clock,
+        spawn: Callable[[Coroutine[Any, Any, None], str], None],
+        prepare: Callable[[list[Stored]], Awaitable[None]] | None = None,
+    ) -> None:
+        self._engine = engine
+        self._prefix = prefix
+        self._clock = clock
+        self._spawn = spawn
+        self._prepare = prepare
+        self._objects: dict[bytes, Stored] = {}
+        self._keys: list[bytes] = []
+        self._ring: deque[Change] = deque()
+        self._ring_bytes = 0
+        self._oldest = 0  # every change after this revision is in the ring
+        self.revision = 0
+        self._listeners: dict[Listener, None] = {}
+        self._watch: Watch | None = None
+        self._started = False
+        self._closed = False
+        self._waiters: list[tuple[int, asyncio.Future[None]]] = []
+        self._failure: Exception | None = None
+
+    # ------------------------------------------------------------------------------------------------------- reading
+    def get(self, key: bytes) -> Stored | None:
+        return self._objects.get(key)
+
+    def snapshot(self, namespace: str = "") -> list[Stored]:
+        """All objects of a namespace (or all), in key order."""
+        return self.snapshot_below(namespace_prefix(self._prefix, namespace))
+
+    def snapshot_below(self, key_prefix: bytes) -> list[Stored]:
+        """All objects whose keys start with ``key_prefix``, in key order."""
+        if key_prefix == self._prefix:
+            return [self._objects[key] for key in self._keys]
+        first = bisect_left(self._keys, key_prefix)
+        last = bisect_left(self._keys, prefix_end(key_prefix))
+        return [self._objects[key] for key in self._keys[first:last]]
+
+    def changes_after(self, revision: int) -> list[Change]:
+        """The changes after a revision.
+
+        Raises:
+            StatusError: 410, the ring does not reach back that far.
+
+        """
+        if revision < self._oldest:
+            raise status.gone_expired(f"too old resource version: {revision} ({self._oldest})")
+        found: list[Change] = []
+        for change in reversed(self._ring):
+            if change.revision <= revision:
+                break
+            found.append(change)
+        found.reverse()
+        return found
+
+    def attach(self, listener: Listener) -> None:
+        """Tell ``listener`` of every change from now on."""
+        self._listeners[listener] = None
+
+    def detach(self, listener: Listener) -> None:
+        self._listeners.pop(listener, None)
+
+    # --------------------------------------------------------------------------------------------------- being current
+    async def ready(self) -> None:
+        """Start the cache on first use and wait until it holds the present state."""
+        if not self._started:
+            self._started = True
+            self._spawn(self._run(), f"watch cache {self._prefix.decode()}")
+        if not self.revision:
+            await self._wait(1, None)
+
+    async def fresh(self) -> None:
+        """Wait until everything that is written when this is called can be read here."""
+        await self.ready()
+        revision = await latest_revision(self._engine)
+        if self.revision < revision:
+            self.request_progress()
+            await self._wait(revision, FRESHNESS_TIMEOUT_SECONDS)
+
+    async def at_least(self, revision: int) -> None:
+        """Wait until the cache has reached a revision.
+
+        Raises:
+            StatusError: 504, the store has not reached it either.
+
+        """
+        await self.ready()
+        if self.revision < revision:
+            self.request_progress()
+            await self._wait(revision, FRESHNESS_TIMEOUT_SECONDS)
+
+    def request_progress(self) -> None:
+        if self._watch is not None:
+            self._watch.request_progress()
+
+    def close(self) -> None:
+        """Stop following the store; waiters are answered 503."""
+        self._closed = True
+        if self._watch is not None:
+            self._watch.cancel()
+
+    async def _wait(self, revision: int, timeout_seconds: float | None) -> None:
+        if self._failure is not None:
+            raise status.service_unavailable(f"storage is (re)initializing: {self._failure}")
+        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        waiter = (revision, future)
+        self._waiters.append(waiter)
+        try:
+            async with asyncio.timeout(timeout_seconds):
+                await future
+        except TimeoutError as exc:
+            raise status.too_large_resource_version(revision, self.revision) from exc
+        finally:
+            if waiter in self._waiters:
+                self._waiters.remove(waiter)
+
+    def _advance(self, revision: int) -> None:
+        self.revision = max(self.revision, revision)
+        due = [future for wanted, future in self._waiters if wanted <= self.revision]
+        for future in due:
+            if not future.done():
+                future.set_result(None)
+
+    # --------------------------------------------------------------------------------------------------------- feeding
+    async def _run(self) -> None:
+        try:
+            while True:
+                try:
+                    await self._follow()
+                except CompactedError:
+                    logger.warning("watch cache restarts after a compaction prefix=%s", self._prefix.decode())
+                    self._reset()
+        except WatchClosedError as exc:
+            self._fail(exc)
+
+    def _fail(self, exc: Exception) -> None:
+        self._failure = exc
+        for _, future in self._waiters:
+            if not future.done():
+                future.set_exception(status.service_unavailable(str(exc)))
+        for listener in list(self._listeners):
+            listener.on_reset()
+
+    async def _follow(self) -> None:
+        base, present = await self._load()
+        if self._closed:
+            raise WatchClosedError("the watch cache is closed")
+        request = WatchRequest(self._prefix, prefix_end(self._prefix), start_revision=base + 1, progress_notify=True)
+        self._watch = watch = await self._engine.watch(request)
+        try:
+            if base < present:
+                watch.request_progress()
+            else:
+                self._advance(present)
+            while True:
+                await self._apply(await watch.next(), present)
+        finally:
+            watch.cancel()
+            self._watch = None
+
+    async def _load(self) -> tuple[int, int]:
+        """Read the state some way back in history; returns its revision and the store's present one."""
+        present = await latest_revision(self._engine)
+        base = max(present - HISTORY_REVISIONS, 1)
+        try:
+            response = await self._read(base)
+        except CompactedError as error:
+            # etcd does not say how far back one may read
+            base = error.compact_revision or present
+            response = await self._read(base)
+        objects = [_stored(kv) for kv in response.kvs]
+        await self._prepared(objects)
+        self._clear_ring()
+        self._oldest = base
+        for change in self._differences(objects, base):
+            self._record(change)
+        self._clear_ring()
+        self._oldest = base  # recording may have moved it
+        return base, max(base, present)
+
+    def _clear_ring(self) -> None:
+        self._ring.clear()
+        self._ring_bytes = 0
+
+    async def _read(self, revision: int) -> RangeResponse:
+        return await self._engine.range(RangeRequest(self._prefix, prefix_end(self._prefix), revision=revision))
+
+    def _differences(self, objects: list[Stored], revision: int) -> list[Change]:
+        """What leads from the state held to the one read, so that observers miss nothing after a gap."""
+        present = {item.key for item in objects}
+        gone = [held for key, held in self._objects.items() if key not in present]
+        changes = [Change(DELETED, revision, held.at(revision), held) for held in gone]
+        for item in objects:
+            held = self._objects.get(item.key)
+            if held is None or held.revision != item.revision:
+                changes.append(Change(ADDED if held is None else MODIFIED, item.revision, item, held))
+        return changes
+
+    async def _apply(self, batch: WatchBatch, present: int) -> None:
+        puts = {event.kv: _stored(event.kv) for event in batch.events if event.type is EventType.PUT}
+        if puts:
+            await self._prepared(puts.values())
+        for event in batch.events:
+            change = self._change(event, puts.get(event.kv))
+            if change is not None:
+                self._record(change)
+        # A batch with events vouches for their revisions only; one without vouches for its own.
+        reached = batch.events[-1].kv.mod_revision if batch.events else batch.revision
+        # Until the state of the start is reached the cache is not ready, whatever it has replayed.
+        if self.revision or reached >= present:
+            self._advance(reached)
+
+    async def _prepared(self, objects: Iterable[Stored]) -> None:
+        if self._prepare is not None:
+            await self._prepare(list(objects))
+
+    def _change(self, event: Event, new: Stored | None) -> Change | None:
+        revision = event.kv.mod_revision
+        old = self._objects.get(event.kv.key)
+        now = self._clock.monotonic()
+        if new is not None:
+            return Change(MODIFIED if old is not None else ADDED, revision, new, old, now)
+        return None if old is None else Change(DELETED, revision, old.at(revision), old, now)
+
+    def _record(self, change: Change) -> None:
+        key = change.new.key
+        if change.type == DELETED:
+            del self._objects[key]
+            del self._keys[bisect_left(self._keys, key)]
+        else:
+            if change.old is None:
+                insort(self._keys, key)
+            self._objects[key] = change.new
+        self._ring.append(change)
+        self._ring_bytes += len(change.new.value)
+        self._trim(change.at)
+        for listener in list(self._listeners):
+            listener.on_change(change)
+        # Everybody has been told: what was encoded for it is not kept for the ring's lifetime.
+        change.frames.clear()
+        if change.old is not None:
+            change.old.forget_encodings()
+
+    def _trim(self, now: float) -> None:
+        ring = self._ring
+        while (
+            len(ring) > RING_SIZE
+            or (len(ring) > RING_MINIMUM and ring[0].at < now - RING_SECONDS)
+            or (len(ring) > RING_LEAST and self._ring_bytes > RING_BYTES)
+        ):
+            dropped = ring.popleft()
+            self._ring_bytes -= len(dropped.new.value)
+            self._oldest = dropped.revision
+
+    def _reset(self) -> None:
+        self.revision = 0
+        for listener in list(self._listeners):
+            listener.on_reset()
+
+
+def _stored(kv: KeyValue) -> Stored:
+    return Stored(kv.key, kv.mod_revision, kv.value)

@@ -1,0 +1,121 @@
+"""Lists: from the watch cache where it can serve them, else from the store at a revision, page by page."""
+
+from dataclasses import dataclass
+
+from sextant.apimachinery.status import StatusError, gone_expired
+from sextant.apiserver.cache.collection import KindStorage
+from sextant.apiserver.cache.listing import EXPIRED_LIST, Consistency, ListPlan, encode_continue, expired_continue
+from sextant.apiserver.cache.watchers import Selection
+from sextant.apiserver.persistence.encoded import FieldExtractor, Stored
+from sextant.apiserver.persistence.keyrange import Page
+from sextant.apiserver.persistence.keys import namespace_prefix
+from sextant.apiserver.persistence.versionview import VersionView
+from sextant.foundation.jsonio import JSONObject
+
+_FETCH_FACTOR = 4  # with a selector, pages are fetched this much larger than what is still missing
+
+
+@dataclass(frozen=True, slots=True)
+class Listed:
+    """The result of a list; ``remaining`` is None where it is not known."""
+
+    items: list[Stored]
+    revision: int
+    continue_token: str = ""
+    remaining: int | None = None
+
+    def metadata(self) -> JSONObject:
+        """The ListMeta."""
+        metadata: JSONObject = {"resourceVersion": str(self.revision)}
+        if self.continue_token:
+            metadata["continue"] = self.continue_token
+        if self.remaining is not None:
+            metadata["remainingItemCount"] = self.remaining
+        return metadata
+
+
+class Reader:
+    """Lists the objects of one served version."""
+
+    def __init__(self, kind: KindStorage, view: VersionView, extract: FieldExtractor, *, namespaced: bool) -> None:
+        self._kind = kind
+        self._view = view
+        self._extract = extract
+        self._namespaced = namespaced
+
+    def selection(self, namespace: str, plan: ListPlan) -> Selection:
+        prefix = namespace_prefix(self._kind.prefix, namespace)
+        return Selection(prefix, self._view.api_version, plan.labels, plan.fields, self._extract)
+
+    async def list(self, namespace: str, plan: ListPlan) -> Listed:
+        """Carry a plan out; the items are ready to be encoded in this version."""
+        if plan.consistency in {Consistency.EXACT, Consistency.CONTINUE}:
+            listed = await self._from_store(namespace, plan)
+        else:
+            listed = await self._from_cache(namespace, plan)
+        await self._view.prepare(listed.items)
+        return listed
+
+    async def _from_cache(self, namespace: str, plan: ListPlan) -> Listed:
+        cache = self._kind.cache
+        if plan.consistency is Consistency.LATEST:
+            await cache.fresh()
+        else:
+            await cache.at_least(plan.revision)
+        items, revision = _candidates(self._kind, namespace, plan, namespaced=self._namespaced), cache.revision
+        if plan.is_filtered:
+            await self._view.prepare(items)
+            selection = self.selection(namespace, plan)
+            items = [item for item in items if selection.matches(item)]
+        if not plan.limit or len(items) <= plan.limit:
+            return Listed(items, revision)
+        page = items[: plan.limit]
+        remaining = None if plan.is_filtered else len(items) - plan.limit
+        return Listed(page, revision, self._token(revision, page[-1]), remaining)
+
+    async def _from_store(self, namespace: str, plan: ListPlan) -> Listed:
+        start = self._kind.prefix + plan.start.encode() if plan.start else b""
+        revision = max(plan.revision, 0)
+        selection = self.selection(namespace, plan)
+        kept: list[Stored] = []
+        while True:
+            missing = plan.limit - len(kept)
+            fetch = missing * _FETCH_FACTOR if plan.is_filtered else missing
+            page = await self._page(namespace, plan, start, fetch if plan.limit else 0, revision)
+            revision = page.revision
+            matching = page.items
+            if plan.is_filtered:
+                await self._view.prepare(page.items)
+                matching = [item for item in page.items if selection.matches(item)]
+            if plan.limit and len(matching) > missing:
+                matching = matching[:missing]
+                return Listed([*kept, *matching], revision, self._token(revision, matching[-1]))
+            kept += matching
+            if not page.remaining or not plan.limit:
+                return Listed(kept, revision)
+            start = page.items[-1].key + b"\0"
+            if len(kept) >= plan.limit:
+                remaining = None if plan.is_filtered else page.remaining
+                return Listed(kept, revision, self._token(revision, page.items[-1]), remaining)
+
+    async def _page(self, namespace: str, plan: ListPlan, start: bytes, limit: int, revision: int) -> Page:
+        try:
+            return await self._kind.objects.page(namespace, start=start, limit=limit, revision=revision)
+        except StatusError as exc:
+            if exc.code != 410:
+                raise
+            if plan.consistency is Consistency.CONTINUE:
+                raise expired_continue(start[len(self._kind.prefix) :].decode()) from exc
+            raise gone_expired(EXPIRED_LIST) from exc
+
+    def _token(self, revision: int, last: Stored) -> str:
+        return encode_continue(revision, last.key[len(self._kind.prefix) :].decode() + "\0")
+
+
+def _candidates(kind: KindStorage, namespace: str, plan: ListPlan, *, namespaced: bool) -> list[Stored]:
+    """The objects to match: a selector that fixes the name of one object needs no scan."""
+    name = plan.fields.exact("metadata.name")
+    if name is None or (namespaced and not namespace):
+        return kind.cache.snapshot(namespace)
+    found = kind.cache.get(kind.objects.key(namespace, name))
+    return [] if found is None else [found]

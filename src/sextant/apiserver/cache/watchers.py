@@ -1,0 +1,300 @@
+"""Watches of clients: grouped by what they select and how it is encoded, so that each event is matched and framed once.
+
+There is no task per watcher: a change runs through the groups and its bytes go straight to the streams. Only an initial state
+too large for a stream's buffer is written by a task, which then joins the group.
+"""
+
+import heapq
+import itertools
+from collections.abc import Callable, Coroutine, Mapping
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+from sextant.apimachinery.fields import FieldSelector
+from sextant.apimachinery.labels import Selector
+from sextant.apimachinery.status import StatusError, gone_expired
+from sextant.apiserver.cache.cacher import ADDED, DELETED, MODIFIED, Change, WatchCache
+from sextant.apiserver.persistence.encoded import FieldExtractor, Stored
+from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import BodyStream, SharedChunk
+
+BOOKMARK_INTERVAL_SECONDS = 60.0
+# An initial state whose objects are larger than this in total is written piecemeal.
+REPLAY_BYTES = 256 * 1024
+_TICK_SECONDS = 0.5
+
+
+class Encoder(Protocol):
+    """``key`` is the same for encoders that write the same bytes; ``first`` marks a watch's first event."""
+
+    @property
+    def key(self) -> str: ...
+
+    def event(self, type_: str, stored: Stored, *, first: bool) -> bytes: ...
+
+    def bookmark(self, revision: int, *, initial_end: bool) -> bytes: ...
+
+    def error(self, failure: JSONObject) -> bytes:
+        """The event that ends a watch; ``failure`` is a Status."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """Which objects somebody wants to see. ``key_prefix`` is that of the resource or of one of its namespaces."""
+
+    key_prefix: bytes
+    api_version: str
+    labels: Selector
+    fields: FieldSelector
+    extract: FieldExtractor
+
+    def matches(self, stored: Stored) -> bool:
+        if not stored.key.startswith(self.key_prefix):
+            return False
+        if not self.labels.empty and not self.labels.matches(stored.labels):
+            return False
+        return self.fields.empty or self.fields.matches(self._values(stored))
+
+    def seen(self, change: Change) -> tuple[str, Stored] | None:
+        """The change as it looks through the selection: objects enter as ADDED and leave as DELETED."""
+        was = change.old is not None and self.matches(change.old)
+        if change.type == DELETED:
+            return (DELETED, change.new) if was else None
+        if self.matches(change.new):
+            return (MODIFIED if was else ADDED, change.new)
+        return (DELETED, change.left) if was else None
+
+    def _values(self, stored: Stored) -> Mapping[str, str]:
+        return stored.fields(self.api_version, self.extract)
+
+
+class Watcher:
+    """One client's watch. Changes up to ``after`` are not for it."""
+
+    __slots__ = ("after", "bookmarks", "deadline", "encoder", "first", "group", "stream")
+
+    def __init__(self, stream: BodyStream, encoder: Encoder, after: int, deadline: float, *, bookmarks: bool) -> None:
+        self.stream = stream
+        self.encoder = encoder
+        self.after = after
+        self.deadline = deadline
+        self.bookmarks = bookmarks
+        self.first = True
+        self.group: WatchGroup | None = None
+
+    def send(self, change: Change, type_: str, stored: Stored) -> None:
+        """Write one event, framed once per kind of watcher."""
+        frame_key = (f"{type_} first" if self.first else type_, self.encoder.key)
+        frame = change.frames.get(frame_key)
+        if frame is None:
+            frame = SharedChunk.of(self.encoder.event(type_, stored, first=self.first))
+            change.frames[frame_key] = frame
+        self.first = False
+        self.stream.write_shared(frame)
+
+    def send_entry(self, entry: "Entry") -> None:
+        """Write part of a backlog: a change, or an object that was there before."""
+        change, type_, stored = entry
+        if change is not None:
+            self.send(change, type_, stored)
+            return
+        self.stream.write(self.encoder.event(type_, stored, first=self.first))
+        self.first = False
+
+    def send_bookmark(self, revision: int, *, initial_end: bool = False) -> None:
+        if not self.stream.is_closed:
+            self.stream.write(self.encoder.bookmark(revision, initial_end=initial_end))
+
+    def fail(self, error: StatusError) -> None:
+        """End the watch with an ERROR event."""
+        if not self.stream.is_closed:
+            self.stream.write(self.encoder.error(error.status))
+            self.stream.close()
+
+
+class WatchGroup:
+    """The watchers of one selection."""
+
+    def __init__(self, selection: Selection) -> None:
+        self.selection = selection
+        self.watchers: dict[Watcher, None] = {}
+
+    def on_change(self, change: Change) -> None:
+        seen = self.selection.seen(change)
+        if seen is None:
+            return
+        for watcher in list(self.watchers):
+            if change.revision > watcher.after:
+                watcher.send(change, *seen)
+
+
+# The change it comes from (None: it was there before), and what the watcher sees of it.
+Entry = tuple[Change | None, str, Stored]
+GroupKey = tuple[bytes, str, str, str]
+
+
+class WatchHub:
+    """All watchers of one resource; the cache's one listener. ``spawn`` runs the tasks that write large initial states."""
+
+    def __init__(
+        self,
+        cache: WatchCache,
+        clock: Clock,
+        timers: "WatchTimers",
+        spawn: Callable[[Coroutine[Any, Any, None], str], None],
+    ) -> None:
+        self.cache = cache
+        self._clock = clock
+        self._timers = timers
+        self._spawn = spawn
+        self._groups: dict[GroupKey, WatchGroup] = {}
+        self._by_prefix: dict[bytes, dict[WatchGroup, None]] = {}
+
+    @property
+    def watcher_count(self) -> int:
+        return sum(len(group.watchers) for group in self._groups.values())
+
+    # --------------------------------------------------------------------------------------------- told by the cache
+    def on_change(self, change: Change) -> None:
+        key = change.new.key
+        for prefix, groups in list(self._by_prefix.items()):
+            if key.startswith(prefix):
+                for group in list(groups):
+                    group.on_change(change)
+
+    def on_reset(self) -> None:
+        for group in list(self._groups.values()):
+            for watcher in list(group.watchers):
+                watcher.stream.close()
+
+    # ------------------------------------------------------------------------------------------------- opening a watch
+    def open(
+        self,
+        stream: BodyStream,
+        selection: Selection,
+        encoder: Encoder,
+        *,
+        since: int | None,
+        timeout_seconds: float,
+        bookmarks: bool,
+        initial_end: bool,
+    ) -> None:
+        """Begin to serve a watch on ``stream``; with ``since`` None it begins with the present state."""
+        deadline = self._clock.monotonic() + timeout_seconds
+        revision = self.cache.revision
+        watcher = Watcher(stream, encoder, max(since or 0, revision), deadline, bookmarks=bookmarks)
+        if not revision:
+            watcher.fail(gone_expired("the watch cache is being rebuilt; list again"))
+            return
+        try:
+            backlog = self._backlog(selection, since)
+        except StatusError as exc:
+            watcher.fail(exc)
+            return
+        if sum(len(stored.value) for _, _, stored in backlog) > REPLAY_BYTES:
+            self._spawn(self._replay(watcher, selection, backlog, revision, initial_end=initial_end), "watch replay")
+            return
+        for entry in backlog:
+            watcher.send_entry(entry)
+        self._join(watcher, selection, revision, initial_end=initial_end)
+
+    def _backlog(self, selection: Selection, since: int | None) -> list["Entry"]:
+        """What a watch has to be told before it is up to date."""
+        if since is None:
+            present = self.cache.snapshot_below(selection.key_prefix)
+            return [(None, ADDED, item) for item in present if selection.matches(item)]
+        changes = ((change, selection.seen(change)) for change in self.cache.changes_after(since))
+        return [(change, *seen) for change, seen in changes if seen is not None]
+
+    async def _replay(
+        self, watcher: Watcher, selection: Selection, backlog: list["Entry"], revision: int, *, initial_end: bool
+    ) -> None:
+        """Write a large backlog at the reader's pace, then what happened meanwhile, and join."""
+        stream = watcher.stream
+        while backlog:
+            for entry in backlog:
+                if stream.is_closed:
+                    return
+                watcher.send_entry(entry)
+                if stream.pending > REPLAY_BYTES:
+                    await stream.drain()
+            if initial_end:
+                watcher.send_bookmark(revision, initial_end=True)
+                initial_end = False
+            try:
+                backlog = self._backlog(selection, revision)
+            except StatusError as exc:
+                watcher.fail(exc)
+                return
+            revision = watcher.after = self.cache.revision
+        self._join(watcher, selection, revision, initial_end=False)
+
+    def _join(self, watcher: Watcher, selection: Selection, revision: int, *, initial_end: bool) -> None:
+        if watcher.stream.is_closed:
+            return
+        if initial_end:
+            watcher.send_bookmark(revision, initial_end=True)
+        key = (selection.key_prefix, selection.api_version, str(selection.labels), str(selection.fields))
+        group = self._groups.get(key)
+        if group is None:
+            group = self._groups[key] = WatchGroup(selection)
+            self._by_prefix.setdefault(selection.key_prefix, {})[group] = None
+        group.watchers[watcher] = None
+        watcher.group = group
+        self.cache.attach(self)
+        self._timers.add(watcher, self)
+        watcher.stream.on_closed(lambda: self._leave(watcher, key))
+
+    def _leave(self, watcher: Watcher, key: GroupKey) -> None:
+        group = watcher.group
+        if group is None:
+            return
+        watcher.group = None
+        group.watchers.pop(watcher, None)
+        if not group.watchers and self._groups.get(key) is group:
+            del self._groups[key]
+            groups = self._by_prefix[key[0]]
+            del groups[group]
+            if not groups:
+                del self._by_prefix[key[0]]
+        if not self._groups:
+            self.cache.detach(self)
+
+
+class WatchTimers:
+    """Bookmarks and time limits of every watch of the server, in one task."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._order = itertools.count()
+        self._due: list[tuple[float, int, Watcher, WatchHub]] = []
+
+    def add(self, watcher: Watcher, hub: WatchHub) -> None:
+        next_bookmark = self._clock.monotonic() + BOOKMARK_INTERVAL_SECONDS
+        due = min(watcher.deadline, next_bookmark) if watcher.bookmarks else watcher.deadline
+        heapq.heappush(self._due, (due, next(self._order), watcher, hub))
+
+    async def run(self) -> None:
+        """Serve the timers until cancelled."""
+        while True:
+            await self._clock.sleep(_TICK_SECONDS)
+            soon = self._clock.monotonic() + _TICK_SECONDS
+            hubs = {id(hub): hub for due, _, watcher, hub in self._due[:64] if due <= soon and watcher.bookmarks}
+            for hub in hubs.values():
+                hub.cache.request_progress()
+            self._fire()
+
+    def _fire(self) -> None:
+        now = self._clock.monotonic()
+        while self._due and self._due[0][0] <= now:
+            _, _, watcher, hub = heapq.heappop(self._due)
+            if watcher.stream.is_closed:
+                continue
+            if watcher.bookmarks:
+                watcher.send_bookmark(max(hub.cache.revision, watcher.after))
+            if now >= watcher.deadline:
+                watcher.stream.close()
+            else:
+                self.add(watcher, hub)

@@ -1,0 +1,210 @@
+"""Cluster IPs and node ports of Services: each given out once.
+
+What is taken is read from the Services themselves through the watch cache, plus what writes under way have reserved, so a
+restart needs no repair. Does not: guard against a second API server writing at the same moment; the ranges are per process.
+Upstream counterpart: pkg/registry/core/service/{ipallocator,portallocator,storage/alloc.go}.
+"""
+
+import asyncio
+import random
+from dataclasses import dataclass
+from ipaddress import IPv4Network, ip_address
+
+from sextant.apimachinery import field, meta, status
+from sextant.apimachinery.field import FieldError
+from sextant.apimachinery.gvk import GroupKind
+from sextant.apiserver.objects.contract import Subscription, WatchEvent
+from sextant.apiserver.objects.resources import ResourceRegistry
+from sextant.apiserver.objects.verbs import WriteHooks
+from sextant.foundation.jsonio import JSONObject
+
+_HEADLESS = "None"
+_DEFAULT_NETWORK = IPv4Network("10.96.0.0/16")
+_PORT_TYPES = frozenset({"NodePort", "LoadBalancer"})
+SERVICE = GroupKind("", "Service")
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceRanges:
+    """Where cluster IPs and node ports come from; the last port is included."""
+
+    cluster_ips: IPv4Network = _DEFAULT_NETWORK
+    first_node_port: int = 30000
+    last_node_port: int = 32767
+
+
+class ServiceAllocation(WriteHooks):
+    """Fills in and checks clusterIP and nodePort around every write of a Service."""
+
+    def __init__(self, ranges: ServiceRanges, registry: ResourceRegistry, rng: random.Random) -> None:
+        self._ranges = ranges
+        self._registry = registry
+        self._rng = rng
+        self._subscription: Subscription | None = None
+        self._loading = asyncio.Lock()
+        # Address or port -> uid of the Service that has it; one number serves all protocols of a Service.
+        self._taken: dict[str | int, str] = {}
+
+    async def begin(self, new: JSONObject, old: JSONObject | None, *, dry_run: bool) -> None:  # noqa: ARG002 - the base's
+        await self._load()
+        spec = new.setdefault("spec", {})
+        _carry_over(spec, (old or {}).get("spec") or {})
+        if spec.get("type") == "ExternalName":
+            for name in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"):
+                spec.pop(name, None)
+            return
+        key = meta.uid(new)
+        errors = self._address(spec, key, set(values_of(old)))
+        errors += self._ports(spec, key, set(values_of(old)))
+        if errors:
+            self._release(values_of(new) - values_of(old), key)
+            raise status.invalid(SERVICE, meta.name(new), errors)
+
+    def end(self, new: JSONObject | None, old: JSONObject | None, *, written: bool) -> None:
+        before, after = values_of(old), values_of(new)
+        if not written:
+            self._release(after - before, meta.uid(new) if new else "")
+        elif old is not None:
+            self._release(before - after, meta.uid(old))
+
+    # ------------------------------------------------------------------------------------------------------ allocation
+    def _address(self, spec: JSONObject, key: str, own: set[str | int]) -> list[FieldError]:
+        wanted = spec.get("clusterIP") or next(iter(spec.get("clusterIPs") or []), "")
+        if wanted != _HEADLESS:
+            if wanted:
+                error = self._take_address(wanted, key, own)
+                if error is not None:
+                    return [error]
+            else:
+                wanted = self._free_address(key)
+        spec["clusterIP"] = wanted
+        spec["clusterIPs"] = [wanted]
+        spec.setdefault("ipFamilies", ["IPv4"])
+        spec.setdefault("ipFamilyPolicy", "SingleStack")
+        return []
+
+    def _take_address(self, wanted: str, key: str, own: set[str | int]) -> FieldError | None:
+        path = "spec.clusterIPs"
+        try:
+            address = ip_address(wanted)
+        except ValueError:
+            return field.invalid(path, [wanted], "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)")
+        if wanted in own:
+            return None
+        if address not in self._ranges.cluster_ips:
+            text = f"failed to allocate IP {wanted}: the provided IP ({wanted}) is not in the valid range. The range of valid IPs is {self._ranges.cluster_ips}"
+            return field.invalid(path, [wanted], text)
+        if self._taken.get(wanted, key) != key:
+            return field.invalid(path, [wanted], f"failed to allocate IP {wanted}: provided IP is already allocated")
+        self._taken[wanted] = key
+        return None
+
+    def _free_address(self, key: str) -> str:
+        network = self._ranges.cluster_ips
+        size = network.num_addresses - 2
+        # Upstream leaves the range's first part to those who choose their address.
+        reserved = min(max(16, size // 16), 256) if size > 32 else 0
+        start = self._rng.randrange(reserved, size)
+        for step in range(size):
+            candidate = str(network[(start + step) % size + 1])
+            if candidate not in self._taken:
+                self._taken[candidate] = key
+                return candidate
+        raise status.internal("failed to allocate a serviceIP: range is full")
+
+    def _ports(self, spec: JSONObject, key: str, own: set[str | int]) -> list[FieldError]:
+        ports = spec.get("ports") or []
+        wanted = spec.get("type") in _PORT_TYPES and (
+            spec.get("type") == "NodePort" or spec.get("allocateLoadBalancerNodePorts", True)
+        )
+        errors: list[FieldError] = []
+        for index, port in enumerate(ports):
+            number = port.get("nodePort") or 0
+            if spec.get("type") not in _PORT_TYPES:
+                port.pop("nodePort", None)
+            elif number:
+                errors += self._take_port(number, f"spec.ports[{index}].nodePort", key, own)
+            elif wanted:
+                port["nodePort"] = self._free_port(key)
+        if spec.get("externalTrafficPolicy") == "Local" and spec.get("type") == "LoadBalancer":
+            self._health_port(spec, key, own)
+        return errors
+
+    def _health_port(self, spec: JSONObject, key: str, own: set[str | int]) -> None:
+        number = spec.get("healthCheckNodePort") or 0
+        if not number:
+            spec["healthCheckNodePort"] = self._free_port(key)
+        elif number not in own:
+            self._taken.setdefault(number, key)
+
+    def _take_port(self, number: int, path: str, key: str, own: set[str | int]) -> list[FieldError]:
+        if number in own:
+            return []
+        first, last = self._ranges.first_node_port, self._ranges.last_node_port
+        if not first <= number <= last:
+            text = f"provided port is not in the valid range. The range of valid ports is {first}-{last}"
+            return [field.invalid(path, number, text)]
+        if self._taken.get(number, key) != key:
+            return [field.invalid(path, number, "provided port is already allocated")]
+        self._taken[number] = key
+        return []
+
+    def _free_port(self, key: str) -> int:
+        first, size = self._ranges.first_node_port, self._ranges.last_node_port - self._ranges.first_node_port + 1
+        start = self._rng.randrange(size)
+        for step in range(size):
+            candidate = first + (start + step) % size
+            if candidate not in self._taken:
+                self._taken[candidate] = key
+                return candidate
+        raise status.internal("failed to allocate a nodePort: range is full")
+
+    # ---------------------------------------------------------------------------------------------------- what is taken
+    async def _load(self) -> None:
+        async with self._loading:
+            if self._subscription is None:
+                services = self._registry.any_version("", "services")
+                assert services is not None, "Services are built in"
+                self._subscription = await services.store.observe(self._observe)
+
+    def _observe(self, event: WatchEvent) -> None:
+        key = meta.uid(event.object)
+        before = values_of(event.object if event.type == "DELETED" else event.old)
+        after = set() if event.type == "DELETED" else values_of(event.object)
+        self._release(before - after, key)
+        for value in after:
+            self._taken.setdefault(value, key)
+
+    def _release(self, values: set[str | int], key: str) -> None:
+        for value in values:
+            if self._taken.get(value) == key:
+                del self._taken[value]
+
+
+def values_of(service: JSONObject | None) -> set[str | int]:
+    """The addresses and ports a Service holds."""
+    spec = (service or {}).get("spec") or {}
+    found: set[str | int] = {
+        ip for ip in (spec.get("clusterIP"), *(spec.get("clusterIPs") or [])) if ip and ip != _HEADLESS
+    }
+    found |= {port["nodePort"] for port in spec.get("ports") or [] if port.get("nodePort")}
+    if spec.get("healthCheckNodePort"):
+        found.add(spec["healthCheckNodePort"])
+    return found
+
+
+def _carry_over(spec: JSONObject, before: JSONObject) -> None:
+    """An update that does not mention what was allocated keeps it."""
+    if not before or spec.get("type") == "ExternalName":
+        return
+    if before.get("type") != "ExternalName":
+        for name in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"):
+            if not spec.get(name) and before.get(name):
+                spec[name] = before[name]
+    if spec.get("type") not in _PORT_TYPES or before.get("type") not in _PORT_TYPES:
+        return
+    known = {(port.get("port"), port.get("protocol")): port.get("nodePort") for port in before.get("ports") or []}
+    for port in spec.get("ports") or []:
+        number = known.get((port.get("port"), port.get("protocol")))
+        if number and not port.get("nodePort"):
+            port["nodePort"] = number

@@ -1,0 +1,148 @@
+"""Builds the registered resources: the built-in kinds from the catalogue, custom ones from what the CRDs say."""
+
+import random
+from collections.abc import Callable, Sequence
+from functools import lru_cache, partial
+from typing import Any
+
+from sextant.api import conversion, defaults, printers, schemas, strategies
+from sextant.api.kinds import Resource, catalog
+from sextant.api.strategies import Strategy
+from sextant.apimachinery.gvk import GroupVersionKind
+from sextant.apimachinery.schema import Schema, compile_schema
+from sextant.apimachinery.table import TableColumn
+from sextant.apiserver.cache.collection import KindStorage, Spawn
+from sextant.apiserver.cache.watchers import WatchTimers
+from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
+from sextant.apiserver.objects.verbs import NO_HOOKS, Expressions, GenericStore, KindRules, WriteHooks
+from sextant.apiserver.persistence.encoded import copy
+from sextant.apiserver.persistence.keys import resource_prefix
+from sextant.apiserver.persistence.versionview import Converter, ReadDefaults, VersionView
+from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
+from sextant.store.engine import Engine
+
+# Events are news, not state: they go after an hour, as upstream's do by default.
+EVENT_TTL_SECONDS = 3600
+
+
+class ResourceBuilder:
+    """Makes registered resources on one engine; versions of a resource share their storage."""
+
+    def __init__(self, engine: Engine, clock: Clock, timers: WatchTimers, spawn: Spawn, rng: random.Random) -> None:
+        self._engine = engine
+        self._clock = clock
+        self._timers = timers
+        self._spawn = spawn
+        self._rng = rng
+        self.kinds: dict[bytes, KindStorage] = {}
+        self.hooks: dict[tuple[str, str], WriteHooks] = {}
+
+    def storage(self, group: str, plural: str, storage_version: str, *, built_in: bool) -> KindStorage:
+        """The storage that all versions of a resource share."""
+        prefix = resource_prefix(group, plural, built_in=built_in)
+        kind = self.kinds.get(prefix)
+        if kind is None:
+            kind = self.kinds[prefix] = KindStorage(
+                self._engine,
+                prefix,
+                storage_version,
+                clock=self._clock,
+                timers=self._timers,
+                spawn=self._spawn,
+                ttl_seconds=EVENT_TTL_SECONDS if (group, plural) == ("", "events") else 0,
+            )
+        return kind
+
+    def register_built_in(self, registry: ResourceRegistry) -> None:
+        """Serve every persistent kind of the catalogue."""
+        for resource in catalog().resources():
+            if resource.persistent:
+                registry.add(self.built_in(resource))
+
+    def built_in(self, resource: Resource) -> RegisteredResource:
+        home = catalog().storage_of(resource)
+        kind = self.storage(home.group, home.plural, home.api_version, built_in=True)
+        converter = None if home is resource else _BuiltInConverter(resource, home)
+        view = VersionView(resource.api_version, converter=converter)
+        strategy = strategies.for_resource(resource)
+        schema = partial(_built_in_schema, resource.schema)
+        hooks = self.hooks.get((resource.group, resource.plural), NO_HOOKS)
+        rules = KindRules(resource, schema, strategy, hooks=hooks)
+        gvk = GroupVersionKind(resource.group, resource.version, resource.kind)
+        return RegisteredResource(
+            resource=resource,
+            store=GenericStore(rules, kind, view, self._clock, self._rng),
+            schema=schema,
+            strategy=strategy,
+            columns=partial(printers.columns, gvk),
+            row=partial(printers.row, gvk),
+            defaults=partial(defaults.apply, gvk),
+        )
+
+    def custom(
+        self,
+        resource: Resource,
+        *,
+        schema: Callable[[], Schema | None],
+        strategy: Strategy,
+        columns: Callable[[], Sequence[TableColumn]],
+        row: Callable[[JSONObject, float], list[Any]],
+        storage_version: str,
+        converter: Converter | None = None,
+        read_defaults: ReadDefaults | None = None,
+        expressions: Expressions | None = None,
+    ) -> RegisteredResource:
+        """One version of a custom resource. ``storage_version`` is an apiVersion; call ``drop`` when the CRD changes."""
+        kind = self.storage(resource.group, resource.plural, storage_version, built_in=False)
+        kind.storage_version = storage_version
+        view = VersionView(resource.api_version, converter=converter, read_defaults=read_defaults)
+        rules = KindRules(resource, schema, strategy, validate_schema=True, expressions=expressions)
+        return RegisteredResource(
+            resource=resource,
+            store=GenericStore(rules, kind, view, self._clock, self._rng),
+            schema=schema,
+            strategy=strategy,
+            columns=columns,
+            row=row,
+            defaults=_no_defaults,
+            typed=False,
+        )
+
+    def drop(self, group: str, plural: str) -> None:
+        """Forget a custom resource's cached state and end its watches; its next registration starts anew."""
+        kind = self.kinds.pop(resource_prefix(group, plural, built_in=False), None)
+        if kind is not None:
+            kind.close()
+
+
+class _BuiltInConverter:
+    """Between a built-in kind and the kind it is stored as; each version has defaults of its own."""
+
+    is_trivial = False
+
+    def __init__(self, resource: Resource, home: Resource) -> None:
+        self._resource = resource
+        self._home = home
+
+    async def to_storage(self, objects: Sequence[JSONObject]) -> list[JSONObject]:
+        return [_converted(item, self._home) for item in objects]
+
+    async def from_storage(self, objects: Sequence[JSONObject]) -> list[JSONObject]:
+        return [_converted(item, self._resource) for item in objects]
+
+
+def _converted(obj: JSONObject, target: Resource) -> JSONObject:
+    document = copy(conversion.convert(obj, target.api_version))
+    defaults.apply(GroupVersionKind(target.group, target.version, target.kind), document)
+    return document
+
+
+@lru_cache(maxsize=512)
+def _built_in_schema(name: str) -> Schema | None:
+    # by reference, so that the schema knows its type's name: errors tell it
+    return compile_schema({"$ref": f"#/components/schemas/{name}"}, schemas.resolve) if name else None
+
+
+def _no_defaults(_obj: JSONObject) -> None:
+    pass

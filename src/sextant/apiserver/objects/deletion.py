@@ -1,0 +1,151 @@
+"""What deleting an object means: at once, after a grace period, or once its finalizers are gone. Pure.
+
+Upstream counterpart: rest.BeforeDelete and registry.Store.Delete.
+"""
+
+from dataclasses import dataclass
+from enum import Enum
+
+from sextant.apimachinery import field, meta, status
+from sextant.apimachinery.gvk import GroupKind, GroupResource
+from sextant.apiserver.objects.contract import DeleteOptions
+from sextant.foundation.jsonio import JSONObject
+
+ORPHAN, FOREGROUND = "orphan", "foregroundDeletion"
+POLICIES = ("Foreground", "Background", "Orphan")
+_FINISHED_PHASES = frozenset({"Failed", "Succeeded"})
+_DEFAULT_POD_GRACE_SECONDS = 30
+_LAST_SECOND = 253402300799  # of the year 9999
+
+
+class Outcome(Enum):
+    REMOVE = "remove now"
+    MARK = "write the marked object"
+    NOTHING = "already being deleted"
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    outcome: Outcome
+    object: JSONObject
+
+
+def check_options(options: DeleteOptions) -> None:
+    """Refuse contradictory options (422)."""
+    errors = []
+    policy = options.propagation_policy
+    if policy is not None and options.orphan_dependents is not None:
+        text = "orphanDependents and deletionPropagation cannot be both set"
+        errors.append(field.invalid("propagationPolicy", policy, text))
+    if policy is not None and policy not in POLICIES:
+        errors.append(field.not_supported("propagationPolicy", policy, [*POLICIES, "nil"]))
+    if options.grace_period_seconds is not None and options.grace_period_seconds < 0:
+        errors.append(field.invalid("gracePeriodSeconds", options.grace_period_seconds, "must be non-negative"))
+    if errors:
+        raise status.invalid(GroupKind("meta.k8s.io", "DeleteOptions"), "", errors)
+
+
+def check_preconditions(obj: JSONObject, options: DeleteOptions, resource: GroupResource) -> None:
+    """Refuse to delete another object than the caller means (409)."""
+    uid, version = meta.uid(obj), meta.resource_version(obj)
+    if options.uid is not None and options.uid != uid:
+        text = (
+            f"the UID in the precondition ({options.uid}) does not match the UID in record ({uid}). "
+            "The object might have been deleted and then recreated"
+        )
+        raise status.conflict(resource, meta.name(obj), text)
+    if options.resource_version is not None and options.resource_version != version:
+        text = (
+            f"the ResourceVersion in the precondition ({options.resource_version}) does not match the ResourceVersion in "
+            f"record ({version}). The object might have been modified"
+        )
+        raise status.conflict(resource, meta.name(obj), text)
+
+
+def decide(obj: JSONObject, options: DeleteOptions, group_kind: GroupKind, now: float) -> Verdict:
+    """What to do; ``obj`` is the caller's own and is changed in place where it has to be marked."""
+    finalizers_changed = _set_propagation_finalizers(obj, options)
+    grace = _grace_period(obj, options, group_kind)
+    if meta.deletion_timestamp(obj):
+        return _again(obj, grace, group_kind, now, finalizers_changed=finalizers_changed)
+    if grace or blockers(obj, group_kind):
+        _mark(obj, grace, group_kind, now)
+        return Verdict(Outcome.MARK, obj)
+    return Verdict(Outcome.REMOVE, obj)
+
+
+def blockers(obj: JSONObject, group_kind: GroupKind) -> list[str]:
+    """The finalizers that still hold an object, a namespace's own ones included."""
+    held = list(meta.finalizers(obj))
+    if group_kind == GroupKind("", "Namespace"):
+        held += (obj.get("spec") or {}).get("finalizers") or []
+    return held
+
+
+def is_finished(obj: JSONObject, group_kind: GroupKind) -> bool:
+    """Whether a marked object has nothing left to wait for: the update that makes it so removes it."""
+    if not meta.deletion_timestamp(obj) or blockers(obj, group_kind):
+        return False
+    return not obj["metadata"].get("deletionGracePeriodSeconds")
+
+
+def _again(obj: JSONObject, grace: int, group_kind: GroupKind, now: float, *, finalizers_changed: bool) -> Verdict:
+    metadata = obj["metadata"]
+    present = metadata.get("deletionGracePeriodSeconds") or 0
+    shortened = grace < present
+    if shortened:
+        # A second delete may only shorten the wait, counted from the first one's request.
+        requested = meta.parse_rfc3339(metadata["deletionTimestamp"]) - present
+        metadata["deletionTimestamp"] = _time(max(requested + grace, now if grace else requested))
+        metadata["deletionGracePeriodSeconds"] = grace
+    if blockers(obj, group_kind):
+        return Verdict(Outcome.MARK if shortened or finalizers_changed else Outcome.NOTHING, obj)
+    if grace:
+        return Verdict(Outcome.MARK if shortened or finalizers_changed else Outcome.NOTHING, obj)
+    return Verdict(Outcome.REMOVE, obj)
+
+
+def _mark(obj: JSONObject, grace: int, group_kind: GroupKind, now: float) -> None:
+    metadata = obj["metadata"]
+    metadata["deletionTimestamp"] = _time(now + grace)
+    metadata["deletionGracePeriodSeconds"] = grace
+    if metadata.get("generation"):
+        metadata["generation"] += 1
+    if group_kind == GroupKind("", "Namespace"):
+        obj.setdefault("status", {})["phase"] = "Terminating"
+
+
+def _time(seconds: float) -> str:
+    """A time within the calendar: a grace period may be any number, and an object must be deletable all the same."""
+    return meta.rfc3339(min(max(seconds, 0), _LAST_SECOND))
+
+
+def _grace_period(obj: JSONObject, options: DeleteOptions, group_kind: GroupKind) -> int:
+    """The seconds to wait; only pods have any."""
+    if group_kind != GroupKind("", "Pod"):
+        return 0
+    spec = obj.get("spec") or {}
+    if meta.deletion_timestamp(obj) and options.grace_period_seconds is None:
+        return int(obj["metadata"].get("deletionGracePeriodSeconds") or 0)
+    if not spec.get("nodeName") or (obj.get("status") or {}).get("phase") in _FINISHED_PHASES:
+        return 0
+    if options.grace_period_seconds is not None:
+        return options.grace_period_seconds
+    return int(spec.get("terminationGracePeriodSeconds", _DEFAULT_POD_GRACE_SECONDS))
+
+
+def _set_propagation_finalizers(obj: JSONObject, options: DeleteOptions) -> bool:
+    policy = options.propagation_policy
+    if options.orphan_dependents is not None:
+        policy = "Orphan" if options.orphan_dependents else "Background"
+    if policy is None:
+        return False
+    before = meta.finalizers(obj)
+    wanted = {"Orphan": [ORPHAN], "Foreground": [FOREGROUND], "Background": []}[policy]
+    after = [name for name in before if name not in {ORPHAN, FOREGROUND}] + wanted
+    if sorted(after) == sorted(before):
+        return False
+    obj["metadata"]["finalizers"] = after
+    if not after:
+        del obj["metadata"]["finalizers"]
+    return True

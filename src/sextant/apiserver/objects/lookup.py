@@ -1,0 +1,32 @@
+"""Reading single objects through the registry, for edges that decide by the live state."""
+
+from typing import Protocol
+
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.objects.resources import ResourceRegistry
+from sextant.foundation.jsonio import JSONObject
+
+
+class ObjectLookup(Protocol):
+    """Objects by group, plural and key, whatever version is served."""
+
+    async def find(self, group: str, plural: str, namespace: str, name: str) -> JSONObject | None: ...
+
+
+class RegistryLookup:
+    """The objects of everything that is registered."""
+
+    def __init__(self, registry: ResourceRegistry) -> None:
+        self._registry = registry
+
+    async def find(self, group: str, plural: str, namespace: str, name: str) -> JSONObject | None:
+        """The live object, or None when there is none (or its kind is not served)."""
+        registered = self._registry.any_version(group, plural)
+        if registered is None or not name:
+            return None
+        try:
+            return await registered.store.get(namespace, name)
+        except StatusError as error:
+            if error.code == 404:
+                return None
+            raise

@@ -1,0 +1,90 @@
+"""The rules of metadata on writes: what the server sets, what callers cannot change.
+
+Upstream counterpart: apiserver/pkg/registry/rest (BeforeCreate, BeforeUpdate).
+"""
+
+import uuid
+
+from sextant.apimachinery import meta, status
+from sextant.apimachinery.gvk import GroupResource
+from sextant.foundation.jsonio import JSONObject
+
+NAMESPACE_MISMATCH = "the namespace of the provided object does not match the namespace sent on the request"
+# Owned by the server: an update cannot change them.
+_FIXED = (
+    "creationTimestamp",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+    "generation",
+    "uid",
+    "namespace",
+    "name",
+)
+
+
+def begin_create(obj: JSONObject, *, namespaced: bool, namespace: str, now: float) -> None:
+    """Fill the metadata of a new object in place.
+
+    Raises:
+        StatusError: 400, the object contradicts the request.
+
+    """
+    metadata = obj.setdefault("metadata", {})
+    check_namespace(obj, namespaced=namespaced, namespace=namespace, on_create=True)
+    if metadata.get("resourceVersion") not in {None, "", "0"}:
+        raise status.bad_request("resourceVersion should not be set on objects to be created")
+    for name in ("resourceVersion", "selfLink", "deletionTimestamp", "deletionGracePeriodSeconds"):
+        metadata.pop(name, None)
+    metadata["uid"] = str(uuid.uuid4())
+    metadata["creationTimestamp"] = meta.rfc3339(now)
+
+
+def check_namespace(obj: JSONObject, *, namespaced: bool, namespace: str, on_create: bool = False) -> None:
+    """Hold the object's namespace against the request's; fills an empty one.
+
+    Raises:
+        StatusError: 400, they differ.
+
+    """
+    metadata = obj["metadata"]
+    own = metadata.get("namespace") or ""
+    if not namespaced:
+        return
+    if not namespace and on_create:
+        raise status.bad_request("an empty namespace may not be set during creation")
+    if own and own != namespace:
+        raise status.bad_request(NAMESPACE_MISMATCH)
+    metadata["namespace"] = namespace
+
+
+def begin_update(new: JSONObject, old: JSONObject) -> None:
+    """Carry over what callers cannot change, in place."""
+    metadata, before = new.setdefault("metadata", {}), old["metadata"]
+    metadata.pop("selfLink", None)
+    for name in _FIXED:
+        if name in before:
+            metadata[name] = before[name]
+        else:
+            metadata.pop(name, None)
+    # An update of whatever is there now: it speaks of the version that it found.
+    metadata["resourceVersion"] = before["resourceVersion"]
+
+
+def check_identity(new: JSONObject, old: JSONObject, resource: GroupResource) -> None:
+    """Refuse an update meant for another object of that name, or for another state of it.
+
+    Raises:
+        StatusError: 409.
+
+    """
+    name = meta.name(old)
+    uid = meta.uid(new)
+    if uid and uid != meta.uid(old):
+        text = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {meta.uid(old)}"
+        raise status.conflict(resource, name, f"StorageError: invalid object, Code: 4, AdditionalErrorMsg: {text}")
+    version = meta.resource_version(new)
+    if version not in {"", "0", meta.resource_version(old)}:
+        raise status.conflict(resource, name, CONFLICT)
+
+
+CONFLICT = "the object has been modified; please apply your changes to the latest version and try again"

@@ -1,0 +1,109 @@
+"""The table of served resources."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from sextant.api.kinds import Resource
+from sextant.api.strategies import Strategy
+from sextant.apimachinery.schema import Schema
+from sextant.apimachinery.table import TableColumn
+from sextant.apiserver.objects.verbs import GenericStore
+from sextant.foundation.jsonio import JSONObject
+
+
+@dataclass(eq=False)
+class RegisteredResource:
+    """One served (group, version, plural): its names, its rules and its store.
+
+    ``schema`` is called when first needed; compiling is too slow to do at start. ``defaults`` fills defaults that are code
+    (built-in kinds); schema defaults are filled by the schema. ``typed`` kinds answer type errors and unknown fields as Go
+    structs do and take strategic merge patches; custom resources do neither.
+    """
+
+    resource: Resource
+    store: GenericStore  # a ResourceStore; the core's own verbs use what it offers beyond that
+    schema: Callable[[], Schema | None]
+    strategy: Strategy
+    columns: Callable[[], Sequence[TableColumn]]
+    row: Callable[[JSONObject, float], list[Any]]
+    defaults: Callable[[JSONObject], None]
+    typed: bool = True
+    # What everybody who asks for this version is warned of.
+    deprecation: str = ""
+
+    @property
+    def key(self) -> tuple[str, str, str]:
+        return (self.resource.group, self.resource.version, self.resource.plural)
+
+    @property
+    def api_version(self) -> str:
+        return f"{self.resource.group}/{self.resource.version}" if self.resource.group else self.resource.version
+
+    @property
+    def group_resource(self) -> str:
+        group = self.resource.group
+        return f"{self.resource.plural}.{group}" if group else self.resource.plural
+
+
+@dataclass(frozen=True, slots=True)
+class RegistryEvent:
+    """``type`` is ADDED or REMOVED; replacing a resource sends ADDED with the new one only."""
+
+    type: str
+    registered: RegisteredResource
+
+
+class ResourceRegistry:
+    """Which resources are served. Discovery, OpenAPI and the verbs read it; CRDs add and remove entries at run time."""
+
+    def __init__(self) -> None:
+        self._resources: dict[tuple[str, str, str], RegisteredResource] = {}
+        self._any: dict[tuple[str, str], RegisteredResource] = {}
+        self._callbacks: list[Callable[[RegistryEvent], None]] = []
+
+    def add(self, registered: RegisteredResource) -> None:
+        """Serve a resource, in place of an earlier one of the same group, version and plural."""
+        self._resources[registered.key] = registered
+        self._any.clear()
+        self._notify(RegistryEvent("ADDED", registered))
+
+    def remove(self, group: str, version: str, plural: str) -> None:
+        """Stop serving a resource; removing an unknown one does nothing."""
+        removed = self._resources.pop((group, version, plural), None)
+        self._any.clear()
+        if removed is not None:
+            self._notify(RegistryEvent("REMOVED", removed))
+
+    def lookup(self, group: str, version: str, plural: str) -> RegisteredResource | None:
+        return self._resources.get((group, version, plural))
+
+    def by_kind(self, group: str, version: str, kind: str) -> RegisteredResource | None:
+        """The resource that serves a kind."""
+        return next(
+            (
+                registered
+                for registered in self._resources.values()
+                if (registered.resource.group, registered.resource.version, registered.resource.kind)
+                == (group, version, kind)
+            ),
+            None,
+        )
+
+    def any_version(self, group: str, plural: str) -> RegisteredResource | None:
+        """The first served version of a resource, for internal readers that do not care."""
+        if not self._any:
+            for key, registered in reversed(self._resources.items()):
+                self._any[key[0], key[2]] = registered
+        return self._any.get((group, plural))
+
+    def all(self) -> list[RegisteredResource]:
+        return list(self._resources.values())
+
+    def subscribe(self, callback: Callable[[RegistryEvent], None]) -> None:
+        """Call back after every change from now on."""
+        self._callbacks.append(callback)
+
+    def _notify(self, event: RegistryEvent) -> None:
+        for callback in self._callbacks:
+            callback(event)

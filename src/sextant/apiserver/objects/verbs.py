@@ -1,0 +1,418 @@
+"""The generic registry: the verbs of one kind in one served version, on the store.
+
+Promises: every write is validated, keeps the rules of metadata, and is either durable or not there at all; a write that would
+change nothing writes nothing. Upstream counterpart: apiserver/pkg/registry/generic/registry.Store.
+"""
+
+import random
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import orjson
+
+from sextant.apimachinery import meta, status
+from sextant.apimachinery.field import FieldError
+from sextant.apimachinery.gvk import GroupKind, GroupResource
+from sextant.apimachinery.managed import track_update
+from sextant.apimachinery.names import generate_name
+from sextant.apiserver.cache.cacher import Change
+from sextant.apiserver.cache.collection import KindStorage
+from sextant.apiserver.cache.listing import ListOptions, ListPlan, parse_revision, plan_list
+from sextant.apiserver.cache.reader import Listed, Reader
+from sextant.apiserver.objects import deletion
+from sextant.apiserver.objects import metadata as objectmeta
+from sextant.apiserver.objects.contract import (
+    DeleteOptions,
+    Observer,
+    Subscription,
+    Transform,
+    WatchEvent,
+    WriteOptions,
+    Written,
+)
+from sextant.apiserver.persistence.encoded import Stored, copy
+from sextant.apiserver.persistence.versionview import VersionView
+from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
+
+if TYPE_CHECKING:
+    from sextant.api.kinds import Resource
+    from sextant.api.strategies import Strategy
+    from sextant.apimachinery.schema import Schema
+
+# Upstream retries a generated name that is taken, and a write that lost a race, this often.
+_NAME_ATTEMPTS = 8
+_WRITE_ATTEMPTS = 64
+
+_DEFAULT_WRITE = WriteOptions()
+_DEFAULT_DELETE = DeleteOptions()
+_DEFAULT_LIST = ListOptions()
+
+
+class WriteHooks:
+    """What a kind does around its writes besides its strategy: cluster IPs, ports. The default does nothing.
+
+    ``begin`` may change ``new``; ``end`` is told whether the write happened. ``old`` is None on create, ``new`` on delete.
+    """
+
+    async def begin(self, new: JSONObject, old: JSONObject | None, *, dry_run: bool) -> None:
+        """Reserve, and fill in."""
+
+    def end(self, new: JSONObject | None, old: JSONObject | None, *, written: bool) -> None:
+        """Keep or give back what was reserved."""
+
+
+NO_HOOKS = WriteHooks()
+Expressions = Callable[[JSONObject, JSONObject | None, list[FieldError]], list[FieldError]]
+
+
+@dataclass(frozen=True, slots=True)
+class KindRules:
+    """What a store must know of its kind. ``validate_schema``: the schema is a custom resource's and is enforced on writes.
+
+    ``expressions`` are the rules that the schema has beyond types: they get the errors found so far, and return more.
+    """
+
+    resource: "Resource"
+    schema: "Callable[[], Schema | None]"
+    strategy: "Strategy"
+    validate_schema: bool = False
+    expressions: "Expressions | None" = None
+    hooks: WriteHooks = NO_HOOKS
+
+    @property
+    def group_kind(self) -> GroupKind:
+        return GroupKind(self.resource.group, self.resource.kind)
+
+    @property
+    def group_resource(self) -> GroupResource:
+        return GroupResource(self.resource.group, self.resource.plural)
+
+
+class GenericStore:
+    """A ResourceStore (see contract) on a KindStorage."""
+
+    def __init__(
+        self, rules: KindRules, kind: KindStorage, view: VersionView, clock: Clock, rng: random.Random
+    ) -> None:
+        self.rules = rules
+        self.kind = kind
+        self.view = view
+        self._clock = clock
+        self.rng = rng
+        self.reader = Reader(kind, view, rules.strategy.field_values, namespaced=rules.resource.namespaced)
+        kind.views.append(view)
+
+    # --------------------------------------------------------------------------------------------------------- reading
+    async def get(self, namespace: str, name: str, *, resource_version: str = "") -> JSONObject:
+        return await self.view.load(await self.find(namespace, name, resource_version=resource_version))
+
+    async def find(self, namespace: str, name: str, *, resource_version: str = "") -> Stored:
+        """The object as bytes, ready to be encoded in this version."""
+        wanted = parse_revision(resource_version)
+        found = await self.kind.objects.get(self.kind.objects.key(namespace, name))
+        if wanted and (found is None or found.revision < wanted):
+            current = await self.kind.objects.current_revision()
+            if wanted > current:
+                raise status.too_large_resource_version(wanted, current)
+        if found is None:
+            raise status.not_found(self.rules.group_resource, name)
+        await self.view.prepare((found,))
+        return found
+
+    def plan(self, options: ListOptions) -> ListPlan:
+        return plan_list(options, self.rules.resource.field_selectors)
+
+    async def list_stored(self, namespace: str, options: ListOptions = _DEFAULT_LIST) -> Listed:
+        return await self.reader.list(namespace, self.plan(options))
+
+    async def list(self, namespace: str = "", options: ListOptions = _DEFAULT_LIST) -> JSONObject:
+        listed = await self.list_stored(namespace, options)
+        return {
+            "kind": self.rules.resource.list_kind,
+            "apiVersion": self.view.api_version,
+            "metadata": listed.metadata(),
+            "items": [orjson.loads(item.json(self.view.api_version)) for item in listed.items],
+        }
+
+    async def observe(self, callback: Observer, *, with_old: bool = True) -> Subscription:
+        await self.kind.cache.fresh()
+        await self.view.prepare(self.kind.cache.snapshot())
+        return _Observation(self, callback, with_old=with_old)
+
+    # -------------------------------------------------------------------------------------------------------- creating
+    async def create(
+        self, obj: JSONObject, *, namespace: str = "", options: WriteOptions = _DEFAULT_WRITE
+    ) -> JSONObject:
+        metadata = obj.setdefault("metadata", {})
+        if metadata.get("name") or not metadata.get("generateName"):
+            return await self._create_named(obj, namespace, options)
+        for attempt in range(_NAME_ATTEMPTS):
+            metadata["name"] = generate_name(metadata["generateName"], self.rng)
+            try:
+                return await self._create_named(copy(obj), namespace, options)
+            except status.StatusError as exc:
+                if exc.reason != "AlreadyExists" or attempt == _NAME_ATTEMPTS - 1:
+                    raise
+        raise AssertionError("unreachable")
+
+    async def _create_named(self, obj: JSONObject, namespace: str, options: WriteOptions) -> JSONObject:
+        rules = self.rules
+        obj["apiVersion"], obj["kind"] = self.view.api_version, rules.resource.kind
+        objectmeta.begin_create(obj, namespaced=rules.resource.namespaced, namespace=namespace, now=self._clock.now())
+        if rules.resource.has_status and not rules.strategy.creates_status:
+            obj.pop("status", None)
+        self._track(obj, None, options, "")
+        await options.admission.mutate(obj, None)
+        rules.strategy.prepare_create(obj)
+        await rules.hooks.begin(obj, None, dry_run=options.dry_run)
+        written = False
+        try:
+            self._validate(obj, None, "")
+            self._warn(obj, options)
+            await options.admission.validate(obj, None)
+            created = await self._insert(obj, options)
+            written = not options.dry_run
+        finally:
+            rules.hooks.end(obj, None, written=written)
+        return created
+
+    async def _insert(self, obj: JSONObject, options: WriteOptions) -> JSONObject:
+        key = self.kind.objects.key(meta.namespace(obj), meta.name(obj))
+        value = await self.view.dump(obj, self.kind.storage_version)
+        if options.dry_run:
+            taken = await self.kind.objects.get(key) is not None
+            revision: int | None = None if taken else 0
+        else:
+            revision = await self.kind.objects.create(key, value)
+        if revision is None:
+            raise status.already_exists(self.rules.group_resource, meta.name(obj))
+        if revision:
+            obj["metadata"]["resourceVersion"] = str(revision)
+        return obj
+
+    # -------------------------------------------------------------------------------------------------------- updating
+    async def update(
+        self,
+        namespace: str,
+        name: str,
+        transform: Transform,
+        *,
+        subresource: str = "",
+        allow_create: bool = False,
+        options: WriteOptions = _DEFAULT_WRITE,
+    ) -> Written:
+        key = self.kind.objects.key(namespace, name)
+        for _ in range(_WRITE_ATTEMPTS):
+            found = await self.kind.objects.get(key)
+            if found is None:
+                return await self._upsert(namespace, name, transform, options, allow_create=allow_create)
+            old = await self.view.load(found)
+            new = await transform(copy(old))
+            written = await self._replace(found, old, new, subresource, options)
+            if written is not None:
+                return written
+        raise status.conflict(self.rules.group_resource, name, objectmeta.CONFLICT)
+
+    async def _upsert(
+        self, namespace: str, name: str, transform: Transform, options: WriteOptions, *, allow_create: bool
+    ) -> Written:
+        if not allow_create:
+            raise status.not_found(self.rules.group_resource, name)
+        obj = await transform(None)
+        return Written(await self.create(obj, namespace=namespace, options=options), created=True)
+
+    async def _replace(
+        self, found: Stored, old: JSONObject, new: JSONObject, subresource: str, options: WriteOptions
+    ) -> Written | None:
+        """One attempt to write an update; None when somebody else was faster."""
+        rules = self.rules
+        self._check_version(new, old)
+        objectmeta.begin_update(new, old)
+        self._restrict(new, old, subresource)
+        self._track(new, old, options, subresource)
+        await options.admission.mutate(new, old)
+        self._prepare_update(new, old, subresource)
+        if subresource in {"", "status"}:
+            await rules.hooks.begin(new, old, dry_run=options.dry_run)
+        happened = False
+        try:
+            self._validate(new, old, subresource)
+            self._warn(new, options)
+            await options.admission.validate(new, old)
+            written = await self._store(found, new, options)
+            happened = written is not None and not options.dry_run
+        finally:
+            rules.hooks.end(new, old, written=happened)
+        return written
+
+    async def _store(self, found: Stored, new: JSONObject, options: WriteOptions) -> Written | None:
+        if deletion.is_finished(new, self.rules.group_kind):
+            return await self._remove(found, new, dry_run=options.dry_run)
+        value = await self.view.dump(new, self.kind.storage_version)
+        revision: int | None = found.revision
+        if value != found.value and _says_the_same(value, found.value):
+            return Written(await self.view.load(found))
+        if not options.dry_run and value != found.value:
+            revision = await self.kind.objects.replace(found.key, value, found.revision)
+        if revision is None:
+            return None
+        new["metadata"]["resourceVersion"] = str(revision)
+        return Written(new)
+
+    async def _remove(self, found: Stored, obj: JSONObject, *, dry_run: bool) -> Written | None:
+        revision = found.revision if dry_run else await self.kind.objects.remove(found.key, found.revision)
+        if revision is None:
+            return None
+        obj["metadata"]["resourceVersion"] = str(revision)
+        return Written(obj, gone=True)
+
+    def _check_version(self, new: JSONObject, old: JSONObject) -> None:
+        objectmeta.check_identity(new, old, self.rules.group_resource)
+        if meta.resource_version(new) in {"", "0"} and not self.rules.resource.allow_unconditional_update:
+            error = FieldError("FieldValueInvalid", "metadata.resourceVersion", 0, "must be specified for an update")
+            raise status.invalid(self.rules.group_kind, meta.name(old), [error])
+
+    def _restrict(self, new: JSONObject, old: JSONObject, subresource: str) -> None:
+        """Take back what this endpoint does not write, before anybody is recorded as its manager."""
+        if subresource == "status":
+            for key in [key for key in {**new, **old} if key not in {"status", "metadata", "apiVersion", "kind"}]:
+                if key in old:
+                    new[key] = old[key]
+                else:
+                    new.pop(key, None)
+        elif self.rules.resource.has_status and not subresource:
+            if "status" in old:
+                new["status"] = old["status"]
+            else:
+                new.pop("status", None)
+        elif subresource == "approval":
+            conditions = (new.get("status") or {}).get("conditions") or []
+            new["spec"] = old.get("spec") or {}
+            new["status"] = {**(old.get("status") or {}), "conditions": conditions}
+        elif subresource == "ephemeralcontainers":
+            self.rules.strategy.prepare_ephemeral_containers(new, old)
+        elif subresource == "finalize":
+            finalizers = (new.get("spec") or {}).get("finalizers") or []
+            new["spec"] = {**(old.get("spec") or {}), "finalizers": finalizers}
+            new["status"] = old.get("status") or {}
+
+    def _prepare_update(self, new: JSONObject, old: JSONObject, subresource: str) -> None:
+        if subresource == "status":
+            self.rules.strategy.prepare_status_update(new, old)
+        elif subresource == "approval":
+            self.rules.strategy.prepare_approval(new, meta.rfc3339(self._clock.now()))
+        elif subresource in {"", "scale"}:
+            self.rules.strategy.prepare_update(new, old)
+
+    # -------------------------------------------------------------------------------------------------------- deleting
+    async def delete(self, namespace: str, name: str, options: DeleteOptions = _DEFAULT_DELETE) -> Written:
+        deletion.check_options(options)
+        key = self.kind.objects.key(namespace, name)
+        for _ in range(_WRITE_ATTEMPTS):
+            found = await self.kind.objects.get(key)
+            if found is None:
+                raise status.not_found(self.rules.group_resource, name)
+            written = await self._delete_once(found, options)
+            if written is not None:
+                return written
+        raise status.conflict(self.rules.group_resource, name, objectmeta.CONFLICT)
+
+    async def _delete_once(self, found: Stored, options: DeleteOptions) -> Written | None:
+        old = await self.view.load(found)
+        deletion.check_preconditions(old, options, self.rules.group_resource)
+        await options.admission.validate(None, old)
+        verdict = deletion.decide(copy(old), options, self.rules.group_kind, self._clock.now())
+        if verdict.outcome is deletion.Outcome.NOTHING:
+            return Written(old)
+        if verdict.outcome is deletion.Outcome.MARK:
+            return await self._store(found, verdict.object, WriteOptions(dry_run=options.dry_run))
+        removed = await self._remove(found, verdict.object, dry_run=options.dry_run)
+        if removed is not None and not options.dry_run:
+            self.rules.hooks.end(None, old, written=True)
+        return removed
+
+    # ---------------------------------------------------------------------------------------------------- shared parts
+    def _track(self, new: JSONObject, old: JSONObject | None, options: WriteOptions, subresource: str) -> None:
+        schema = self.rules.schema() if options.field_manager else None
+        if schema is None:
+            return
+        track_update(
+            new,
+            old,
+            manager=options.field_manager,
+            api_version=self.view.api_version,
+            schema=schema,
+            now=meta.rfc3339(self._clock.now()),
+            subresource=subresource,
+        )
+
+    def _validate(self, new: JSONObject, old: JSONObject | None, subresource: str) -> None:
+        errors = _violations(self.rules, new, old, subresource)
+        if errors:
+            raise status.invalid(self.rules.group_kind, meta.name(new), errors)
+
+    def _warn(self, obj: JSONObject, options: WriteOptions) -> None:
+        for text in self.rules.strategy.warnings(obj):
+            options.warn(text)
+
+
+class _Observation:
+    """An in-process observer of a store: the present objects at once, then every change."""
+
+    def __init__(self, store: GenericStore, callback: Observer, *, with_old: bool) -> None:
+        self._with_old = with_old
+        self._cache = store.kind.cache
+        self._api_version = store.view.api_version
+        self._callback = callback
+        for item in self._cache.snapshot():
+            callback(WatchEvent("ADDED", self._document(item)))
+        self._cache.attach(self)
+
+    def cancel(self) -> None:
+        self._cache.detach(self)
+
+    def on_change(self, change: Change) -> None:
+        old = self._document(change.old) if self._with_old and change.old is not None else None
+        self._callback(WatchEvent(change.type, self._document(change.new), old))
+
+    def on_reset(self) -> None:
+        """Nothing to do: the cache tells the differences once it has reloaded."""
+
+    def _document(self, stored: Stored) -> JSONObject:
+        document: JSONObject = orjson.loads(stored.json(self._api_version))
+        return document
+
+
+def _says_the_same(new: bytes, old: bytes) -> bool:
+    """Whether two values differ only in the order of their members, and in when a manager wrote what it had written before.
+
+    Who applies the same again and again and watches the result would never rest otherwise.
+    """
+    return len(new) == len(old) and _without_times(new) == _without_times(old)
+
+
+def _without_times(value: bytes) -> JSONObject:
+    document: JSONObject = orjson.loads(value)
+    entries = document["metadata"].get("managedFields")
+    if entries:
+        rows = [{key: item for key, item in entry.items() if key != "time"} for entry in entries]
+        document["metadata"]["managedFields"] = sorted(rows, key=orjson.dumps)
+    return document
+
+
+def _violations(rules: KindRules, new: JSONObject, old: JSONObject | None, subresource: str) -> list[FieldError]:
+    schema = rules.schema() if rules.validate_schema else None
+    errors = schema.validate(new) if schema is not None else []
+    if rules.expressions is not None:
+        errors += rules.expressions(new, old, errors)
+    if old is None:
+        return errors + rules.strategy.validate(new)
+    if subresource == "approval":
+        return errors + rules.strategy.validate_approval(new, old)
+    if subresource == "ephemeralcontainers":
+        return errors + rules.strategy.validate_ephemeral_containers(new, old)
+    if subresource in {"status", "binding"}:
+        return errors + rules.strategy.validate_status_update(new, old)
+    return errors + rules.strategy.validate_update(new, old)

@@ -1,0 +1,1 @@
+"""How objects lie in the store: their keys, their bytes, their versions, their expiry."""

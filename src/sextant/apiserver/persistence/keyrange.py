@@ -1,0 +1,119 @@
+"""The objects of one resource in the store: single keys with optimistic concurrency, and ranges at a revision."""
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from sextant.apimachinery import status
+from sextant.apiserver.persistence.encoded import Stored
+from sextant.apiserver.persistence.keys import namespace_prefix, object_key
+from sextant.store.engine import (
+    CompactedError,
+    Compare,
+    CompareResult,
+    CompareTarget,
+    DeleteRangeRequest,
+    Engine,
+    FutureRevisionError,
+    KeyValue,
+    PutRequest,
+    RangeRequest,
+    RangeResponse,
+    TxnRequest,
+    prefix_end,
+)
+
+if TYPE_CHECKING:
+    from sextant.apiserver.persistence.leases import LeasePool
+
+
+class Page(NamedTuple):
+    """Part of a range: ``remaining`` keys lie behind it, ``last_key`` is where it ended."""
+
+    items: list[Stored]
+    revision: int
+    remaining: int
+
+
+async def latest_revision(engine: Engine) -> int:
+    """Return the store's revision with every write acknowledged before, by whichever server.
+
+    A status does not do: each member of a cluster tells how far it is itself.
+    """
+    return (await engine.range(RangeRequest(b"\0", count_only=True))).revision
+
+
+class ObjectStorage:
+    """Reads and writes below one key prefix."""
+
+    def __init__(self, engine: Engine, prefix: bytes, leases: "LeasePool | None" = None) -> None:
+        self.engine = engine
+        self.prefix = prefix
+        self._leases = leases
+
+    def key(self, namespace: str, name: str) -> bytes:
+        return object_key(self.prefix, namespace, name)
+
+    async def get(self, key: bytes) -> Stored | None:
+        """The object's latest state."""
+        response = await self.engine.range(RangeRequest(key))
+        return _stored(response.kvs[0]) if response.kvs else None
+
+    async def current_revision(self) -> int:
+        return await latest_revision(self.engine)
+
+    async def create(self, key: bytes, value: bytes) -> int | None:
+        """Write a key that must not exist; the new revision, or None when it does."""
+        absent = Compare(key, CompareTarget.VERSION, CompareResult.EQUAL, 0)
+        put = PutRequest(key, value, lease=await self._lease())
+        response = await self.engine.txn(TxnRequest(compare=(absent,), success=(put,)))
+        return response.revision if response.succeeded else None
+
+    async def replace(self, key: bytes, value: bytes, revision: int) -> int | None:
+        """Write a key that must still be at ``revision``; the new revision, or None when it is not."""
+        put = PutRequest(key, value, lease=await self._lease())
+        response = await self.engine.txn(TxnRequest(compare=(_unchanged(key, revision),), success=(put,)))
+        return response.revision if response.succeeded else None
+
+    async def remove(self, key: bytes, revision: int) -> int | None:
+        """Delete a key that must still be at ``revision``; the revision of the deletion, or None when it is not."""
+        response = await self.engine.txn(
+            TxnRequest(compare=(_unchanged(key, revision),), success=(DeleteRangeRequest(key),))
+        )
+        return response.revision if response.succeeded else None
+
+    async def page(self, namespace: str, *, start: bytes = b"", limit: int = 0, revision: int = 0) -> Page:
+        """The objects of a namespace from the key ``start`` on, at a revision (0: the latest).
+
+        Raises:
+            StatusError: 400 when ``start`` lies outside the namespace, 410 when the revision is compacted away, 504 when it does
+                not exist yet.
+
+        """
+        prefix = namespace_prefix(self.prefix, namespace)
+        if start and not start.startswith(prefix):
+            # Tokens come from clients: one of another namespace would begin the list outside what was authorized.
+            raise status.bad_request("continue key is not valid: it is not of this namespace")
+        request = RangeRequest(start or prefix, prefix_end(prefix), limit=limit, revision=revision)
+        response = await self._range(request)
+        items = [_stored(kv) for kv in response.kvs]
+        return Page(items, revision or response.revision, response.count - len(items))
+
+    async def _lease(self) -> int:
+        return await self._leases.lease() if self._leases is not None else 0
+
+    async def _range(self, request: RangeRequest) -> RangeResponse:
+        try:
+            return await self.engine.range(request)
+        except CompactedError as exc:
+            raise status.gone_expired(
+                f"The provided resource version is too old: {request.revision} ({exc.compact_revision})"
+            ) from exc
+        except FutureRevisionError as exc:
+            raise status.too_large_resource_version(request.revision, await self.current_revision()) from exc
+
+
+def _unchanged(key: bytes, revision: int) -> Compare:
+    return Compare(key, CompareTarget.MOD, CompareResult.EQUAL, revision)
+
+
+def _stored(kv: KeyValue) -> Stored:
+    return Stored(kv.key, kv.mod_revision, kv.value)

@@ -1,0 +1,82 @@
+"""One served version of stored objects: the way from the store's bytes to what clients of that version see, and back."""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Protocol
+
+import orjson
+
+from sextant.apiserver.persistence.encoded import Stored, api_version_of, decode, encode
+from sextant.foundation.jsonio import JSONObject
+
+# Fills defaults in an object read from the store, in place; returns whether anything changed.
+ReadDefaults = Callable[[JSONObject], bool]
+
+
+class Converter(Protocol):
+    """Between the storage version of a kind and one served version.
+
+    ``is_trivial``: the versions differ in ``apiVersion`` only; nothing but the stamp is exchanged then.
+    """
+
+    @property
+    def is_trivial(self) -> bool: ...
+
+    async def to_storage(self, objects: Sequence[JSONObject]) -> list[JSONObject]: ...
+
+    async def from_storage(self, objects: Sequence[JSONObject]) -> list[JSONObject]: ...
+
+
+class VersionView:
+    """``converter`` None means that versions differ in their stamp only. ``read_defaults`` is for schemas that may have grown."""
+
+    def __init__(
+        self, api_version: str, *, converter: Converter | None = None, read_defaults: ReadDefaults | None = None
+    ) -> None:
+        self.api_version = api_version
+        self._converter = None if converter is None or converter.is_trivial else converter
+        self._read_defaults = read_defaults
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether stored bytes need no work besides the stamp and the revision."""
+        return self._converter is None and self._read_defaults is None
+
+    async def prepare(self, items: Iterable[Stored]) -> None:
+        """Make ``Stored.json`` of this version possible for ``items``."""
+        if self.is_plain:
+            return
+        missing = [item for item in items if self.api_version not in item.views]
+        documents = await self._converted([orjson.loads(item.value) for item in missing])
+        for item, document in zip(missing, documents, strict=True):
+            item.views[self.api_version] = orjson.dumps(document)
+
+    async def load(self, stored: Stored) -> JSONObject:
+        """The object in this version, the caller's own."""
+        document: JSONObject
+        if self.is_plain:
+            document = decode(stored.value, stored.revision)
+            document["apiVersion"] = self.api_version
+        else:
+            await self.prepare((stored,))
+            document = orjson.loads(stored.json(self.api_version))
+        return document
+
+    async def dump(self, obj: JSONObject, storage_version: str) -> bytes:
+        """The store's bytes of an object of this version."""
+        if self._converter is not None and storage_version != self.api_version:
+            (obj,) = await self._converter.to_storage([obj])
+        value = encode(obj)
+        if api_version_of(value) != storage_version:
+            value = encode({**obj, "apiVersion": storage_version})
+        return value
+
+    async def _converted(self, documents: list[JSONObject]) -> list[JSONObject]:
+        if self._converter is not None:
+            foreign = [item for item in documents if item["apiVersion"] != self.api_version]
+            converted = iter(await self._converter.from_storage(foreign) if foreign else [])
+            documents = [item if item["apiVersion"] == self.api_version else next(converted) for item in documents]
+        if self._read_defaults is not None:
+            for document in documents:
+                document["apiVersion"] = self.api_version
+                self._read_defaults(document)
+        return documents

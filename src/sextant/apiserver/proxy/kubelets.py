@@ -1,0 +1,96 @@
+"""Connections to kubelets: where a node's kubelet listens, and requests to it with the API server's own certificate."""
+
+from dataclasses import dataclass
+from ipaddress import ip_address
+
+from sextant.apimachinery import meta
+from sextant.apimachinery.gvk import GroupResource
+from sextant.apimachinery.status import not_found, service_unavailable
+from sextant.apiserver.objects.lookup import ObjectLookup
+from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.client import HttpClient
+from sextant.wire.http.messages import Transport
+from sextant.wire.tls import ClientTLS
+
+# In which order a node's addresses are tried.
+_ADDRESS_TYPES = ("InternalIP", "ExternalIP", "Hostname")
+_ADDRESS_ANNOTATION = "sextant.dev/kubelet-address"
+_DEFAULT_PORT = 10250
+_CLIENTS_KEPT = 512
+
+
+@dataclass(frozen=True, slots=True)
+class Kubelet:
+    """One reachable kubelet."""
+
+    url: str
+    transport: Transport
+
+
+class Kubelets:
+    """The kubelets of the cluster; connections are kept and shared."""
+
+    def __init__(self, objects: ObjectLookup, tls: ClientTLS | None, clock: Clock) -> None:
+        self._objects = objects
+        self._tls = tls
+        self._clock = clock
+        # A URL alone is no key: a proxied backend may have a kubelet's address, and must not get our certificate.
+        self._clients: dict[tuple[str, ClientTLS | None], HttpClient] = {}
+
+    async def of(self, node_name: str) -> Kubelet:
+        """The kubelet of a node.
+
+        Raises:
+            StatusError: 404, no such node; 503, the node does not say where its kubelet is.
+
+        """
+        node = await self._objects.find("", "nodes", "", node_name)
+        if node is None:
+            raise not_found(GroupResource("", "nodes"), node_name)
+        url = endpoint(node)
+        if not url:
+            raise service_unavailable(f'no preferred addresses found; known addresses of node "{node_name}": none')
+        return await self._at(url, self._tls)
+
+    async def backend(self, url: str) -> Kubelet:
+        """Any other server a proxy request names, a pod or an endpoint of a service.
+
+        As upstream, its certificate is not looked at: nothing says who should be there.
+        """
+        return await self._at(url, ClientTLS(insecure=True) if url.startswith("https:") else None)
+
+    async def _at(self, url: str, tls: ClientTLS | None) -> Kubelet:
+        key = (url, tls)
+        client = self._clients.pop(key, None) or HttpClient(url, tls, clock=self._clock)
+        self._clients[key] = client
+        if len(self._clients) > _CLIENTS_KEPT:
+            oldest = next(iter(self._clients))
+            await self._clients.pop(oldest).close()
+        return Kubelet(url, client)
+
+    async def close(self) -> None:
+        clients, self._clients = list(self._clients.values()), {}
+        for client in clients:
+            await client.close()
+
+
+def endpoint(node: JSONObject) -> str:
+    """Where a node's kubelet listens, "" when the node does not say."""
+    status = node.get("status") or {}
+    addresses = {item.get("type"): item.get("address") for item in reversed(status.get("addresses") or [])}
+    # A node beside this server says where its kubelet is for it: its own address is for pods.
+    own = meta.annotations(node).get(_ADDRESS_ANNOTATION) or ""
+    host = own if _is_address(own) else next((addresses[kind] for kind in _ADDRESS_TYPES if addresses.get(kind)), "")
+    port = ((status.get("daemonEndpoints") or {}).get("kubeletEndpoint") or {}).get("Port") or _DEFAULT_PORT
+    if not host:
+        return ""
+    return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
+
+
+def _is_address(text: str) -> bool:
+    try:
+        ip_address(text)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,204 @@
+"""Passing a request on to another server: bodies piece by piece, upgrades byte for byte."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from typing import Protocol
+from urllib.parse import urlsplit
+
+from sextant.apimachinery.status import StatusError, bad_request, failure, internal
+from sextant.apiserver.proxy.links import MAX_PAGE_BYTES, ProxiedLinks, unzipped
+from sextant.apiserver.request.body import read_body
+from sextant.apiserver.request.context import RequestContext
+from sextant.foundation.errors import SextantError
+from sextant.wire.http.messages import (
+    ClientStream,
+    Headers,
+    RawStream,
+    Reply,
+    Response,
+    Transport,
+    TransportError,
+    UpgradeRefusedError,
+    UpgradeResponse,
+)
+
+HEAD_TIMEOUT_SECONDS = 30.0
+MAX_PROXIED_BODY_BYTES = 64 * 1024 * 1024
+_TOKEN_PROTOCOL = "base64url.bearer.authorization.k8s.io."  # noqa: S105 - a protocol's name
+# Belong to one connection or to the conversation with this server; never passed on.
+_HOP_BY_HOP = frozenset(
+    {"connection", "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade", "host"}
+    | {"content-length", "authorization", "cookie", "expect"}
+)
+_PRIVATE_PREFIXES = ("impersonate-", "x-remote-")
+_UPGRADE_FIELDS = ("upgrade", "sec-websocket-key", "sec-websocket-version", "sec-websocket-extensions")
+_MAX_ERROR_TEXT = 4096
+
+
+class Upstream(Protocol):
+    """Where a request goes, and how errors name it."""
+
+    @property
+    def transport(self) -> Transport: ...
+
+    @property
+    def url(self) -> str: ...
+
+
+def forwarded_headers(headers: Headers) -> list[tuple[str, str]]:
+    return [
+        (name, value)
+        for name, value in headers
+        if name not in _HOP_BY_HOP and not name.startswith((*_PRIVATE_PREFIXES, "sec-websocket-"))
+    ]
+
+
+async def forward_upgrade(context: RequestContext, upstream: Upstream, target: str) -> Reply:
+    """Repeat the upgrade upstream and join the two connections; the handshake's answer passes unchanged.
+
+    Raises:
+        StatusError: 400, the request is no upgrade; else what the upstream server answered.
+
+    """
+    request = context.request
+    if not request.headers.get("upgrade"):
+        raise bad_request("Upgrade request required")
+    fields = forwarded_headers(request.headers)
+    fields += [(name, request.headers.get(name)) for name in _UPGRADE_FIELDS if name in request.headers]
+    fields.append(("connection", "Upgrade"))
+    protocols = [name for name in request.websocket_protocols if not name.startswith(_TOKEN_PROTOCOL)]
+    if protocols:
+        fields.append(("sec-websocket-protocol", ", ".join(protocols)))
+    try:
+        answer, far = await upstream.transport.upgrade(request.method, target, headers=fields)
+    except UpgradeRefusedError as error:
+        raise answered(error.response.status, error.response.body) from error
+    except (TransportError, TimeoutError, OSError) as error:
+        raise unreachable(upstream, target, error) from error
+    kept = [(name, value) for name, value in answer if name not in _HOP_BY_HOP or name == "upgrade"]
+    kept.append(("connection", "Upgrade"))
+
+    async def serve(near: RawStream) -> None:
+        await join(near, far)
+
+    return UpgradeResponse(serve, kept)
+
+
+async def join(near: RawStream, far: RawStream) -> None:
+    """Copy both ways until either side ends, then close both."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(_copy(near, far), name="to upstream")
+            group.create_task(_copy(far, near), name="from upstream")
+    except* _EndError:
+        pass
+    finally:
+        await far.close()
+        await near.close()
+
+
+class _EndError(SextantError):
+    """One direction has ended: ends the other as well."""
+
+
+async def _copy(source: RawStream, sink: RawStream) -> None:
+    with contextlib.suppress(TransportError, ConnectionError):
+        while data := await source.read():
+            await sink.write(data)
+    raise _EndError
+
+
+async def forward(context: RequestContext, upstream: Upstream, target: str, *, checked: bool = False) -> Reply:
+    """Repeat a request upstream and stream the reply. ``checked``: a failure becomes a Status instead of passing as it is.
+
+    Raises:
+        StatusError: the upstream server cannot be reached, or ``checked`` and it failed.
+
+    """
+    request = context.request
+    body = await read_body(context, MAX_PROXIED_BODY_BYTES)
+    try:
+        stream = await upstream.transport.stream(
+            request.method,
+            target,
+            headers=forwarded_headers(request.headers),
+            body=body,
+            timeout_seconds=HEAD_TIMEOUT_SECONDS,
+        )
+    except (TransportError, TimeoutError, OSError) as error:
+        raise unreachable(upstream, target, error) from error
+    if checked and stream.status >= 400:
+        raise answered(stream.status, await _error_text(stream))
+    headers = [(name, value) for name, value in stream.headers if name not in _HOP_BY_HOP]
+    return Response(stream.status, headers, _pieces(stream))
+
+
+async def forward_page(context: RequestContext, upstream: Upstream, target: str, prefix: str) -> Reply:
+    """Repeat a request upstream; redirects and links of HTML pages lead back through the proxy path ``prefix``."""
+    reply = await forward(context, upstream, target)
+    assert isinstance(reply, Response)
+    hosts = frozenset({urlsplit(upstream.url).netloc, context.request.headers.get("host")})
+    links = ProxiedLinks(prefix, hosts)
+    reply.headers = [(key, links.rewritten(value) if key == "location" else value) for key, value in reply.headers]
+    headers = dict(reply.headers)
+    is_page = headers.get("content-type", "").partition(";")[0].strip() == "text/html"
+    if is_page and "location" not in headers and not isinstance(reply.body, bytes):
+        await _rewrite_page(reply, links, headers.get("content-encoding", ""))
+    return reply
+
+
+async def _rewrite_page(reply: Response, links: ProxiedLinks, encoding: str) -> None:
+    """Rewrite a page in place; one that is too large, or packed in an unknown way, passes as it is."""
+    assert not isinstance(reply.body, bytes)
+    source = aiter(reply.body)
+    body = b""
+    async for piece in source:
+        body += piece
+        if len(body) > MAX_PAGE_BYTES:
+            reply.body = _then(body, source)
+            return
+    page = unzipped(body) if encoding == "gzip" else body if not encoding else None
+    reply.body = body if page is None else links.page(page)
+    if page is not None:
+        reply.headers = [(key, value) for key, value in reply.headers if key != "content-encoding"]
+
+
+async def _then(first: bytes, rest: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    yield first
+    async for piece in rest:
+        yield piece
+
+
+async def _pieces(stream: ClientStream) -> AsyncIterator[bytes]:
+    try:
+        while piece := await stream.read():
+            yield piece
+    finally:
+        await stream.close()
+
+
+async def _error_text(stream: ClientStream) -> bytes:
+    text = b""
+    try:
+        while len(text) < _MAX_ERROR_TEXT and (piece := await stream.read()):
+            text += piece
+    finally:
+        await stream.close()
+    return text[:_MAX_ERROR_TEXT]
+
+
+def answered(code: int, body: bytes) -> StatusError:
+    """What a kubelet answered, as a Status of our own."""
+    text = body.decode(errors="replace").strip() or f"the server responded with the status code {code}"
+    if code == 400:
+        return bad_request(text)
+    reasons = {401: "Unauthorized", 403: "Forbidden", 404: "NotFound", 405: "MethodNotAllowed", 429: "TooManyRequests"}
+    if code in reasons:
+        return failure(code, reasons[code], text)
+    return failure(max(code, 500), "InternalError", text)
+
+
+def unreachable(upstream: Upstream, target: str, error: Exception) -> StatusError:
+    path = target.partition("?")[0]
+    return internal(f'error dialing backend: Get "{upstream.url}{path}": {str(error) or type(error).__name__}')

@@ -1,0 +1,221 @@
+"""Request bodies: from JSON or YAML bytes to a document of the expected kind, with Kubernetes' refusals and warnings."""
+
+from typing import Any
+
+import orjson
+
+from sextant.apimachinery import field, status
+from sextant.apimachinery.field import quote
+from sextant.apimachinery.gvk import GroupKind, format_api_version, parse_api_version
+from sextant.apimachinery.schema import DecodeError, NestingError, Schema
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.protobuf import MEDIA_TYPE, ProtobufError, decode_envelope
+from sextant.foundation import jsonio, yamlio
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import BodyTooLargeError
+
+MAX_BODY_BYTES = 3 * 1024 * 1024
+JSON_TYPES = ("application/json",)
+YAML_TYPES = ("application/yaml",)
+PROTOBUF_TYPES = (MEDIA_TYPE,)
+ACCEPTED_TYPES = (*JSON_TYPES, *YAML_TYPES, *PROTOBUF_TYPES)
+# A body may have more unknown fields than anybody reads.
+MAX_COMPLAINTS = 100
+_SHOWN_BYTES = 30
+_DIRECTIVES = ("Ignore", "Warn", "Strict", "")
+_VERSION_KIND = (
+    'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; Kind string "json:\\"kind,omitempty\\"" }'
+)
+
+
+async def read_body(ctx: RequestContext, limit: int = MAX_BODY_BYTES) -> bytes:
+    """The request's body.
+
+    Raises:
+        StatusError: 413, it is larger than ``limit``.
+
+    """
+    try:
+        return await ctx.request.body(limit)
+    except BodyTooLargeError as exc:
+        raise status.request_entity_too_large(f"limit is {limit}") from exc
+
+
+def content_type(ctx: RequestContext) -> str:
+    """The body's media type without parameters, "application/json" where the client does not say."""
+    return ctx.request.headers.get("content-type").partition(";")[0].strip().lower() or JSON_TYPES[0]
+
+
+def parse(body: bytes, media_type: str, accepted: tuple[str, ...] = ACCEPTED_TYPES) -> tuple[Any, list[str]]:
+    """The document and the paths of its duplicate fields.
+
+    Raises:
+        StatusError: 415 for another media type, 400 for text that is not JSON or YAML.
+
+    """
+    if media_type in JSON_TYPES:
+        if not body.strip():
+            raise status.bad_request("couldn't get version/kind; json parse error: unexpected end of JSON input")
+        try:
+            return jsonio.loads_strict(body)
+        except jsonio.JSONError as exc:
+            raise status.bad_request(f"couldn't get version/kind; json parse error: {exc}") from exc
+    if media_type in YAML_TYPES:
+        duplicates: list[str] = []
+        try:
+            return yamlio.load(body, duplicates), duplicates
+        except yamlio.YAMLError as exc:
+            raise status.bad_request(f"error converting YAML to JSON: {exc}") from exc
+    if media_type in PROTOBUF_TYPES:
+        try:
+            return decode_envelope(body), []
+        except ProtobufError as exc:
+            raise status.bad_request(f"couldn't get version/kind; protobuf error: {exc}") from exc
+    raise status.unsupported_media_type(accepted=accepted)
+
+
+async def read_object(ctx: RequestContext, api_version: str, kind: str) -> JSONObject:
+    """The body as an object of a fixed kind that has no registered resource: options, Scale, reviews.
+
+    Raises:
+        StatusError: 400, 413 or 415.
+
+    """
+    document, _ = parse(await read_body(ctx), content_type(ctx))
+    return expect_kind(document, api_version, kind, default=True)
+
+
+async def read_resource(ctx: RequestContext, registered: RegisteredResource) -> JSONObject:
+    """The body as an object of a resource: decoded, its unknown fields gone, complaints raised or turned into warnings."""
+    resource, body = registered.resource, await read_body(ctx)
+    try:
+        document, duplicates = parse(body, content_type(ctx))
+        obj = expect_kind(document, resource.api_version, resource.kind, default=registered.typed)
+    except status.StatusError as exc:
+        if not str(exc).startswith("couldn't get version/kind"):
+            raise
+        text = f"the object provided is unrecognized (must be of type {resource.kind}): {exc} ({_beginning(body)})"
+        raise status.bad_request(text) from exc
+    complaints = [f'duplicate field "{path}"' for path in duplicates]
+    prefix = f"{resource.kind} in version {quote(resource.version)} cannot be handled as a {resource.kind}: "
+    unknown, errors = clean(obj, registered)
+    if errors:
+        raise status.bad_request(prefix + errors[0].message)
+    complain(ctx, [*(f'unknown field "{path}"' for path in unknown), *complaints], prefix)
+    return obj
+
+
+def clean(obj: JSONObject, registered: RegisteredResource) -> tuple[list[str], list[DecodeError]]:
+    """Bring a document into its kind's shape in place; the unknown fields removed, and the values of wrong types.
+
+    Raises:
+        StatusError: 400, it is nested too deeply.
+
+    """
+    schema = registered.schema()
+    if schema is None:
+        return [], []
+    try:
+        if registered.typed:
+            return schema.decode(obj)
+        return _clean_custom(obj, schema)
+    except NestingError as exc:
+        raise status.bad_request(str(exc)) from exc
+
+
+def _clean_custom(obj: JSONObject, schema: Schema) -> tuple[list[str], list[DecodeError]]:
+    metadata = schema.properties.get("metadata")
+    errors: list[DecodeError] = []
+    unknown: list[str] = []
+    if metadata is not None and metadata.properties:
+        unknown, errors = metadata.decode(obj.get("metadata", {}))
+    return [*(f"metadata.{path}" for path in unknown), *schema.prune(obj)], errors
+
+
+def complain(ctx: RequestContext, complaints: list[str], prefix: str = "") -> None:
+    """Act on unknown and duplicate fields as the ``fieldValidation`` parameter says; Warn is the default.
+
+    Raises:
+        StatusError: 400 under Strict, 422 for a directive that does not exist.
+
+    """
+    directive = ctx.param("fieldValidation")
+    if directive not in _DIRECTIVES:
+        error = field.not_supported("fieldValidation", directive, ["", "Ignore", "Strict", "Warn"])
+        raise status.invalid(GroupKind("meta.k8s.io", "CreateOptions"), "", [error])
+    if not complaints or directive == "Ignore":
+        return
+    if directive == "Strict":
+        raise status.bad_request(f"{prefix}strict decoding error: {', '.join(complaints[:MAX_COMPLAINTS])}")
+    for text in complaints[:MAX_COMPLAINTS]:
+        ctx.warn(text)
+
+
+def expect_kind(document: Any, api_version: str, kind: str, *, default: bool) -> JSONObject:
+    """Check a document's own kind against the expected one; ``default``: absent fields count as right.
+
+    Raises:
+        StatusError: 400.
+
+    """
+    if not isinstance(document, dict):
+        word = {list: "array", str: "string", bool: "bool"}.get(type(document), "number")
+        raise status.bad_request(
+            f"couldn't get version/kind; json parse error: json: cannot unmarshal {word} into Go value of type {_VERSION_KIND}"
+        )
+    own_version, own_kind = document.get("apiVersion"), document.get("kind")
+    for name, value in (("apiVersion", own_version), ("kind", own_kind)):
+        if value is not None and not isinstance(value, str):
+            raise status.bad_request(f"couldn't get version/kind; json parse error: {name} must be a string")
+    if not default and not own_kind:
+        raise status.bad_request(f"Object 'Kind' is missing in '{_summary(document)}'")
+    if not default and not own_version:
+        raise status.bad_request(f"Object 'apiVersion' is missing in '{_summary(document)}'")
+    group, version = parse_api_version(api_version)
+    if own_version and own_version != api_version:
+        raise status.bad_request(
+            f"the API version in the data ({own_version}) does not match the expected API version "
+            f"({format_api_version(group, version)})"
+        )
+    if own_kind and own_kind != kind:
+        raise status.bad_request(
+            f"{own_kind} in version {quote(version)} cannot be handled as a {kind}: converting ({own_version or api_version}."
+            f"{own_kind}) to ({api_version}.{kind}): unknown conversion"
+        )
+    metadata = document.get("metadata")
+    if metadata is not None and not isinstance(metadata, dict):
+        raise status.bad_request(
+            f"{kind} in version {quote(version)} cannot be handled as a {kind}: json: cannot unmarshal "
+            f"{_go_word(metadata)} into Go struct field {kind}.metadata of type v1.ObjectMeta"
+        )
+    # In the order in which people expect to read it back.
+    return {
+        "apiVersion": api_version,
+        "kind": kind,
+        **{k: v for k, v in document.items() if k not in {"apiVersion", "kind"}},
+    }
+
+
+def manager_of(ctx: RequestContext) -> str:
+    """Who is recorded as the manager of the fields of a write: the parameter, else the program's name."""
+    named = ctx.param("fieldManager")
+    if named:
+        return named
+    return ctx.request.headers.get("user-agent").partition("/")[0][:128] or "unknown"
+
+
+def _beginning(body: bytes) -> str:
+    """The first bytes of a body, as they are where they look like JSON."""
+    if not body:
+        return "<empty>"
+    start = body[:_SHOWN_BYTES]
+    return (start.decode(errors="replace") if body[:1] == b"{" else start.hex()) + " ..." * (len(body) > _SHOWN_BYTES)
+
+
+def _go_word(value: Any) -> str:
+    return {str: "string", bool: "bool", list: "array"}.get(type(value), "number")
+
+
+def _summary(document: JSONObject) -> str:
+    return orjson.dumps(document)[:100].decode(errors="replace")

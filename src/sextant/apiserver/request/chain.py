@@ -1,0 +1,163 @@
+"""The way of a request: take apart, authenticate, authorize, dispatch, and dress the reply.
+
+Every failure leaves as a Status; nothing a handler raises reaches the transport.
+"""
+
+import asyncio
+import contextlib
+import logging
+import uuid
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from sextant.apimachinery import status
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.request.authorization import Authorizer, attributes_of, refusal
+from sextant.apiserver.request.context import ApiHandler, RequestContext
+from sextant.apiserver.request.negotiation import compress, status_reply
+from sextant.apiserver.request.path import RequestInfo, resolve
+from sextant.apiserver.request.user import ANONYMOUS, Authenticator, UserInfo
+from sextant.foundation.clock import Clock
+from sextant.store.engine import StoreError
+from sextant.wire.http.messages import BodyReadError, Reply, Request, Response
+
+REQUEST_TIMEOUT_SECONDS = 60.0
+# Verbs and subresources that may last: they have limits of their own.
+_LONG_VERBS = frozenset({"watch", "proxy"})
+_LONG_SUBRESOURCES = frozenset({"log", "exec", "attach", "portforward", "proxy"})
+# Paths that answer whoever asks: probes have no credentials.
+ALWAYS_ALLOWED = frozenset({"/livez", "/readyz", "/healthz"})
+
+_WITH_BODIES = frozenset({"POST", "PUT", "PATCH", "DELETE"})
+_HEARING_BYTES, _HEARING_SECONDS = 3 * 1024 * 1024, 1.0
+
+logger = logging.getLogger("sextant.apiserver.request.chain")
+
+
+@dataclass(slots=True)
+class RequestStats:
+    """Counts for /metrics: requests by (verb, resource, code)."""
+
+    requests: dict[tuple[str, str, int], int] = field(default_factory=dict)
+
+    def count(self, info: RequestInfo, code: int) -> None:
+        key = (info.verb, info.group_resource if info.is_resource else "", code)
+        self.requests[key] = self.requests.get(key, 0) + 1
+
+
+class HandlerChain:
+    """The server's handler. ``middlewares`` of the routes stand between authentication and authorization."""
+
+    def __init__(
+        self,
+        dispatch: ApiHandler,
+        *,
+        authenticators: list[Authenticator],
+        authorizer: Authorizer,
+        clock: Clock,
+        allow_anonymous: bool = True,
+    ) -> None:
+        self.authenticators = authenticators
+        self.authorizer = authorizer
+        self.stats = RequestStats()
+        self._dispatch = dispatch
+        self._clock = clock
+        self._allow_anonymous = allow_anonymous
+        self._inner: ApiHandler = self._authorized
+
+    def wrap(self, middlewares: list[Callable[[ApiHandler], ApiHandler]]) -> None:
+        """Put middlewares around authorization, the first one outermost."""
+        handler: ApiHandler = self._authorized
+        for middleware in reversed(middlewares):
+            handler = middleware(handler)
+        self._inner = handler
+
+    async def __call__(self, request: Request) -> Reply:
+        ctx = self._context(request)
+        try:
+            reply = await self._limited(ctx)
+        except StatusError as exc:
+            await _hear_out(request)
+            reply = status_reply(ctx, exc)
+        except StoreError as exc:
+            logger.warning("the store refused method=%s path=%s error=%s", request.method, request.path, exc)
+            reply = status_reply(ctx, status.internal(str(exc)))
+        except Exception:
+            logger.exception("request failed method=%s path=%s audit=%s", request.method, request.path, ctx.audit_id)
+            reply = status_reply(ctx, status.internal("the server could not complete the request"))
+        self._dress(ctx, reply)
+        return reply
+
+    def _context(self, request: Request) -> RequestContext:
+        query = request.query() if request.raw_query else {}
+        audit_id = request.headers.get("audit-id") or str(uuid.uuid4())
+        info = resolve(request.method, request.path, query)
+        return RequestContext(request, info, query, ANONYMOUS, audit_id, self._clock)
+
+    async def _limited(self, ctx: RequestContext) -> Reply:
+        long = ctx.info.verb in _LONG_VERBS or ctx.info.subresource in _LONG_SUBRESOURCES
+        if long:
+            return await self._authenticated(ctx)
+        try:
+            async with asyncio.timeout(REQUEST_TIMEOUT_SECONDS):
+                return await self._authenticated(ctx)
+        except TimeoutError as exc:
+            raise status.timeout("request did not complete within the allotted timeout") from exc
+
+    async def _authenticated(self, ctx: RequestContext) -> Reply:
+        ctx.user = await self.authenticate(ctx.request)
+        return await self._inner(ctx)
+
+    async def authenticate(self, request: Request) -> UserInfo:
+        """Who the request comes from.
+
+        Raises:
+            StatusError: 401.
+
+        """
+        for authenticator in self.authenticators:
+            user = await authenticator.authenticate(request)
+            if user is not None:
+                return user
+        if not self._allow_anonymous:
+            raise status.unauthorized("Unauthorized")
+        return ANONYMOUS
+
+    async def _authorized(self, ctx: RequestContext) -> Reply:
+        info = ctx.info
+        if info.path not in ALWAYS_ALLOWED and not info.path.startswith(("/livez/", "/readyz/", "/healthz/")):
+            decision = await self.authorizer.authorize(attributes_of(ctx))
+            if not decision.allowed:
+                raise refusal(attributes_of(ctx), decision.reason)
+        return await self._dispatch(ctx)
+
+    def _dress(self, ctx: RequestContext, reply: Reply) -> None:
+        headers = reply.headers
+        headers.append(("audit-id", ctx.audit_id))
+        if not any(name.lower() == "cache-control" for name, _ in headers):
+            headers.append(("cache-control", "no-cache, private"))
+        headers.extend(("warning", f'299 - "{_quoted(text)}"') for text in ctx.warnings)
+        if isinstance(reply, Response):
+            compress(reply, ctx.request.headers)
+            self.stats.count(ctx.info, reply.status)
+        else:
+            self.stats.count(ctx.info, 200)
+
+
+async def _hear_out(request: Request) -> None:
+    """Let a client finish its body before it is refused: curl, while it still sends, takes an answer for a broken stream."""
+    if request.method not in _WITH_BODIES:
+        return
+    heard = 0
+    with contextlib.suppress(TimeoutError, BodyReadError):
+        async with asyncio.timeout(_HEARING_SECONDS):
+            async for piece in request.body_stream:
+                heard += len(piece)
+                if heard > _HEARING_BYTES:
+                    return
+
+
+def _quoted(text: str) -> str:
+    """A header's quoted string: no control characters, quotes and backslashes escaped."""
+    clean = "".join(char if char.isprintable() else " " for char in text)
+    return clean.replace("\\", "\\\\").replace('"', '\\"').encode("latin-1", "replace").decode("latin-1")

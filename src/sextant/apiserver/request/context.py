@@ -1,0 +1,40 @@
+"""What passes along the handler chain."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+
+from sextant.apiserver.request.path import RequestInfo
+from sextant.apiserver.request.user import UserInfo
+from sextant.foundation.clock import Clock
+from sextant.wire.http.messages import Reply, Request
+
+# Of one reply. Each becomes a header, and looking for one among them costs time: a body decides how many there are.
+MAX_WARNINGS = 32
+
+MAX_WARNING_LENGTH = 1024
+
+
+@dataclass(slots=True)
+class RequestContext:
+    """One request on its way through the chain. ``warnings`` become Warning headers of the reply."""
+
+    request: Request
+    info: RequestInfo
+    query: dict[str, list[str]]
+    user: UserInfo
+    audit_id: str
+    clock: Clock
+    warnings: list[str] = field(default_factory=list)
+
+    def param(self, name: str, default: str = "") -> str:
+        """The first value of a query parameter."""
+        values = self.query.get(name)
+        return values[0] if values else default
+
+    def warn(self, text: str) -> None:
+        """Add a warning once; more than a reply's headers can carry are dropped."""
+        if len(self.warnings) < MAX_WARNINGS and text not in self.warnings:
+            self.warnings.append(text[:MAX_WARNING_LENGTH])
+
+
+ApiHandler = Callable[[RequestContext], Awaitable[Reply]]

@@ -1,0 +1,57 @@
+"""Replies of the edges: JSON documents, and the choice of a media type for documents that have several."""
+
+import hashlib
+from collections.abc import Sequence
+from typing import Any
+
+import orjson
+
+from sextant.apimachinery.status import not_acceptable
+from sextant.apiserver.request.negotiation import MediaRange, parse_accept
+from sextant.wire.http.messages import Request, Response
+
+JSON = "application/json"
+
+
+def json_reply(document: Any, status: int = 200) -> Response:
+    return bytes_reply(orjson.dumps(document), JSON, status)
+
+
+def bytes_reply(body: bytes, media_type: str, status: int = 200) -> Response:
+    return Response(status, [("Content-Type", media_type), ("Content-Length", str(len(body)))], body)
+
+
+def etag_of(body: bytes) -> str:
+    return '"' + hashlib.sha256(body).hexdigest().upper() + '"'
+
+
+def cached_reply(request: Request, body: bytes, media_type: str, etag: str) -> Response:
+    """The document, or 304 when the client has it already."""
+    headers = [("ETag", etag), ("Vary", "Accept")]
+    if etag in (part.strip() for part in request.headers.get("if-none-match").split(",")):
+        return Response(304, headers)
+    return Response(200, [("Content-Type", media_type), *headers, ("Content-Length", str(len(body)))], body)
+
+
+def accepted(header: str) -> list[MediaRange]:
+    """Return the clauses of an Accept header, the most wanted first; an absent header accepts everything."""
+    clauses = parse_accept(header)
+    return [clause for clause in clauses if clause.quality > 0] if clauses else [MediaRange("*/*")]
+
+
+def choose(header: str, offered: Sequence[str]) -> str:
+    """The first of the offered plain media types that the header accepts.
+
+    Raises:
+        StatusError: 406, none of them is.
+
+    """
+    for clause in accepted(header):
+        for media_type in offered:
+            if _covers(clause.type, media_type):
+                return media_type
+    raise not_acceptable(accepted=offered)
+
+
+def _covers(wanted: str, media_type: str) -> bool:
+    return wanted in {"*/*", media_type} or (wanted.endswith("/*") and media_type.startswith(wanted[:-1]))

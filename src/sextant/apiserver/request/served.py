@@ -1,0 +1,104 @@
+"""What is served right now, in discovery's order: the registered resources and those that only answer."""
+
+import base64
+import hashlib
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from sextant.api.kinds import Resource, Subresource, catalog
+from sextant.apimachinery.gvk import format_api_version, version_priority_key
+from sextant.apiserver.objects.resources import RegistryEvent, ResourceRegistry
+from sextant.apiserver.request.routes import Routes
+
+
+@dataclass(frozen=True, slots=True)
+class ServedVersion:
+    group: str
+    version: str
+    resources: tuple[Resource, ...]
+
+    @property
+    def api_version(self) -> str:
+        return format_api_version(self.group, self.version)
+
+
+@dataclass(frozen=True, slots=True)
+class ServedGroup:
+    """A group with its versions, the preferred one first."""
+
+    name: str
+    versions: tuple[ServedVersion, ...]
+
+
+class ServedResources:
+    """A snapshot of the registry, made again only after it changed. ``generation`` counts the changes."""
+
+    def __init__(self, registry: ResourceRegistry, routes: Routes) -> None:
+        self._registry = registry
+        self._routes = routes
+        self._groups: tuple[ServedGroup, ...] | None = None
+        self.generation = 0
+        registry.subscribe(self._changed)
+
+    def _changed(self, _event: RegistryEvent) -> None:
+        self._groups = None
+        self.generation += 1
+
+    def groups(self) -> tuple[ServedGroup, ...]:
+        """All groups: the core group, then the built-in ones in their fixed order, then custom ones by name."""
+        if self._groups is None:
+            self._groups = _grouped(self._resources())
+        return self._groups
+
+    def group(self, name: str) -> ServedGroup | None:
+        return next((group for group in self.groups() if group.name == name), None)
+
+    def version(self, group: str, version: str) -> ServedVersion | None:
+        found = self.group(group)
+        return next((entry for entry in found.versions if entry.version == version), None) if found else None
+
+    def subresources(self, resource: Resource) -> list[Subresource]:
+        """The subresources of ``resource``."""
+        return sorted(resource.subresources, key=lambda entry: entry.name)
+
+    def storage_version_hash(self, resource: Resource) -> str:
+        """The mark by which clients notice a change of the storage version; "" for what is not stored."""
+        if not resource.persistent:
+            return ""
+        stored = _storage_resource(self._registry, resource)
+        path = f"{stored.group}/{stored.version}/{stored.kind}"
+        return base64.b64encode(hashlib.sha256(path.encode()).digest()[:8]).decode()
+
+    def _resources(self) -> Iterable[Resource]:
+        found = {entry.key: entry.resource for entry in self._registry.all()}
+        for resource in catalog().resources():
+            if (resource.group, resource.plural) in self._routes.resources:
+                found.setdefault((resource.group, resource.version, resource.plural), resource)
+        return found.values()
+
+
+def _storage_resource(registry: ResourceRegistry, resource: Resource) -> Resource:
+    built_in = catalog().by_gvr(resource.group, resource.version, resource.plural)
+    if built_in is not None:
+        return catalog().storage_of(built_in)
+    for entry in registry.all():
+        other = entry.resource
+        if (other.group, other.plural) == (resource.group, resource.plural) and other.storage:
+            return other
+    return resource
+
+
+def _grouped(resources: Iterable[Resource]) -> tuple[ServedGroup, ...]:
+    versions: dict[str, dict[str, list[Resource]]] = {}
+    for resource in resources:
+        versions.setdefault(resource.group, {}).setdefault(resource.version, []).append(resource)
+    order = {group.name: index for index, group in enumerate(catalog().groups())}
+    names = sorted(versions, key=lambda name: (order.get(name, len(order)), name))
+    return tuple(ServedGroup(name, _versions(name, versions[name])) for name in names)
+
+
+def _versions(group: str, versions: dict[str, list[Resource]]) -> tuple[ServedVersion, ...]:
+    return tuple(
+        ServedVersion(group, version, tuple(sorted(versions[version], key=lambda resource: resource.plural)))
+        for version in sorted(versions, key=version_priority_key)
+    )

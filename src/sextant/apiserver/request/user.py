@@ -1,0 +1,34 @@
+"""Who a request comes from."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from sextant.wire.http.messages import Request
+
+
+@dataclass(frozen=True, slots=True)
+class UserInfo:
+    """An authenticated user."""
+
+    name: str
+    uid: str = ""
+    groups: tuple[str, ...] = ()
+    extra: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+
+
+ANONYMOUS = UserInfo("system:anonymous", groups=("system:unauthenticated",))
+
+# Who the server itself is when it writes (bootstrap objects, allocators).
+LOOPBACK = UserInfo("system:apiserver", groups=("system:masters", "system:authenticated"))
+
+
+class Authenticator(Protocol):
+    async def authenticate(self, request: Request) -> UserInfo | None:
+        """The user behind the request, or None when it carries no credentials of this kind.
+
+        Raises:
+            StatusError: 401, the request carries credentials of this kind and they are bad.
+
+        """
+        ...
