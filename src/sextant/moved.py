@@ -62,10 +62,72 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.runtime.oci.reference": "sextant.images.oci.reference",
     "sextant.runtime.registry": "sextant.images.remote.client",
     # node, runtime
+    "sextant.node.actions": "sextant.node.pod.actions",
+    "sextant.node.admission": "sextant.node.pod.admission",
+    "sextant.node.containers": "sextant.node.lifecycle.containers",
+    "sextant.node.containerstatus": "sextant.node.pod.containerstatus",
+    "sextant.node.criconfig": "sextant.node.pod.criconfig",
+    "sextant.node.ending": "sextant.node.lifecycle.ending",
+    "sextant.node.environment": "sextant.node.pod.environment",
+    "sextant.node.forwarder": "sextant.node.net.forwarder",
+    "sextant.node.handlers": "sextant.node.lifecycle.handlers",
+    "sextant.node.hooks": "sextant.node.lifecycle.hooks",
+    "sextant.node.hostsfile": "sextant.node.pod.hostsfile",
+    "sextant.node.housekeeping": "sextant.node.cleanup.sweep",
+    "sextant.node.imagegc": "sextant.node.cleanup.imagegc",
+    "sextant.node.images": "sextant.node.lifecycle.images",
+    "sextant.node.logreader": "sextant.node.logs.reader",
+    "sextant.node.logrotation": "sextant.node.logs.rotation",
+    "sextant.node.network": "sextant.node.net.network",
+    "sextant.node.objects": "sextant.node.volumes.objects",
+    "sextant.node.observed": "sextant.node.pod.observed",
+    "sextant.node.podcgroup": "sextant.node.lifecycle.cgroup",
+    "sextant.node.podlogs": "sextant.node.kubeletapi.podlogs",
+    "sextant.node.podservices": "sextant.node.lifecycle.shared",
+    "sextant.node.podspec": "sextant.node.pod.spec",
+    "sextant.node.podworker": "sextant.node.lifecycle.worker",
+    "sextant.node.portforward": "sextant.node.kubeletapi.portforward",
+    "sextant.node.probes": "sextant.node.lifecycle.probes",
+    "sextant.node.pullsecrets": "sextant.node.pod.pullsecrets",
+    "sextant.node.registration": "sextant.node.machine.registration",
+    "sextant.node.requesterror": "sextant.node.kubeletapi.requesterror",
+    "sextant.node.resources": "sextant.node.pod.resources",
+    "sextant.node.server": "sextant.node.kubeletapi.server",
+    "sextant.node.spdycommand": "sextant.node.kubeletapi.spdycommand",
+    "sextant.node.stats": "sextant.node.usage.stats",
+    "sextant.node.status": "sextant.node.pod.status",
+    "sextant.node.statuskeeper": "sextant.node.machine.heartbeat",
+    "sextant.node.statuswriter": "sextant.node.lifecycle.reporting",
+    "sextant.node.streaming": "sextant.node.kubeletapi.streaming",
+    "sextant.node.terminationlog": "sextant.node.logs.termination",
+    "sextant.node.tokens": "sextant.node.volumes.tokens",
+    "sextant.runtime.archive": "sextant.runtime.image.archive",
+    "sextant.runtime.containers": "sextant.runtime.pods.containers",
+    "sextant.runtime.descriptors": "sextant.runtime.system.descriptors",
+    "sextant.runtime.events": "sextant.runtime.pods.events",
+    "sextant.runtime.execs": "sextant.runtime.pods.execs",
+    "sextant.runtime.images": "sextant.runtime.image.store",
+    "sextant.runtime.keyed": "sextant.runtime.system.keyed",
+    "sextant.runtime.monitor_link": "sextant.runtime.tasks.monitor_link",
+    "sextant.runtime.mounts": "sextant.runtime.system.mounts",
+    "sextant.runtime.probe": "sextant.runtime.system.probe",
+    "sextant.runtime.records": "sextant.runtime.system.records",
+    "sextant.runtime.runc": "sextant.runtime.tasks.runc",
+    "sextant.runtime.sandboxes": "sextant.runtime.pods.sandboxes",
+    "sextant.runtime.snapshots": "sextant.runtime.image.snapshots",
+    "sextant.runtime.state": "sextant.runtime.pods.state",
+    "sextant.runtime.transfer": "sextant.runtime.image.transfer",
     # store, wire
     "sextant.store.crc32c": "sextant.foundation.crc32c",
 }
 """Old name to new name; to several where a module was split."""
+
+RENAMED: dict[str, dict[str, str]] = {
+    "sextant.node.housekeeping": {"Housekeeper": "Sweeper"},
+    "sextant.node.statuskeeper": {"NodeStatusKeeper": "NodeHeartbeat"},
+    "sextant.runtime.sandboxes": {"Keeper": "SandboxContainers"},
+}
+"""Names that changed with the move, by the module's old name."""
 
 
 class MovedModules:
@@ -81,7 +143,8 @@ class MovedModules:
     def exec_module(self, module: ModuleType) -> None:
         places = MOVED[module.__name__]
         if isinstance(places, str):
-            sys.modules[module.__name__] = import_module(places)
+            sys.modules[module.__name__] = moved = import_module(places)
+            vars(moved).update({old: getattr(moved, new) for old, new in RENAMED.get(module.__name__, {}).items()})
             return
         for place in reversed(places):
             found = vars(import_module(place))

@@ -3,9 +3,8 @@
 from sextant.cli.cluster import GATEWAY, POD_BRIDGE, POD_CIDR, ClusterSettings
 from sextant.cli.layout import Layout
 from sextant.foundation.cgroups import DEFAULT_ROOT
-from sextant.node.agent import NodeConfig
-from sextant.node.network import NodeNetworkConfig
-from sextant.node.server import KubeletTLS
+from sextant.node.config import KubeletTLS, NodeConfig
+from sextant.node.net.network import NodeNetworkConfig
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.net.bridge import BridgeConfig
 

@@ -8,7 +8,7 @@ from sextant.cli.layout import Layout
 from sextant.cli.serve import run_loop
 from sextant.foundation.clock import SystemClock
 from sextant.node.cri import CRIClient, CRIError
-from sextant.node.shutdown import end_pods
+from sextant.node.lifecycle.shutdown import end_pods
 from sextant.wire.http.client import HttpClient
 
 logger = logging.getLogger("sextant.down")

@@ -5,8 +5,6 @@ All its knowledge is rebuilt from the API and the runtime's labels after a resta
 
 import logging
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 import orjson
@@ -20,63 +18,39 @@ from sextant.foundation.backoff import Backoff
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.component import Host
 from sextant.foundation.tasks import guard
-from sextant.node.admission import Rejection, admit
+from sextant.node.cleanup.localstorage import LocalStorageWatch
+from sextant.node.cleanup.sweep import Sweeper, orphan_pods
+from sextant.node.config import NodeConfig
 from sextant.node.cri import CRIClient, CRIError
-from sextant.node.housekeeping import Housekeeper, orphan_pods
-from sextant.node.images import ImageManager
-from sextant.node.localstorage import LocalStorageWatch
-from sextant.node.measures import NodeMeasures
-from sextant.node.network import NodeNetwork, NodeNetworkConfig
-from sextant.node.objects import ObjectStore
+from sextant.node.kubeletapi.server import KubeletServer
+from sextant.node.lifecycle.cgroup import PodCgroups
+from sextant.node.lifecycle.images import ImageManager
+from sextant.node.lifecycle.reporting import StatusWriter
+from sextant.node.lifecycle.shared import PodServices
+from sextant.node.lifecycle.worker import PodWorker
+from sextant.node.machine.heartbeat import NodeHeartbeat
+from sextant.node.machine.registration import NodeFacts, NodeRegistration
+from sextant.node.net.network import NodeNetwork
+from sextant.node.net.resolvconf import read_resolv_conf
 from sextant.node.operations import OperationCounts
-from sextant.node.podcgroup import PodCgroups
-from sextant.node.poddns import DNSSettings
-from sextant.node.podservices import PodServices
-from sextant.node.podworker import PodWorker
-from sextant.node.registration import NodeFacts, NodeRegistration
-from sextant.node.resolvconf import read_resolv_conf
-from sextant.node.server import KubeletServer, KubeletTLS
-from sextant.node.statuskeeper import NodeStatusKeeper
-from sextant.node.statuswriter import StatusWriter
+from sextant.node.pod.admission import Rejection, admit
+from sextant.node.pod.dns import DNSSettings
+from sextant.node.usage.measures import NodeMeasures
 from sextant.node.volumes.claims import persistent_directory
 from sextant.node.volumes.manager import VolumeManager
+from sextant.node.volumes.objects import ObjectStore
 from sextant.node.volumes.reclaim import VolumeReclaimer
 from sextant.wire.http.client import HttpClient
 from sextant.wire.limits import ClientLimits
 
 JSONObject = dict[str, Any]
 
+__all__ = ["NodeAgent", "NodeConfig"]
+
 RECONNECT_SECONDS = 1.0
 MAX_CRI_CALLS = 1024
 
 logger = logging.getLogger("sextant.node")
-
-
-@dataclass(frozen=True, slots=True)
-class NodeConfig:
-    """Settings of one node. ``tls`` is None only in tests: the kubelet API is then not served.
-
-    ``cgroup_root`` None leaves pods without a group of their own; their containers have limits all the same.
-    ``node_ip`` is what the Node gives as its address, for pods and whoever else reaches it; "" is ``address``, where the
-    kubelet API is served in any case.
-    """
-
-    name: str
-    data_dir: Path
-    cri_socket: Path
-    address: str = "127.0.0.1"
-    kubelet_port: int = 10250
-    tls: KubeletTLS | None = None
-    pod_cidr: str = "10.88.0.0/16"
-    network: NodeNetworkConfig = field(default_factory=NodeNetworkConfig)
-    log_root: Path = Path("/var/log/pods")
-    cgroup_root: Path | None = None
-    node_ip: str = ""
-
-    @property
-    def internal_ip(self) -> str:
-        """The address that others know the node by."""
-        return self.node_ip or self.address
 
 
 class NodeAgent:
@@ -114,10 +88,10 @@ class NodeAgent:
         self._services = self._pod_services(host, services_informer, str(runtime.get("runtimeName") or "unknown"))
         pods = self._pod_informer()
         self._network = NodeNetwork(self._config.network, services_informer, slices, self._config.name)
-        self._keeper = NodeStatusKeeper(
+        self._heartbeat = NodeHeartbeat(
             self._cri, self._registration, host.clock, lambda: self._network.problem if self._network else None
         )
-        await self._keeper.register(runtime)
+        await self._heartbeat.register(runtime)
         self._guard(self._registration.keep_lease, "lease")
         host.spawn(self._services.events.run(), name="events")
         host.spawn(self._services.statuses.run(), name="statuses")
@@ -133,10 +107,10 @@ class NodeAgent:
         await self._network.start(host)
         await self._serve(host)
         self._guard(self._follow_runtime, "pleg")
-        self._guard(self._keeper.run, "status")
+        self._guard(self._heartbeat.run, "status")
         storage = LocalStorageWatch(self._cri, self._services.volumes, self._config.log_root, self._pods, self._evict)
-        keeper = Housekeeper(self._services, self._pods, self._known_uids, self._cri, host.clock, storage)
-        self._guard(lambda: keeper.run(self._adopt_orphans), "housekeeping")
+        sweeper = Sweeper(self._services, self._pods, self._known_uids, self._cri, host.clock, storage)
+        self._guard(lambda: sweeper.run(self._adopt_orphans), "housekeeping")
         own = persistent_directory(self._config.data_dir)
         self._guard(VolumeReclaimer(self._client, self._config.name, own).run, "volumes")
 

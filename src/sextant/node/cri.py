@@ -12,8 +12,8 @@ from typing import Any, TypeVar
 import orjson
 
 from sextant.foundation.errors import SextantError
-from sextant.node.observed import Container, Observed, Sandbox, State
 from sextant.node.operations import OperationCounts
+from sextant.node.pod.observed import Container, Observed, Sandbox, State
 from sextant.wire.http.messages import ClientStream, Transport, TransportError
 
 JSONObject = dict[str, Any]

@@ -14,24 +14,24 @@ from sextant.foundation.programs import find_program
 from sextant.images.content import ContentStore
 from sextant.images.oci.platform import host_platform
 from sextant.runtime.config import RuntimeConfig
-from sextant.runtime.containers import ContainerService
 from sextant.runtime.cri.endpoint import Endpoint
 from sextant.runtime.cri.image_service import ImageService
 from sextant.runtime.cri.runtime_service import RuntimeService
 from sextant.runtime.cri.stats import StatsService
 from sextant.runtime.cri.streaming import StreamingServer
-from sextant.runtime.execs import ExecService
-from sextant.runtime.images import ImageStore
-from sextant.runtime.imagevolumes import owner_of
-from sextant.runtime.monitor_link import running_monitors
+from sextant.runtime.image.snapshots import Snapshotter
+from sextant.runtime.image.store import ImageStore
+from sextant.runtime.image.transfer import Transfer
+from sextant.runtime.image.volumes import owner_of
 from sextant.runtime.net.bridge import BridgeNetwork
-from sextant.runtime.probe import Findings, probe
-from sextant.runtime.records import RecordStore
-from sextant.runtime.runc import Runc
-from sextant.runtime.sandboxes import SandboxService, unmount_sandbox
-from sextant.runtime.snapshots import Snapshotter
-from sextant.runtime.state import READY, State
-from sextant.runtime.transfer import Transfer
+from sextant.runtime.pods.containers import ContainerService
+from sextant.runtime.pods.execs import ExecService
+from sextant.runtime.pods.sandboxes import SandboxService, unmount_sandbox
+from sextant.runtime.pods.state import READY, State
+from sextant.runtime.system.probe import Findings, probe
+from sextant.runtime.system.records import RecordStore
+from sextant.runtime.tasks.monitor_link import running_monitors
+from sextant.runtime.tasks.runc import Runc
 from sextant.wire.http.server import HttpServer, UnixListener
 
 logger = logging.getLogger("sextant.runtime")
@@ -97,7 +97,7 @@ class RuntimeServer:
             default_cgroup_parent=config.default_cgroup_parent,
             clock=clock,
         )
-        sandboxes.keeper = containers
+        sandboxes.containers = containers
         containers.run_in(host)
         execs = ExecService(state, containers, runc, clock)
         self._streaming = StreamingServer(config.stream_host, state, containers, execs, clock)

@@ -26,7 +26,7 @@ from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Component
 from sextant.foundation.lifecycle import running
 from sextant.node.agent import NodeAgent, NodeConfig
-from sextant.node.network import NodeNetworkConfig
+from sextant.node.net.network import NodeNetworkConfig
 from sextant.scheduler.server import Scheduler
 from sextant.store.local import local_engine
 from sextant.testing.fake_cri import FakeRuntime

@@ -19,7 +19,7 @@ from sextant.client.rest import DeleteOptions, RestClient
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.agent import NodeAgent, NodeConfig
-from sextant.node.network import NodeNetworkConfig
+from sextant.node.net.network import NodeNetworkConfig
 from sextant.store.local import local_engine
 from sextant.testing.fake_cri import FakeContainer, FakeRuntime
 from sextant.wire.http.inprocess import InProcessTransport

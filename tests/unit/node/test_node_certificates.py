@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from sextant.apimachinery.meta import rfc3339
-from sextant.node.podcertificates import REQUESTS
+from sextant.node.volumes.certificates import REQUESTS
 
 World = Any
 

@@ -8,11 +8,13 @@ import orjson
 import pytest
 
 from sextant.foundation.cgroups import UNLIMITED
-from sextant.node.actions import Start
-from sextant.node.admission import admit
-from sextant.node.containers import root_problem
+from sextant.node.cleanup.imagegc import Seen, to_remove
 from sextant.node.cri import CRIError
-from sextant.node.criconfig import (
+from sextant.node.lifecycle.cgroup import pod_limits
+from sextant.node.lifecycle.containers import root_problem
+from sextant.node.pod.actions import Start
+from sextant.node.pod.admission import admit
+from sextant.node.pod.criconfig import (
     DNSSettings,
     cgroup_parent,
     container_config,
@@ -21,11 +23,9 @@ from sextant.node.criconfig import (
     linux_resources,
     sandbox_config,
 )
-from sextant.node.hostsfile import hosts_text
-from sextant.node.imagegc import Seen, to_remove
-from sextant.node.podcgroup import pod_limits
-from sextant.node.pullsecrets import credentials_for, every_credential, repository_of
-from sextant.node.resources import pod_amounts
+from sextant.node.pod.hostsfile import hosts_text
+from sextant.node.pod.pullsecrets import credentials_for, every_credential, repository_of
+from sextant.node.pod.resources import pod_amounts
 
 DNS = DNSSettings("10.96.0.10", "cluster.local", ("8.8.8.8",), ("example.com",))
 GIB = 1 << 30

@@ -8,7 +8,7 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.forwarder import PortForwarder
+from sextant.node.net.forwarder import PortForwarder
 
 
 @pytest.fixture

@@ -8,13 +8,13 @@ import pytest
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.cadvisor import container_metrics
 from sextant.node.cri import CRIClient
-from sextant.node.kubeletmetrics import kubelet_metrics
+from sextant.node.kubeletapi.podlogs import PodLogs, log_options, why
+from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.node.operations import OperationCounts
-from sextant.node.podlogs import PodLogs, log_options, why
-from sextant.node.requesterror import RequestError
-from sextant.node.stats import NodeUsage, read_node_usage, resource_metrics, summary
+from sextant.node.usage.cadvisor import container_metrics
+from sextant.node.usage.kubeletmetrics import kubelet_metrics
+from sextant.node.usage.stats import NodeUsage, read_node_usage, resource_metrics, summary
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Response
 

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.housekeeping import orphan_pods, remove_strange_logs
-from sextant.node.network import NodeNetwork, NodeNetworkConfig
-from sextant.node.observed import Container, Observed, Sandbox, State
-from sextant.node.terminationlog import MAX_FILE_BYTES, TerminationMessages, message_file
+from sextant.node.cleanup.sweep import orphan_pods, remove_strange_logs
+from sextant.node.logs.termination import MAX_FILE_BYTES, TerminationMessages, message_file
+from sextant.node.net.network import NodeNetwork, NodeNetworkConfig
+from sextant.node.pod.observed import Container, Observed, Sandbox, State
 from sextant.node.volumes.manager import VolumeManager
 
 World = Any

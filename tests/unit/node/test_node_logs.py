@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.node.cri import CRIError
-from sextant.node.logreader import Follower, LogOptions, rotated_files, stream_log, tail_text
-from sextant.node.logrotation import LogRotator
+from sextant.node.logs.reader import Follower, LogOptions, rotated_files, stream_log, tail_text
+from sextant.node.logs.rotation import LogRotator
 
 STAMP = "2026-01-01T00:00:{:02d}.000000000Z"
 

@@ -7,8 +7,8 @@ import pytest
 
 from sextant.client import resources as r
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.node.handlers import UnsupportedHandlerError, attempt, port_number
-from sextant.node.probes import Verdict
+from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt, port_number
+from sextant.node.lifecycle.probes import Verdict
 from sextant.wire.grpc import GrpcServer, Health, Services, Serving
 from sextant.wire.http.server import TCPListener
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from sextant.node.cri import CRIClient
-from sextant.node.shutdown import end_pods
+from sextant.node.lifecycle.shutdown import end_pods
 from sextant.wire.http.client import HttpClient
 
 World = Any

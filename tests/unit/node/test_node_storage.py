@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from sextant.node.localstorage import disk_usage, excess
+from sextant.node.cleanup.localstorage import disk_usage, excess
 
 World = Any
 

@@ -10,8 +10,8 @@ import pytest
 from sextant.images.content import ContentStore
 from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from sextant.images.oci.platform import host_platform
-from sextant.runtime.archive import import_archive
 from sextant.runtime.errors import InvalidArgumentError
+from sextant.runtime.image.archive import import_archive
 
 NAME = "docker.io/library/app:1"
 

@@ -23,10 +23,10 @@ from sextant.images.remote.client import Credentials, Registry, is_loopback
 from sextant.images.remote.hosts import hosts_of
 from sextant.images.remote.http import proxy_for
 from sextant.runtime.errors import ImageError, NotFoundError, PermissionDeniedError, UnavailableError
-from sextant.runtime.images import ImageStore
-from sextant.runtime.records import RecordStore
-from sextant.runtime.snapshots import Snapshotter
-from sextant.runtime.transfer import Transfer
+from sextant.runtime.image.snapshots import Snapshotter
+from sextant.runtime.image.store import ImageStore
+from sextant.runtime.image.transfer import Transfer
+from sextant.runtime.system.records import RecordStore
 from sextant.wire.http.messages import Reply, Request, Response
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.server import HttpServer, TCPListener

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from sextant.runtime.containers import stop_signal_number
 from sextant.runtime.errors import InvalidArgumentError
+from sextant.runtime.pods.containers import stop_signal_number
 from sextant.runtime.spec import capabilities, mounts
 from sextant.runtime.spec.builder import Clamps, SpecInput, build_spec, command, oci_resources
 from sextant.runtime.spec.mounts import PodFiles

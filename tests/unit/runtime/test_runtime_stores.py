@@ -14,7 +14,7 @@ from sextant.runtime.cri.streaming import exit_status
 from sextant.runtime.errors import ImageError, NotFoundError, UnavailableError
 from sextant.runtime.monitor.log import STDERR, STDOUT, Log
 from sextant.runtime.net.ipam import AddressPool
-from sextant.runtime.records import RecordStore
+from sextant.runtime.system.records import RecordStore
 
 
 def parse(path: Path) -> dict[bytes, bytes]:

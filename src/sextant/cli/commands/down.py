@@ -75,10 +75,10 @@ def stop_containers(layout: Layout) -> None:
     from sextant.foundation.clock import SystemClock
     from sextant.foundation.lifecycle import StandaloneHost
     from sextant.foundation.programs import ProgramError
+    from sextant.node.cleanup.sweep import release_pods
     from sextant.node.cri import RUNTIME, CRIClient, CRIError
-    from sextant.node.housekeeping import release_pods
-    from sextant.node.network import remove_rules
-    from sextant.node.shutdown import end_pods
+    from sextant.node.lifecycle.shutdown import end_pods
+    from sextant.node.net.network import remove_rules
     from sextant.runtime.server import RuntimeServer
     from sextant.wire.http.client import HttpClient
 

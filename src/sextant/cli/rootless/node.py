@@ -24,7 +24,7 @@ from sextant.cli.rootless.support import KEEPER, id_range
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.programs import search_path
-from sextant.node.forwarder import MAX_CONNECTIONS, PortForwarder, SocketMaker
+from sextant.node.net.forwarder import MAX_CONNECTIONS, PortForwarder, SocketMaker
 from sextant.runtime.net.netns import open_socket
 
 _ENTER = Path(__file__).with_name("enter.py")

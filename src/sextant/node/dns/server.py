@@ -11,7 +11,7 @@ from sextant.foundation.tasks import TaskSet
 from sextant.node.dns import message as dns
 from sextant.node.dns.forward import DNS_PORT, Forwarder
 from sextant.node.dns.zone import Zone
-from sextant.node.resolvconf import HOST_FILE, read_resolv_conf
+from sextant.node.net.resolvconf import HOST_FILE, read_resolv_conf
 
 TCP_IDLE_SECONDS = 10.0
 MAX_FORWARDS = 512

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from sextant.node.admission import matches_node
+from sextant.node.pod.admission import matches_node
 from sextant.node.volumes.sources import Context, NotYetError, VolumeSourceError
 
 JSONObject = Mapping[str, Any]

@@ -12,9 +12,9 @@ from types import MappingProxyType
 from typing import Any
 
 from sextant.apimachinery.quantity import Quantity
-from sextant.node.criconfig import mount
-from sextant.node.environment import EnvironmentSourceError, expand
-from sextant.node.terminationlog import message_file
+from sextant.node.logs.termination import message_file
+from sextant.node.pod.criconfig import mount
+from sextant.node.pod.environment import EnvironmentSourceError, expand
 from sextant.node.volumes.claims import (
     ClaimError,
     bound_volume,

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from sextant.apimachinery.labels import SelectorError
-from sextant.node.environment import field_value, resource_value
+from sextant.node.pod.environment import field_value, resource_value
 from sextant.node.volumes.payload import PayloadFile
 from sextant.node.volumes.trust import anchors, selected
 

@@ -10,12 +10,12 @@ from typing import Any
 from sextant.foundation.clock import Clock
 from sextant.images.content import ContentStore
 from sextant.images.oci.platform import Platform
-from sextant.runtime.archive import import_archive
 from sextant.runtime.errors import InvalidArgumentError
-from sextant.runtime.images import ImageStore
-from sextant.runtime.snapshots import Snapshotter
-from sextant.runtime.state import State
-from sextant.runtime.transfer import Transfer
+from sextant.runtime.image.archive import import_archive
+from sextant.runtime.image.snapshots import Snapshotter
+from sextant.runtime.image.store import ImageStore
+from sextant.runtime.image.transfer import Transfer
+from sextant.runtime.pods.state import State
 
 Message = dict[str, Any]
 

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from sextant.runtime.images import ImageStore
-from sextant.runtime.state import Container, Sandbox
+from sextant.runtime.image.store import ImageStore
+from sextant.runtime.pods.state import Container, Sandbox
 
 _ROOT = "linux"
 

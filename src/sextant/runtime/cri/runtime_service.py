@@ -10,17 +10,17 @@ from typing import Any
 import orjson
 
 from sextant import __version__
-from sextant.runtime.containers import ContainerService
 from sextant.runtime.cri import messages
 from sextant.runtime.cri.stats import StatsService
 from sextant.runtime.cri.streaming import StreamingServer
 from sextant.runtime.errors import FailedPreconditionError, InvalidArgumentError, UnavailableError
-from sextant.runtime.execs import ExecService
-from sextant.runtime.images import ImageStore
+from sextant.runtime.image.store import ImageStore
 from sextant.runtime.net.bridge import BridgeNetwork
-from sextant.runtime.probe import Findings
-from sextant.runtime.sandboxes import SandboxService
-from sextant.runtime.state import RUNNING, Container, Sandbox, State
+from sextant.runtime.pods.containers import ContainerService
+from sextant.runtime.pods.execs import ExecService
+from sextant.runtime.pods.sandboxes import SandboxService
+from sextant.runtime.pods.state import RUNNING, Container, Sandbox, State
+from sextant.runtime.system.probe import Findings
 
 RUNTIME_NAME = "sextant"
 Message = dict[str, Any]

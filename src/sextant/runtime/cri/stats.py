@@ -5,9 +5,9 @@ from typing import Any
 
 from sextant.foundation.cgroups import CgroupTree, Usage
 from sextant.foundation.clock import Clock
+from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.net.bridge import veth_name
-from sextant.runtime.snapshots import Snapshotter
-from sextant.runtime.state import RUNNING, Container, Sandbox, State
+from sextant.runtime.pods.state import RUNNING, Container, Sandbox, State
 
 _LAYER_SECONDS = 60.0
 # Columns of /proc/net/dev: what the host's end of the pair sends, the pod receives.

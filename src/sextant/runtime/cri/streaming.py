@@ -12,12 +12,12 @@ import orjson
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
-from sextant.runtime.containers import ContainerService
-from sextant.runtime.descriptors import Descriptor
 from sextant.runtime.errors import CRIError, UnavailableError
-from sextant.runtime.execs import Exec, ExecService
 from sextant.runtime.net.netns import open_socket
-from sextant.runtime.state import Sandbox, State
+from sextant.runtime.pods.containers import ContainerService
+from sextant.runtime.pods.execs import Exec, ExecService
+from sextant.runtime.pods.state import Sandbox, State
+from sextant.runtime.system.descriptors import Descriptor
 from sextant.wire.http.messages import Reply, Request, Response, WebSocket, WebSocketResponse
 from sextant.wire.http.server import HttpServer, TCPListener
 

@@ -1,4 +1,4 @@
-"""The pod monitor: parent of a pod's containers, owner of their standard streams, keeper of their exit status.
+"""The pod monitor: parent of a pod's containers, owner of their standard streams and of their exit status.
 
 ``main.py`` is started by file path with ``python3 -I -E -S``: standard library only, small, and it survives the daemon
 that started it, also a ``kill -9`` of it. It reads DIRECTORY/monitor.json, prepares the pod's namespaces, detaches, and

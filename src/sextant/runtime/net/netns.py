@@ -5,7 +5,7 @@ import os
 import socket
 from pathlib import Path
 
-from sextant.runtime.mounts import run_in_thread
+from sextant.runtime.system.mounts import run_in_thread
 
 _CLONE_NEWNET = 0x40000000
 

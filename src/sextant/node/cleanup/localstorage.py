@@ -1,0 +1,120 @@
+"""Pods that use more of the node's disk than they may: full emptyDirs, writable layers and logs.
+
+Upstream counterpart: kubelet's ``localStorageEviction``.
+"""
+
+import asyncio
+import os
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+from sextant.apimachinery.quantity import Quantity
+from sextant.node.cri import CONTAINER_NAME, POD_UID, CRIClient
+from sextant.node.pod.actions import FINAL_PHASES
+from sextant.node.pod.criconfig import log_directory
+from sextant.node.pod.resources import pod_amounts
+from sextant.node.pod.spec import app_containers, sidecars
+from sextant.node.volumes.manager import VolumeManager
+
+JSONObject = Mapping[str, Any]
+
+STORAGE = "ephemeral-storage"
+
+
+class LocalStorageWatch:
+    """``evict`` is called with a pod's uid and the reason; ``pods`` lists this node's pods."""
+
+    def __init__(
+        self,
+        cri: CRIClient,
+        volumes: VolumeManager,
+        log_root: Path,
+        pods: Callable[[], list[dict[str, Any]]],
+        evict: Callable[[str, str], None],
+    ) -> None:
+        self._cri = cri
+        self._volumes = volumes
+        self._log_root = log_root
+        self._pods = pods
+        self._evict = evict
+
+    async def check(self) -> None:
+        """Measure the pods that have a limit; one without costs nothing."""
+        limited = [pod for pod in self._pods() if _is_limited(pod)]
+        layers = await self._layers() if any(map(_storage_limits, limited)) else {}
+        for pod in limited:
+            uid = pod["metadata"]["uid"]
+            volumes, logs = self._volumes.pod_dir(uid) / "volumes", log_directory(pod, self._log_root)
+            reason = await asyncio.to_thread(excess, pod, volumes, logs, layers.get(uid, {}))
+            if reason:
+                self._evict(uid, reason)
+
+    async def _layers(self) -> dict[str, dict[str, int]]:
+        """The bytes of every container's writable layer, by pod and name."""
+        found: dict[str, dict[str, int]] = {}
+        for one in await self._cri.container_stats():
+            labels = (one.get("attributes") or {}).get("labels") or {}
+            used = ((one.get("writableLayer") or {}).get("usedBytes") or {}).get("value") or 0
+            found.setdefault(labels.get(POD_UID) or "", {})[labels.get(CONTAINER_NAME) or ""] = int(used)
+        return found
+
+
+def _is_limited(pod: JSONObject) -> bool:
+    is_over = (pod.get("status") or {}).get("phase") in FINAL_PHASES or "deletionTimestamp" in pod["metadata"]
+    return not is_over and bool(
+        _sized_volumes(pod) or _storage_limits(pod) or STORAGE in pod_amounts(pod["spec"], "limits")
+    )
+
+
+def _sized_volumes(pod: JSONObject) -> dict[str, str]:
+    """The limits of emptyDirs on disk; the kernel bounds those in memory."""
+    sources = {one["name"]: one.get("emptyDir") or {} for one in pod["spec"].get("volumes") or ()}
+    return {
+        name: one["sizeLimit"]
+        for name, one in sources.items()
+        if one.get("sizeLimit") and one.get("medium") != "Memory"
+    }
+
+
+def _storage_limits(pod: JSONObject) -> dict[str, str]:
+    containers = (*app_containers(pod), *sidecars(pod))
+    limits = {one["name"]: ((one.get("resources") or {}).get("limits") or {}).get(STORAGE) for one in containers}
+    return {name: limit for name, limit in limits.items() if limit}
+
+
+def excess(pod: JSONObject, volumes: Path, logs: Path, layers: Mapping[str, int]) -> str:
+    """Why a pod must go, "" if it may stay. ``layers`` are the bytes of its containers' writable layers."""
+    for name, limit in _sized_volumes(pod).items():
+        allowed = Quantity.parse(limit).value()
+        if 0 < allowed < disk_usage(volumes / name):
+            return f'Usage of EmptyDir volume "{name}" exceeds the limit "{limit}". '
+    own = {name: used + disk_usage(logs / name) for name, used in layers.items()}
+    if total := pod_amounts(pod["spec"], "limits").get(STORAGE):
+        plain = [one["name"] for one in pod["spec"].get("volumes") or () if "emptyDir" in one]
+        if sum(own.values()) + sum(disk_usage(volumes / name) for name in plain) > total:
+            return f"Pod ephemeral local storage usage exceeds the total limit of containers {total}. "
+    for name, limit in _storage_limits(pod).items():
+        if own.get(name, 0) > Quantity.parse(limit).value():
+            return f'Container {name} exceeded its local ephemeral storage limit "{limit}". '
+    return ""
+
+
+def disk_usage(place: Path) -> int:
+    """The bytes that a tree takes on its own file system; a file with several names counts once."""
+    seen: set[int] = set()
+    total = 0
+    try:
+        device = place.lstat().st_dev
+    except FileNotFoundError:
+        return 0
+    for current, directories, files in os.walk(place):
+        for name in (*directories, *files):
+            try:
+                status = os.lstat(os.path.join(current, name))  # noqa: PTH118 - many files
+            except OSError:
+                continue  # deleted meanwhile
+            if status.st_dev == device and status.st_ino not in seen:
+                seen.add(status.st_ino)
+                total += status.st_blocks * 512
+    return total

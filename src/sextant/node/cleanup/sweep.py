@@ -1,0 +1,119 @@
+"""What a node clears up now and then: leavings of pods long gone, logs grown too long, images nobody needs on a full disk.
+
+Upstream counterparts: kubelet's ``HandlePodCleanups``, container log manager and image GC manager.
+"""
+
+import asyncio
+import logging
+import shutil
+from collections.abc import Awaitable, Callable, Collection
+from pathlib import Path
+from typing import Any
+
+from sextant.foundation.cgroups import CgroupTree
+from sextant.foundation.clock import Clock
+from sextant.node.cleanup.imagegc import ImageCollector
+from sextant.node.cleanup.localstorage import LocalStorageWatch
+from sextant.node.cri import POD_NAME, POD_NAMESPACE, POD_UID, CRIClient, CRIError
+from sextant.node.lifecycle.cgroup import remove_groups
+from sextant.node.lifecycle.shared import PodServices
+from sextant.node.logs.rotation import LogRotator
+from sextant.node.pod.criconfig import log_directory
+from sextant.node.volumes.manager import VolumeManager, unmount_below
+
+JSONObject = dict[str, Any]
+
+PERIOD_SECONDS = 10.0
+ROUNDS_PER_CLEANUP = 6
+
+logger = logging.getLogger("sextant.node.housekeeping")
+
+
+async def orphan_pods(cri: CRIClient, volumes: VolumeManager, known: Collection[str]) -> list[JSONObject]:
+    """Pods that the runtime or the disk still has something of though ``known`` (uids) has not: just enough to end them."""
+    found: dict[str, JSONObject] = {}
+    for sandbox in await cri.sandboxes():
+        labels = sandbox.get("labels") or {}
+        uid = labels.get(POD_UID) or ""
+        if uid and uid not in known:
+            found[uid] = _skeleton(uid, labels.get(POD_NAMESPACE) or "", labels.get(POD_NAME) or "")
+    for uid in await asyncio.to_thread(volumes.known_uids):
+        if uid not in known and uid not in found:
+            found[uid] = _skeleton(uid, "", "")
+    return list(found.values())
+
+
+def _skeleton(uid: str, namespace: str, name: str) -> JSONObject:
+    metadata = {"uid": uid, "namespace": namespace, "name": name or uid, "deletionGracePeriodSeconds": 0}
+    return {"metadata": metadata, "spec": {"containers": []}}
+
+
+def release_pods(root: Path, cgroups: CgroupTree) -> None:
+    """After all containers have been stopped: no mount and no control group of this node's pods stays in the kernel.
+
+    The pods' directories stay: pods that the API still has go on with them at the next start.
+    """
+    unmount_below(root)
+    if cgroups.version:
+        remove_groups(cgroups, VolumeManager(root).known_uids())
+
+
+class Sweeper:
+    """``pods`` lists this node's pods, ``known`` the uids of all that the agent still works on."""
+
+    def __init__(
+        self,
+        services: PodServices,
+        pods: Callable[[], list[JSONObject]],
+        known: Callable[[], Collection[str]],
+        cri: CRIClient,
+        clock: Clock,
+        storage: LocalStorageWatch,
+    ) -> None:
+        self._services = services
+        self._pods = pods
+        self._known = known
+        self._cri = cri
+        self._clock = clock
+        self._storage = storage
+        self._rotator = LogRotator(clock)
+        self._images = ImageCollector(cri, clock)
+
+    async def run(self, adopt_orphans: Callable[[], Awaitable[None]]) -> None:
+        turn = 0
+        while True:
+            await self._clock.sleep(PERIOD_SECONDS)
+            turn += 1
+            try:
+                await self.rotate_logs()
+                await self._storage.check()
+                if turn % ROUNDS_PER_CLEANUP == 0:
+                    await adopt_orphans()
+                    await asyncio.to_thread(remove_strange_logs, self._services.log_root, set(self._known()))
+                    await self._images.collect()
+            except (CRIError, OSError) as error:
+                logger.warning("housekeeping was cut short: %s", error)
+
+    async def rotate_logs(self) -> None:
+        """Rotate the logs of all running containers that have grown too long."""
+        pods = {pod["metadata"]["uid"]: pod for pod in self._pods()}
+        for item in await self._cri.containers():
+            labels = item.get("labels") or {}
+            pod = pods.get(labels.get(POD_UID) or "")
+            if pod is None or item.get("state") != "CONTAINER_RUNNING":
+                continue
+            metadata = item["metadata"]
+            path = (
+                log_directory(pod, self._services.log_root) / metadata["name"] / f"{metadata.get('attempt') or 0}.log"
+            )
+            await self._rotator.rotate(path, lambda box=item["id"]: self._cri.reopen_log(box))  # type: ignore[misc]
+
+
+def remove_strange_logs(root: Path, known: Collection[str]) -> None:
+    """Delete the log directories (``namespace_name_uid``) of pods that are not known."""
+    if not root.is_dir():
+        return
+    for directory in root.iterdir():
+        parts = directory.name.split("_")
+        if len(parts) == 3 and parts[2] not in known and not directory.is_symlink():
+            shutil.rmtree(directory, ignore_errors=True)

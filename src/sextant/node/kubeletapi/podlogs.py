@@ -1,0 +1,143 @@
+"""Logs of this node's containers, as the kubelet API gives them. Upstream counterpart: kubelet's ``GetKubeletContainerLogs``."""
+
+import logging
+from collections.abc import AsyncIterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from sextant.apimachinery.meta import parse_rfc3339
+from sextant.foundation.component import Host
+from sextant.node.cri import RUNTIME, CRIClient, CRIError
+from sextant.node.kubeletapi.requesterror import RequestError
+from sextant.node.logs.reader import LogOptions, log_files, stream_log
+from sextant.node.pod.criconfig import log_directory
+from sextant.node.pod.observed import Container
+from sextant.node.pod.spec import every_container
+from sextant.wire.http.messages import Reply, Response
+
+JSONObject = dict[str, Any]
+
+WATCH_SECONDS = 0.5
+_STATUS_KEYS = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
+
+logger = logging.getLogger("sextant.node.podlogs")
+
+
+class PodLogs:
+    """Answers requests for logs below ``root``."""
+
+    def __init__(self, cri: CRIClient, root: Path, host: Host) -> None:
+        self._cri = cri
+        self._root = root
+        self._host = host
+
+    async def reply(self, query: Mapping[str, list[str]], pod: JSONObject, container: str) -> Reply:
+        """The log of one container, of the run before with ``previous``, for as long as it runs with ``follow``."""
+        options = log_options(query, self._host.clock.now())
+        name = pod["metadata"]["name"]
+        if container not in [one["name"] for one in every_container(pod)]:
+            raise RequestError(404, f'container "{container}" not found in pod "{name}"')
+        run = await self._run(pod, container, is_previous=is_true(query, "previous"))
+        directory = log_directory(pod, self._root) / container
+        if not log_files(directory, run.attempt):
+            raise RequestError(404, f'the log of container "{container}" in pod "{name}" is not there any more')
+        return Response(200, [("content-type", "text/plain")], self._pieces(run, directory, options))
+
+    async def _run(self, pod: JSONObject, container: str, *, is_previous: bool) -> Container:
+        observed = await self._cri.observe(pod["metadata"]["uid"])
+        name = pod["metadata"]["name"]
+        if is_previous:
+            run = observed.previous(container)
+            if run is None:
+                raise RequestError(400, f'previous terminated container "{container}" in pod "{name}" not found')
+            return run
+        run = observed.latest(container)
+        # a run that has not started yet has no log: the one before it is what there is to read
+        if run is not None and not run.started_at:
+            run = observed.previous(container)
+        if run is None:
+            raise RequestError(
+                400, f'container "{container}" in pod "{name}" is waiting to start: {why(pod, container)}'
+            )
+        return run
+
+    def _pieces(self, run: Container, directory: Path, options: LogOptions) -> AsyncIterator[bytes]:
+        watch = _RunWatch(self._cri, run)
+        if options.follow:
+            self._host.spawn(watch.follow(self._host), name=f"log {run.name}")
+        return watch.until_read(stream_log(directory, run.attempt, options, self._host.clock, watch.is_running))
+
+
+class _RunWatch:
+    """Whether a run still runs, asked of the runtime now and then while its log is followed."""
+
+    def __init__(self, cri: CRIClient, run: Container) -> None:
+        self._cri = cri
+        self._id = run.id
+        self._runs = run.is_running
+        self._is_read = False
+
+    def is_running(self) -> bool:
+        return self._runs
+
+    async def until_read(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        """The same pieces; the watch ends with its reader."""
+        try:
+            async for piece in pieces:
+                yield piece
+        finally:
+            self._is_read = True
+
+    async def follow(self, host: Host) -> None:
+        while self._runs and not self._is_read:
+            await host.clock.sleep(WATCH_SECONDS)
+            try:
+                reply = await self._cri.call(RUNTIME, "ContainerStatus", {"containerId": self._id})
+                self._runs = (reply.get("status") or {}).get("state") == "CONTAINER_RUNNING"
+            except CRIError as error:
+                logger.info("following container %s ends: %s", self._id, error)
+                self._runs = False
+
+
+def why(pod: Mapping[str, Any], container: str) -> str:
+    """What a container waits for, in the words that ``kubectl logs`` shows."""
+    status = pod.get("status") or {}
+    for key in _STATUS_KEYS:
+        for one in status.get(key) or ():
+            reason = ((one.get("state") or {}).get("waiting") or {}).get("reason")
+            if one["name"] == container and reason:
+                texts = {
+                    "ErrImagePull": "image can't be pulled",
+                    "ImagePullBackOff": "trying and failing to pull image",
+                }
+                return texts.get(reason, str(reason))
+    return "ContainerCreating"
+
+
+def is_true(query: Mapping[str, list[str]], *names: str) -> bool:
+    return any(query.get(name, [""])[0].lower() in {"1", "true", "t"} for name in names)
+
+
+def log_options(query: Mapping[str, list[str]], now: float) -> LogOptions:
+    """Read the options of a log request.
+
+    Raises:
+        RequestError: one of them makes no sense.
+
+    """
+    since = 0.0
+    try:
+        if "sinceSeconds" in query:
+            since = now - int(query["sinceSeconds"][0])
+        elif "sinceTime" in query:
+            since = parse_rfc3339(query["sinceTime"][0])
+        return LogOptions(
+            follow=is_true(query, "follow"),
+            timestamps=is_true(query, "timestamps"),
+            tail_lines=int(query["tailLines"][0]) if "tailLines" in query else None,
+            since=since,
+            limit_bytes=int(query["limitBytes"][0]) if "limitBytes" in query else None,
+            stream=query.get("stream", ["All"])[0],
+        )
+    except ValueError as error:
+        raise RequestError(400, f"invalid log option: {error}") from error

@@ -1,0 +1,218 @@
+"""The kubelet API: what the API server asks a node for. HTTPS, client certificates of the API server or cluster masters only.
+
+Upstream counterpart: kubelet's ``server``.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable
+from typing import Any
+from urllib.parse import unquote
+
+import orjson
+
+from sextant.foundation.component import Host
+from sextant.foundation.flows import local_addresses
+from sextant.node.config import KubeletTLS, NodeConfig
+from sextant.node.cri import CRIClient, CRIError
+from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, Dialect
+from sextant.node.kubeletapi.podlogs import PodLogs, is_true
+from sextant.node.kubeletapi.portforward import PORT_FORWARD_PROTOCOLS, RawCarrier, SpdyForwarder, WebSocketCarrier
+from sextant.node.kubeletapi.requesterror import RequestError
+from sextant.node.kubeletapi.spdycommand import COMMAND_PROTOCOL, SpdyCommand
+from sextant.node.kubeletapi.streaming import open_stream, pump
+from sextant.node.pod.observed import Container
+from sextant.node.usage.measures import METRICS, TEXT_FORMAT, NodeMeasures
+from sextant.wire.http.messages import (
+    RawStream,
+    Reply,
+    Request,
+    Response,
+    UpgradeResponse,
+    WebSocket,
+    WebSocketResponse,
+)
+from sextant.wire.http.server import HttpServer, TCPListener
+from sextant.wire.tls import ServerTLS
+
+JSONObject = dict[str, Any]
+
+ALLOWED_NAMES = frozenset({"kube-apiserver-kubelet-client", "system:kube-apiserver"})
+ALLOWED_GROUP = "system:masters"
+_VERSIONS = "x-stream-protocol-version"
+
+logger = logging.getLogger("sextant.node.server")
+
+
+class KubeletServer:
+    """Logs, exec, attach and port-forward of this node's pods."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        cri: CRIClient,
+        pods: Callable[[], list[JSONObject]],
+        tls: KubeletTLS,
+        measures: NodeMeasures,
+    ) -> None:
+        self._config = config
+        self._cri = cri
+        self._pods = pods
+        server_tls = ServerTLS(str(tls.cert_file), str(tls.key_file), str(tls.client_ca_file))
+        places = dict.fromkeys((config.address, config.internal_ip))
+        if config.internal_ip not in local_addresses() and len(places) > 1:
+            logger.warning("the kubelet API is served at %s only: this machine has no %s", *places)
+            del places[config.internal_ip]
+        self._server = HttpServer(
+            self.handle, [TCPListener(place, config.kubelet_port, server_tls) for place in places]
+        )
+        self._host: Host | None = None
+        self._logs: PodLogs | None = None
+        self._measures = measures
+
+    @property
+    def addresses(self) -> list[tuple[str, int] | str]:
+        return self._server.addresses
+
+    async def start(self, host: Host) -> None:
+        self._host = host
+        self._logs = PodLogs(self._cri, self._config.log_root, host)
+        await self._server.start(host)
+
+    async def stop(self) -> None:
+        await self._server.stop()
+
+    async def handle(self, request: Request) -> Reply:
+        try:
+            return await self._route(request)
+        except RequestError as error:
+            return Response(error.status, [("content-type", "text/plain")], f"{error}\n".encode())
+        except CRIError as error:
+            return Response(500, [("content-type", "text/plain")], f"{error}\n".encode())
+
+    async def _route(self, request: Request) -> Reply:
+        parts = [unquote(part) for part in request.path.strip("/").split("/")]
+        if parts == ["healthz"]:
+            return Response(200, [("content-type", "text/plain")], b"ok")
+        _authorize(request)
+        match parts:
+            case ["pods"]:
+                body = {"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": self._pods()}
+                return Response(200, [("content-type", "application/json")], orjson.dumps(body))
+            case ["stats", "summary"]:
+                summary = await self._measures.summary()
+                return Response(200, [("content-type", "application/json")], orjson.dumps(summary))
+            case ["metrics", *which] if "/".join(which) in METRICS:
+                return Response(200, [("content-type", TEXT_FORMAT)], await self._measures.text("/".join(which)))
+            case ["containerLogs", namespace, pod, container]:
+                assert self._logs is not None
+                return await self._logs.reply(request.query(), self._pod(namespace, pod), container)
+            case [("exec" | "attach") as verb, namespace, pod, container]:
+                return await self._stream(request, verb, self._pod(namespace, pod), container)
+            case [("exec" | "attach") as verb, namespace, pod, _uid, container]:
+                return await self._stream(request, verb, self._pod(namespace, pod), container)
+            case ["portForward", namespace, pod, *_]:
+                return await self._port_forward(request, self._pod(namespace, pod))
+        raise RequestError(404, f"404 page not found: {request.path}")
+
+    def _pod(self, namespace: str, name: str) -> JSONObject:
+        for pod in self._pods():
+            if (pod["metadata"]["namespace"], pod["metadata"]["name"]) == (namespace, name):
+                return pod
+        raise RequestError(404, f'pod "{name}" not found on node "{self._config.name}"')
+
+    async def _run_of(self, pod: JSONObject, container: str) -> Container:
+        run = (await self._cri.observe(pod["metadata"]["uid"])).latest(container)
+        if run is None:
+            raise RequestError(400, f'container "{container}" in pod "{pod["metadata"]["name"]}" not found')
+        return run
+
+    # ------------------------------------------------------------------------------------------------- exec and attach
+    async def _stream(self, request: Request, verb: str, pod: JSONObject, container: str) -> Reply:
+        run = await self._run_of(pod, container)
+        if not run.is_running:
+            raise RequestError(400, f'container "{container}" is not running')
+        query = request.query()
+        body: JSONObject = {
+            "containerId": run.id,
+            "tty": is_true(query, "tty"),
+            "stdin": is_true(query, "input", "stdin"),
+            "stdout": is_true(query, "output", "stdout"),
+            "stderr": is_true(query, "error", "stderr") and not is_true(query, "tty"),
+        }
+        if verb == "exec":
+            body["cmd"] = query.get("command", [])
+        if "spdy/3.1" in request.headers.get("upgrade").lower():
+            offered = [word.strip() for line in request.headers.get_all(_VERSIONS) for word in line.split(",")]
+            if COMMAND_PROTOCOL not in offered:
+                raise RequestError(
+                    403, f"unable to negotiate protocol: client supports {offered}, server accepts {COMMAND_PROTOCOL}"
+                )
+            url = await self._cri.streaming_url("Exec" if verb == "exec" else "Attach", body)
+            return _spdy_command(body, url)
+        if not request.is_websocket:
+            raise RequestError(400, f"{verb} needs SPDY/3.1 or a WebSocket with one of {', '.join(CHANNEL_PROTOCOLS)}")
+        offered = request.websocket_protocols
+        protocol = next((one for one in offered if one in CHANNEL_PROTOCOLS), "" if not offered else None)
+        if protocol is None:
+            raise RequestError(400, f"no known subprotocol in {offered} (known: {', '.join(CHANNEL_PROTOCOLS)})")
+        url = await self._cri.streaming_url("Exec" if verb == "exec" else "Attach", body)
+        return WebSocketResponse(lambda socket: self._converse(socket, url, Dialect(protocol)), subprotocol=protocol)
+
+    async def _converse(self, socket: WebSocket, url: str, dialect: Dialect) -> None:
+        async with open_stream(url, dialect.runtime_protocol) as far:
+            await pump(socket, far, dialect.to_runtime, dialect.to_client)
+
+    async def _join(self, socket: WebSocket, url: str, protocol: str) -> None:
+        """Pass messages between the caller and the runtime's streaming server."""
+        async with open_stream(url, protocol) as far:
+            await pump(socket, far)
+
+    # ----------------------------------------------------------------------------------------------------- port-forward
+    async def _port_forward(self, request: Request, pod: JSONObject) -> Reply:
+        observed = await self._cri.observe(pod["metadata"]["uid"])
+        sandbox = observed.sandbox
+        if sandbox is None or not sandbox.is_ready:
+            raise RequestError(400, f'pod "{pod["metadata"]["name"]}" has no running sandbox')
+        forwarder = SpdyForwarder(self._cri, sandbox.id)
+        if request.is_websocket:
+            protocol = next((one for one in request.websocket_protocols if one in PORT_FORWARD_PROTOCOLS), None)
+            if protocol is None:
+                raise RequestError(400, f"no known subprotocol in {request.websocket_protocols}")
+            if protocol.startswith("SPDY/"):
+                return WebSocketResponse(lambda socket: forwarder.run(WebSocketCarrier(socket)), subprotocol=protocol)
+            ports = [int(port) for port in request.query().get("port", []) if port.isdigit()]
+            url = await self._cri.streaming_url("PortForward", {"podSandboxId": sandbox.id, "port": ports})
+            return WebSocketResponse(lambda socket: self._join(socket, url, protocol), subprotocol=protocol)
+        if "spdy/3.1" in request.headers.get("upgrade").lower():
+            return _raw_port_forward(forwarder)
+        raise RequestError(400, "port-forward needs an upgrade to WebSocket or SPDY/3.1")
+
+
+def _raw_port_forward(forwarder: SpdyForwarder) -> Reply:
+    async def serve(stream: RawStream) -> None:
+        await forwarder.run(RawCarrier(stream))
+
+    return _spdy_upgrade(serve, "portforward.k8s.io")
+
+
+def _spdy_command(body: JSONObject, url: str) -> Reply:
+    wanted = {name for name in ("stdin", "stdout", "stderr") if body[name]} | ({"resize"} if body["tty"] else set())
+
+    async def serve(stream: RawStream) -> None:
+        # version 5 knows how to close the standard input, which a SPDY stream does by ending
+        await SpdyCommand(wanted, lambda: open_stream(url, CHANNEL_PROTOCOLS[0])).run(RawCarrier(stream))
+
+    return _spdy_upgrade(serve, COMMAND_PROTOCOL)
+
+
+def _spdy_upgrade(serve: Callable[[RawStream], Awaitable[None]], protocol: str) -> Reply:
+    headers = [("connection", "Upgrade"), ("upgrade", "SPDY/3.1"), (_VERSIONS, protocol)]
+    return UpgradeResponse(serve, headers)
+
+
+def _authorize(request: Request) -> None:
+    identity = request.peer.identity
+    if identity is None:
+        raise RequestError(401, "Unauthorized")
+    if identity.common_name not in ALLOWED_NAMES and ALLOWED_GROUP not in identity.organizations:
+        raise RequestError(403, f"Forbidden (user={identity.common_name}, resource=nodes, subresource=proxy)")

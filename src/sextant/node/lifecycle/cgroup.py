@@ -1,0 +1,74 @@
+"""The control group of a pod: the bounds of all its containers together. Upstream: kubelet's ``cm`` pod container manager."""
+
+import logging
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from sextant.foundation.cgroups import UNLIMITED, CgroupTree, Limits
+from sextant.node.pod.criconfig import CPU_PERIOD, cgroup_parent, quality_of_service
+from sextant.node.pod.resources import pod_amounts
+
+MINIMUM_QUOTA = 1000
+
+logger = logging.getLogger("sextant.node.cgroup")
+
+
+def pod_limits(pod: Mapping[str, Any]) -> Limits:
+    """Shares by the pod's CPU request; quota and memory only where every container that counts has a limit."""
+    requests = pod_amounts(pod["spec"], "requests")
+    limits = pod_amounts(pod["spec"], "limits")
+    shares = max(2, requests.get("cpu", 0) * 1024 // 1000)
+    if quality_of_service(pod) == "BestEffort":
+        return Limits(cpu_shares=2)
+    cpu, memory = limits.get("cpu"), limits.get("memory")
+    return Limits(
+        cpu_shares=shares,
+        cpu_quota_us=max(MINIMUM_QUOTA, cpu * CPU_PERIOD // 1000) if cpu else UNLIMITED,
+        cpu_period_us=CPU_PERIOD,
+        memory_bytes=memory or UNLIMITED,
+    )
+
+
+def remove_groups(tree: CgroupTree, uids: Iterable[str]) -> None:
+    """Take away the groups of pods whose containers have been stopped, whatever their class was."""
+    for uid in uids:
+        for parent in ("", "/burstable", "/besteffort"):
+            tree.remove(f"/kubepods{parent}/pod{uid}")
+
+
+class PodCgroups:
+    """Makes and removes the groups; None as the tree (no root, no cgroups) makes every call do nothing."""
+
+    def __init__(self, tree: CgroupTree | None) -> None:
+        self._tree = tree
+
+    @property
+    def is_unified(self) -> bool:
+        """Whether the node has control groups of version 2."""
+        return self._tree is not None and self._tree.version == 2
+
+    def make(self, pod: Mapping[str, Any]) -> None:
+        """Make the pod's group with its limits. What the kernel refuses is told: the containers have limits of their own."""
+        if self._tree is None:
+            return
+        path = cgroup_parent(pod)
+        try:
+            self._tree.create(path)
+            self._tree.set_limits(path, pod_limits(pod))
+        except OSError as error:
+            logger.warning("group=%s its limits were not set: %s", path, error)
+
+    def remove(self, pod: Mapping[str, Any]) -> None:
+        """Take the group away.
+
+        Raises:
+            OSError: something of the pod still runs in it.
+
+        """
+        if self._tree is None:
+            return
+        path = cgroup_parent(pod)
+        if not self._tree.remove(path):
+            self._tree.kill(path)
+            if not self._tree.remove(path):
+                raise OSError(f"cgroup {path} is still in use")

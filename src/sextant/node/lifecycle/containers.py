@@ -1,0 +1,198 @@
+"""Starting one container: image, environment, mounts, create, start.
+
+Upstream counterpart: kubelet's ``startContainer``.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+from sextant.node.cri import CRIError
+from sextant.node.lifecycle.images import ImageError, ImagePending, PresentImage
+from sextant.node.lifecycle.shared import PodServices
+from sextant.node.pod.actions import Start
+from sextant.node.pod.criconfig import container_config, log_directory, sandbox_config
+from sextant.node.pod.environment import EnvironmentSourceError, environment
+from sextant.node.pod.hostsfile import hosts_mount
+from sextant.node.pod.observed import Observed
+from sextant.node.pod.pullsecrets import every_credential
+from sextant.node.pod.spec import find_container
+from sextant.node.volumes.claims import read_only_claims
+from sextant.node.volumes.manager import container_mounts
+from sextant.node.volumes.sources import VolumeSourceError
+
+JSONObject = dict[str, Any]
+
+RETRY_SECONDS = 5.0
+
+
+class StartError(Exception):
+    """The container was not started. ``reason`` is its waiting reason, ``retry_seconds`` when to try again."""
+
+    def __init__(self, reason: str, message: str, retry_seconds: float = RETRY_SECONDS) -> None:
+        super().__init__(message)
+        self.reason = reason
+        self.retry_seconds = retry_seconds
+
+
+class ContainerStarter:
+    """Starts the containers of one pod. ``wake`` is called when an image that one waits for has come."""
+
+    def __init__(self, services: PodServices, wake: Callable[[], None]) -> None:
+        self._services = services
+        self._wake = wake
+        self._volume_images: dict[tuple[str, int, str], JSONObject] = {}  # by container, attempt and volume
+
+    async def start(self, pod: JSONObject, start: Start, volumes: Mapping[str, Path], observed: Observed) -> None:
+        """Start one run in the newest sandbox.
+
+        Raises:
+            ImagePending: later, when its image is there.
+            StartError: with the waiting reason; an event tells it too.
+
+        """
+        container = find_container(pod, start.name)
+        try:
+            parts = await self._images_of_volumes(pod, container, start)
+            image = await self._image(pod, container, start, container)
+            config = await self._config(pod, container, start, image, volumes, observed, parts)
+            if start.replaces:
+                await self._services.cri.remove_container(start.replaces)
+            await self._run(pod, container, config, observed)
+            for place in [place for place in self._volume_images if place[0] == start.name]:
+                del self._volume_images[place]
+        except StartError as error:
+            self._services.event(pod, "Warning", "Failed", f"Error: {_event_text(error)}", container)
+            raise
+
+    async def _images_of_volumes(self, pod: JSONObject, container: JSONObject, start: Start) -> dict[str, JSONObject]:
+        """Make the images present that the container mounts; returns the CRI ImageSpecs by volume."""
+        sources = {one["name"]: one["image"] for one in pod["spec"].get("volumes") or () if one.get("image")}
+        found = {}
+        for volume in dict.fromkeys(one["name"] for one in container.get("volumeMounts") or ()):
+            if not (source := sources.get(volume)):
+                continue
+            place = (start.name, start.attempt, volume)
+            if place not in self._volume_images:  # once there it is not asked for again while others are pulled
+                name = source.get("reference") or ""
+                wanted = {"image": name, "imagePullPolicy": source.get("pullPolicy")}
+                image = await self._image(pod, wanted, start, None, f"{start.name}/{volume}")
+                self._volume_images[place] = {"image": image.id, "userSpecifiedImage": name}
+            found[volume] = self._volume_images[place]
+        return found
+
+    async def _image(
+        self, pod: JSONObject, wanted: JSONObject, start: Start, container: JSONObject | None, waiter: str = ""
+    ) -> PresentImage:
+        """Make the image present that ``wanted`` names; events are told of ``container``, or of the pod."""
+        services, name = self._services, wanted.get("image") or ""
+        credentials = every_credential(name, await services.pull_secrets(pod))
+        try:
+            image = await services.images.ensure(
+                (pod["metadata"]["uid"], waiter or start.name, start.attempt), wanted, credentials, self._wake
+            )
+        except ImagePending as pending:
+            if pending.has_begun:
+                services.event(pod, "Normal", "Pulling", f'Pulling image "{name}"', container)
+            raise
+        except ImageError as error:
+            if error.reason == "ErrImagePull":
+                services.event(pod, "Warning", "Failed", f'Failed to pull image "{name}": {error}', container)
+            elif error.reason == "ImagePullBackOff":
+                services.event(pod, "Normal", "BackOff", f'Back-off pulling image "{name}"', container)
+            raise StartError(error.reason, str(error), error.retry_seconds) from error
+        services.event(pod, "Normal", "Pulled", image.story, container)
+        return image
+
+    async def _config(
+        self,
+        pod: JSONObject,
+        container: JSONObject,
+        start: Start,
+        image: PresentImage,
+        volumes: Mapping[str, Path],
+        observed: Observed,
+        parts: Mapping[str, JSONObject],
+    ) -> JSONObject:
+        services = self._services
+        if problem := root_problem(pod, container, image.image):
+            raise StartError("CreateContainerConfigError", problem)
+        try:
+            source = await services.environment_source(pod, container)
+            env = environment(
+                container, services.addressed(pod, observed), source, services.service_variables(pod), services.node()
+            )
+            mounts = await asyncio.to_thread(self._mounts, pod, container, start, volumes, env, observed, parts)
+        except (EnvironmentSourceError, VolumeSourceError) as error:
+            raise StartError("CreateContainerConfigError", str(error)) from error
+        target = observed.latest(container.get("targetContainerName") or "")
+        return container_config(
+            pod,
+            container,
+            start,
+            image=image.id,
+            env=env,
+            mounts=mounts,
+            memory_capacity=services.memory_capacity,
+            target_id=target.id if target is not None and target.is_running else "",
+            is_unified=services.cgroups.is_unified,
+        )
+
+    def _mounts(
+        self,
+        pod: JSONObject,
+        container: JSONObject,
+        start: Start,
+        volumes: Mapping[str, Path],
+        env: Mapping[str, str],
+        observed: Observed,
+        parts: Mapping[str, JSONObject],
+    ) -> list[JSONObject]:
+        services = self._services
+        pod_dir = services.volumes.pod_dir(pod["metadata"]["uid"])
+        addresses = observed.sandbox.addresses if observed.sandbox else ()
+        logs = log_directory(pod, services.log_root) / container["name"]
+        logs.mkdir(parents=True, exist_ok=True, mode=0o755)
+        return [
+            *container_mounts(container, volumes, env, pod_dir, start.attempt, read_only_claims(pod), parts),
+            *hosts_mount(pod, container, addresses, services.dns.domain, pod_dir),
+        ]
+
+    async def _run(self, pod: JSONObject, container: JSONObject, config: JSONObject, observed: Observed) -> None:
+        services, sandbox = self._services, observed.sandbox
+        assert sandbox is not None, "a sandbox comes before containers"
+        box = sandbox_config(pod, sandbox.attempt, services.dns, services.log_root)
+        try:
+            container_id = await services.cri.create_container(sandbox.id, config, box)
+        except CRIError as error:
+            raise StartError("CreateContainerError", str(error)) from error
+        services.event(pod, "Normal", "Created", f"Container created: {container['name']}", container)
+        try:
+            await services.cri.start_container(container_id)
+        except CRIError as error:
+            raise StartError("RunContainerError", str(error)) from error
+        services.event(pod, "Normal", "Started", f"Container started: {container['name']}", container)
+
+
+def root_problem(pod: Mapping[str, Any], container: Mapping[str, Any], image: Mapping[str, Any]) -> str:
+    """Why a container that must not run as root would, or might; "" when all is well."""
+    merged = {**(pod["spec"].get("securityContext") or {}), **(container.get("securityContext") or {})}
+    if not merged.get("runAsNonRoot"):
+        return ""
+    where = f'(pod: "{pod["metadata"]["name"]}", container: {container["name"]})'
+    if merged.get("runAsUser") is not None:
+        is_root = merged["runAsUser"] == 0
+        return f"container's runAsUser breaks non-root policy {where}" if is_root else ""
+    uid, name = (image.get("uid") or {}).get("value"), image.get("username") or ""
+    if name and not name.isdigit():
+        return f"container has runAsNonRoot and image has non-numeric user ({name}), cannot verify user is non-root {where}"
+    number = name or uid
+    if not number or int(number) == 0:
+        return f"container has runAsNonRoot and image will run as root {where}"
+    return ""
+
+
+def _event_text(error: StartError) -> str:
+    """Pull errors are told in full by an event of their own."""
+    return error.reason if error.reason in {"ErrImagePull", "ImagePullBackOff"} else str(error)

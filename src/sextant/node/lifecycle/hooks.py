@@ -1,0 +1,97 @@
+"""Container lifecycle hooks: postStart beside the entrypoint, preStop before the signal.
+
+A postStart hook runs at least once per run of its container: a mark on disk tells a restarted agent that it has run.
+Upstream counterpart: kubelet's ``lifecycle`` handler runner.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.tasks import TaskSet
+from sextant.node.cri import CRIClient, CRIError
+from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt
+from sextant.node.pod.observed import Container, Observed
+from sextant.node.pod.spec import app_containers, init_containers
+from sextant.wire.http.messages import TransportError
+
+JSONObject = Mapping[str, Any]
+Report = Callable[[str, str], None]
+
+POST_START_SECONDS = 600.0
+
+logger = logging.getLogger("sextant.node.hooks")
+
+
+async def run_hook(
+    hook: JSONObject, container: JSONObject, run_id: str, address: str, cri: CRIClient, clock: Clock, seconds: float
+) -> str:
+    """Carry out a hook; returns the reason of its failure, or ""."""
+    if "sleep" in hook:
+        await clock.sleep(min(float(hook["sleep"].get("seconds") or 0), seconds))
+        return ""
+
+    async def command(words: list[str]) -> str:
+        output, code = await cri.exec_sync(run_id, words, max(1, int(seconds)))
+        return f"command exited with {code}: {output.decode(errors='replace').strip()}" if code else ""
+
+    try:
+        async with asyncio.timeout(seconds):
+            return await attempt(hook, container, address, command)
+    except TimeoutError:
+        return f"not finished within {seconds:.0f} s"
+    except (OSError, TransportError, CRIError, UnsupportedHandlerError) as error:
+        return str(error)
+
+
+class PostStartHooks:
+    """The postStart hooks of one pod's runs, each in a task of its own."""
+
+    def __init__(
+        self, cri: CRIClient, clock: Clock, pod_dir: Path, changed: Callable[[], None], report: Report
+    ) -> None:
+        self._cri = cri
+        self._clock = clock
+        self._pod_dir = pod_dir
+        self._changed = changed
+        self._report = report
+        self._known: set[str] = set()
+        self._tasks = TaskSet(lambda error: logger.error("a hook crashed", exc_info=error))
+        self.pending: set[str] = set()
+        self.failed: set[str] = set()
+
+    def ensure(self, pod: JSONObject, observed: Observed, address: str) -> None:
+        """Start the hooks of runs that have not had theirs."""
+        for container in (*init_containers(pod), *app_containers(pod)):
+            hook = (container.get("lifecycle") or {}).get("postStart")
+            run = observed.latest(container["name"])
+            if not hook or run is None or not run.is_running or run.id in self._known:
+                continue
+            self._known.add(run.id)
+            if not self._mark(run).exists():
+                self.pending.add(run.id)
+                self._tasks.spawn(self._run(hook, container, run, address), name=f"postStart {run.name}")
+
+    async def stop(self) -> None:
+        await self._tasks.cancel()
+
+    async def _run(self, hook: JSONObject, container: JSONObject, run: Container, address: str) -> None:
+        error = await run_hook(hook, container, run.id, address, self._cri, self._clock, POST_START_SECONDS)
+        if error:
+            self._report("FailedPostStartHook", f"PostStartHook failed: {error}")
+            self.failed.add(run.id)
+        else:
+            await asyncio.to_thread(self._set_mark, run)
+        self.pending.discard(run.id)
+        self._changed()
+
+    def _set_mark(self, run: Container) -> None:
+        mark = self._mark(run)
+        mark.parent.mkdir(parents=True, exist_ok=True, mode=0o750)
+        mark.touch()
+
+    def _mark(self, run: Container) -> Path:
+        return self._pod_dir / "containers" / run.name / f"{run.attempt}.post-start"

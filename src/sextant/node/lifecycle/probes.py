@@ -1,0 +1,181 @@
+"""Liveness, readiness and startup probes: one task per probe, so that a slow one delays no other.
+
+Promises: the liveness count starts anew with each run; readiness goes on for the whole life of the container and restarts
+nothing; until its startup probe has passed, a container's other probes do not run. A changed result wakes the worker at
+once. After a restart of the agent a run keeps the verdicts that the API has of it until a probe says otherwise.
+Upstream counterpart: kubelet's ``prober``.
+"""
+
+import asyncio
+import logging
+import random
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.tasks import TaskSet
+from sextant.node.cri import CRIClient, CRIError
+from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt
+from sextant.node.pod.actions import Probes
+from sextant.node.pod.observed import Container, Observed
+from sextant.node.pod.spec import app_containers, init_containers
+from sextant.wire.http.messages import TransportError
+
+JSONObject = Mapping[str, Any]
+
+KINDS = ("startupProbe", "livenessProbe", "readinessProbe")
+EXEC_MARGIN_SECONDS = 5.0
+
+logger = logging.getLogger("sextant.node.probes")
+
+
+@dataclass(slots=True)
+class Verdict:
+    """The running count of one probe. ``passed`` is None until a threshold has been reached."""
+
+    success_threshold: int
+    failure_threshold: int
+    passed: bool | None = None
+    _run: int = 0
+    _last: bool | None = None
+
+    def add(self, succeeded: bool) -> bool:
+        """Count one result; returns whether the verdict changed."""
+        self._run = self._run + 1 if succeeded == self._last else 1
+        self._last = succeeded
+        threshold = self.success_threshold if succeeded else self.failure_threshold
+        if self._run < threshold or self.passed == succeeded:
+            return False
+        self.passed = succeeded
+        return True
+
+
+class ProbeManager:
+    """The probes of one pod. ``changed`` is called when a verdict changes; ``failed`` tells an event's reason and text."""
+
+    def __init__(
+        self, cri: CRIClient, clock: Clock, changed: Callable[[], None], failed: Callable[[str, str], None]
+    ) -> None:
+        self._cri = cri
+        self._clock = clock
+        self._changed = changed
+        self._report = failed
+        self._verdicts: dict[tuple[str, str], Verdict] = {}
+        self._started: dict[str, asyncio.Event] = {}
+        self._running: frozenset[str] = frozenset()
+        self._tasks = TaskSet(lambda error: logger.error("a probe crashed", exc_info=error))
+
+    def results(self, pod: JSONObject, observed: Observed, address: str) -> Probes:
+        """The verdicts on what runs now; starts the probes of new runs, ends those of dead ones."""
+        awaiting, unready, dead = set(), set(), set()
+        runs = [(one, observed.latest(one["name"])) for one in (*app_containers(pod), *init_containers(pod))]
+        self._running = frozenset(run.id for _, run in runs if run is not None and run.is_running)
+        for container, run in runs:
+            if run is None or not run.is_running:
+                continue
+            self._ensure(pod, container, run, address)
+            has_started = self._passed(container, run, "startupProbe")
+            if has_started is not True:
+                awaiting.add(run.id)
+            if has_started is not True or self._passed(container, run, "readinessProbe") is not True:
+                unready.add(run.id)
+            if has_started is False or self._passed(container, run, "livenessProbe") is False:
+                dead.add(run.id)
+        return Probes(frozenset(dead), frozenset(awaiting), frozenset(unready))
+
+    async def stop(self) -> None:
+        await self._tasks.cancel()
+        self._verdicts.clear()
+
+    def _passed(self, container: JSONObject, run: Container, kind: str) -> bool | None:
+        if not container.get(kind):
+            return True
+        return self._verdicts[run.id, kind].passed
+
+    def _ensure(self, pod: JSONObject, container: JSONObject, run: Container, address: str) -> None:
+        for kind in KINDS:
+            probe = container.get(kind)
+            if probe and (run.id, kind) not in self._verdicts:
+                successes = probe.get("successThreshold") or 1
+                verdict = Verdict(successes, probe.get("failureThreshold") or 3, _remembered(pod, run, kind))
+                self._verdicts[run.id, kind] = verdict
+                self._tasks.spawn(self._probe(kind, container, run, address), name=f"{kind} {run.name}")
+
+    async def _probe(self, kind: str, container: JSONObject, run: Container, address: str) -> None:
+        probe = container[kind]
+        period = probe.get("periodSeconds") or 10
+        verdict = self._verdicts[run.id, kind]
+        if kind == "startupProbe" and verdict.passed:
+            return
+        delay = run.started_at + (probe.get("initialDelaySeconds") or 0) - self._clock.now()
+        await self._clock.sleep(max(delay, 0))
+        if kind != "startupProbe":
+            await self._await_startup(run, container)
+        if delay <= 0 and self._clock.now() - run.started_at > period:
+            # an agent that has just restarted finds all containers at once: their probes are spread
+            await self._clock.sleep(random.random() * period)  # noqa: S311 - spreads load, guards no secret
+        while run.id in self._running:
+            if await self._once(kind, container, run, address) and kind == "startupProbe":
+                return
+            await self._clock.sleep(period)
+
+    async def _once(self, kind: str, container: JSONObject, run: Container, address: str) -> bool:
+        """Probe and count; True when there is a verdict."""
+        verdict = self._verdicts[run.id, kind]
+        try:
+            error = await self._attempt(container[kind], container, run, address)
+        except UnsupportedHandlerError as unsupported:
+            # neither success nor failure: a probe that the node cannot run kills nothing and makes nothing ready
+            self._report("ProbeError", f"{_title(kind)} probe errored: {unsupported}")
+            return False
+        if error and run.id in self._running:
+            self._report("Unhealthy", f"{_title(kind)} probe failed: {error}")
+        if verdict.add(not error):
+            if kind == "startupProbe" and verdict.passed:
+                self._start_event(run).set()
+            self._changed()
+        return verdict.passed is not None
+
+    async def _await_startup(self, run: Container, container: JSONObject) -> None:
+        if container.get("startupProbe") and self._verdicts[run.id, "startupProbe"].passed is not True:
+            await self._start_event(run).wait()
+
+    def _start_event(self, run: Container) -> asyncio.Event:
+        return self._started.setdefault(run.id, asyncio.Event())
+
+    async def _attempt(self, probe: JSONObject, container: JSONObject, run: Container, address: str) -> str:
+        """One try: the reason of its failure, or ""."""
+        seconds = probe.get("timeoutSeconds") or 1
+        try:
+            # the runtime itself ends a command in time; the margin is for its answer
+            async with asyncio.timeout(seconds + (EXEC_MARGIN_SECONDS if "exec" in probe else 0)):
+                return await attempt(probe, container, address, lambda command: self._exec(run.id, command, seconds))
+        except TimeoutError:
+            return f"no answer within {seconds} s"
+        except CRIError as error:
+            if error.code == "DEADLINE_EXCEEDED":
+                return f"command timed out after {seconds}s"
+            return str(error)
+        except (OSError, TransportError) as error:
+            return str(error)
+
+    async def _exec(self, container_id: str, command: list[str], seconds: int) -> str:
+        output, code = await self._cri.exec_sync(container_id, command, seconds)
+        return output.decode(errors="replace").strip() or f"command exited with code {code}" if code else ""
+
+
+def _title(kind: str) -> str:
+    return kind.removesuffix("Probe").capitalize()
+
+
+def _remembered(pod: JSONObject, run: Container, kind: str) -> bool | None:
+    """What the API says of this very run: None where it says nothing good."""
+    status = pod.get("status") or {}
+    for one in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
+        if one["name"] == run.name and str(one.get("containerID") or "").endswith(f"://{run.id}"):
+            if kind == "startupProbe":
+                return True if one.get("started") else None
+            if kind == "readinessProbe":
+                return True if one.get("ready") else None
+    return None

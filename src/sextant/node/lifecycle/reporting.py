@@ -1,0 +1,141 @@
+"""Writing pods' statuses: the newest of each pod, in the background, again until the API server takes it.
+
+Promises: what is not different is not written; conditions that others own are left alone; an API server that is away
+delays reports and nothing else. Upstream counterpart: kubelet's status manager.
+"""
+
+import asyncio
+import logging
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import PODS
+from sextant.client.response_status import is_conflict, is_not_found
+from sextant.client.rest import STRATEGIC_PATCH, RestClient
+from sextant.foundation.clock import Clock
+from sextant.node.pod.actions import FINAL_PHASES
+from sextant.wire.http.messages import TransportError
+
+JSONObject = dict[str, Any]
+
+WRITE_SECONDS = 30.0
+RETRY_SECONDS = 2.0
+OWN_CONDITIONS = frozenset(
+    {
+        "PodScheduled",
+        "PodReadyToStartContainers",
+        "Initialized",
+        "ContainersReady",
+        "Ready",
+        "DisruptionTarget",
+    }
+)
+
+logger = logging.getLogger("sextant.node.status")
+
+
+@dataclass(slots=True)
+class _Entry:
+    pod: JSONObject
+    status: JSONObject
+    is_written: bool = False
+
+
+class StatusWriter:
+    """One per agent; ``run`` writes what ``set`` notes."""
+
+    def __init__(self, client: RestClient, clock: Clock) -> None:
+        self._client = client
+        self._clock = clock
+        self._entries: dict[str, _Entry] = {}
+        self._wake = asyncio.Event()
+        self._writing = asyncio.Lock()
+
+    def current(self, pod: JSONObject) -> JSONObject:
+        """The pod with its newest status: the node's own part as last noted, the parts of others as the API has them."""
+        entry = self._entries.get(pod["metadata"]["uid"])
+        if entry is None:
+            return pod
+        live = pod.get("status") or {}
+        others = [one for one in live.get("conditions") or () if one["type"] not in OWN_CONDITIONS]
+        own = [one for one in entry.status["conditions"] if one["type"] in OWN_CONDITIONS]
+        status = {**live, **entry.status, "conditions": [*own, *others]}
+        if live.get("phase") in FINAL_PHASES:
+            status["phase"] = live["phase"]
+        return {**pod, "status": status}
+
+    def set(self, pod: JSONObject, status: JSONObject) -> None:
+        """Note the status to write; nothing happens when the API server has it already."""
+        uid = pod["metadata"]["uid"]
+        entry = self._entries.get(uid)
+        if entry is not None and entry.status == status:
+            return
+        is_known = entry is None and status == pod.get("status")
+        self._entries[uid] = _Entry(pod, status, is_written=is_known)
+        self._wake.set()
+
+    def forget(self, uid: str) -> None:
+        self._entries.pop(uid, None)
+
+    async def flush(self, uid: str) -> None:
+        """Return when the API server has what is noted of a pod.
+
+        Raises:
+            StatusError: it was refused.
+            TransportError: the API server was not reached.
+
+        """
+        entry = self._entries.get(uid)
+        if entry is not None:
+            await self._write(entry)
+
+    async def run(self) -> None:
+        """Write for ever."""
+        while True:
+            await self._wake.wait()
+            self._wake.clear()
+            if not await self._write_all():
+                await self._clock.sleep(RETRY_SECONDS)
+                self._wake.set()
+
+    async def _write_all(self) -> bool:
+        for entry in [entry for entry in self._entries.values() if not entry.is_written]:
+            try:
+                await self._write(entry)
+            except (StatusError, TransportError, TimeoutError) as error:
+                logger.warning("the status of pod %s was not written: %s", _label(entry.pod), error)
+                return False
+        return True
+
+    async def _write(self, entry: _Entry) -> None:
+        async with self._writing:
+            if entry.is_written:
+                return
+            meta = entry.pod["metadata"]
+            patch = status_patch(meta["uid"], entry.status)
+            try:
+                async with asyncio.timeout(WRITE_SECONDS):
+                    await self._client.patch(
+                        PODS, meta["name"], patch, meta["namespace"], subresource="status", content_type=STRATEGIC_PATCH
+                    )
+            except StatusError as error:
+                if not (is_not_found(error) or is_conflict(error)):
+                    raise
+                logger.debug("pod %s is gone: %s", _label(entry.pod), error)  # gone, or another one of its name
+            entry.is_written = True
+
+
+def status_patch(uid: str, status: Mapping[str, Any]) -> JSONObject:
+    """A strategic merge patch that sets this node's part of a status: only its own conditions, all of the addresses."""
+    own = [one for one in status.get("conditions") or () if one["type"] in OWN_CONDITIONS]
+    part = {**status, "conditions": own}
+    for key in ("podIPs", "hostIPs"):
+        if key in part:
+            part[key] = [*part[key], {"$patch": "replace"}]
+    return {"metadata": {"uid": uid}, "status": part}
+
+
+def _label(pod: JSONObject) -> str:
+    return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"

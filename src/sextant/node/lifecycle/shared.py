@@ -1,0 +1,164 @@
+"""What pod workers share: the runtime, volumes, images, the API, and facts about the node."""
+
+import asyncio
+import shutil
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Literal
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.events import EventRecorder
+from sextant.client.resources import PODS
+from sextant.client.response_status import is_conflict, is_not_found
+from sextant.client.rest import DeleteOptions, RestClient
+from sextant.foundation.clock import Clock
+from sextant.node.cri import CRIClient
+from sextant.node.lifecycle.cgroup import PodCgroups
+from sextant.node.lifecycle.images import ImageManager
+from sextant.node.lifecycle.reporting import StatusWriter
+from sextant.node.pod.admission import Rejection
+from sextant.node.pod.dns import DNSSettings
+from sextant.node.pod.environment import Source, service_variables
+from sextant.node.pod.observed import Observed
+from sextant.node.pod.spec import app_containers, init_containers
+from sextant.node.volumes.manager import VolumeManager
+from sextant.node.volumes.objects import ObjectStore
+from sextant.node.volumes.sources import Context, object_data
+
+JSONObject = dict[str, Any]
+
+DELETE_SECONDS = 30.0
+
+
+@dataclass(slots=True)
+class PodServices:
+    """One per node agent."""
+
+    client: RestClient
+    cri: CRIClient
+    clock: Clock
+    events: EventRecorder
+    volumes: VolumeManager
+    images: ImageManager
+    objects: ObjectStore
+    statuses: StatusWriter
+    cgroups: PodCgroups
+    dns_settings: Callable[[], DNSSettings]
+    log_root: Path
+    host_ip: str
+    memory_capacity: int
+    node: Callable[[], JSONObject]
+    services: Callable[[], list[JSONObject]]
+    admit: Callable[[JSONObject], Awaitable[Rejection | None]]
+    runtime_name: str = "containerd"
+
+    @property
+    def dns(self) -> DNSSettings:
+        """What a pod's resolv.conf is made of now."""
+        return self.dns_settings()
+
+    def event(
+        self,
+        pod: Mapping[str, Any],
+        kind: Literal["Normal", "Warning"],
+        reason: str,
+        message: str,
+        container: Mapping[str, Any] | None = None,
+    ) -> None:
+        """Tell an event of the pod, or of one of its containers."""
+        meta = pod["metadata"]
+        reference = {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "namespace": meta["namespace"],
+            "name": meta["name"],
+            "uid": meta["uid"],
+        }
+        if container is not None:
+            reference["fieldPath"] = field_path(pod, container["name"])
+        self.events.event(reference, kind, reason, message)
+
+    async def make_volumes(self, pod: JSONObject) -> dict[str, Path]:
+        return await self.volumes.make(Context(pod, self.node(), self.objects))
+
+    def addressed(self, pod: JSONObject, observed: Observed) -> JSONObject:
+        """The pod with the addresses it has by now, for environment variables made of them."""
+        addresses = observed.sandbox.addresses if observed.sandbox else ()
+        if pod["spec"].get("hostNetwork"):
+            addresses = (self.host_ip,)
+        status = {**(pod.get("status") or {}), "hostIP": self.host_ip, "hostIPs": [{"ip": self.host_ip}]}
+        if addresses:
+            status |= {"podIP": addresses[0], "podIPs": [{"ip": address} for address in addresses]}
+        return {**pod, "status": status}
+
+    async def environment_source(self, pod: JSONObject, container: Mapping[str, Any]) -> Source:
+        """Fetch what the container's environment names; the result answers from memory."""
+        found: dict[tuple[str, str], dict[str, str] | None] = {}
+        for kind, name in _named_objects(container):
+            obj = await self.objects.get(kind, pod["metadata"]["namespace"], name)
+            data = object_data(kind, obj) if obj is not None else None
+            found[kind, name] = (
+                {key: raw.decode(errors="replace") for key, raw in data.items()} if data is not None else None
+            )
+        return lambda kind, name: found.get((kind, name))
+
+    def service_variables(self, pod: JSONObject) -> dict[str, str]:
+        """Variables of the services in the pod's namespace, and of the API server always."""
+        is_wanted = pod["spec"].get("enableServiceLinks", True)
+        namespace = pod["metadata"]["namespace"]
+        chosen = []
+        for service in self.services():
+            meta = service["metadata"]
+            is_api = (meta["namespace"], meta["name"]) == ("default", "kubernetes")
+            if is_api or (is_wanted and meta["namespace"] == namespace):
+                chosen.append(service)
+        return service_variables(chosen)
+
+    async def pull_secrets(self, pod: JSONObject) -> list[JSONObject]:
+        namespace = pod["metadata"]["namespace"]
+        names = [one["name"] for one in pod["spec"].get("imagePullSecrets") or () if one.get("name")]
+        found = [await self.objects.get("Secret", namespace, name) for name in names]
+        return [secret for secret in found if secret is not None]
+
+    async def delete_pod(self, pod: JSONObject) -> None:
+        """Confirm the end of a pod: remove its API object."""
+        meta = pod["metadata"]
+        options = DeleteOptions(grace_seconds=0, uid=meta["uid"])
+        try:
+            async with asyncio.timeout(DELETE_SECONDS):
+                await self.client.delete(PODS, meta["name"], meta["namespace"], options=options)
+        except StatusError as error:
+            if not (is_not_found(error) or is_conflict(error)):
+                raise
+
+    def forget(self, uid: str) -> None:
+        self.statuses.forget(uid)
+        self.objects.tokens.forget(uid)
+        self.objects.certificates.forget(uid)
+        self.images.forget(uid)
+
+    async def remove_logs(self, directory: Path) -> None:
+        await asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True)
+
+
+def field_path(pod: Mapping[str, Any], name: str) -> str:
+    """Where in the pod a container stands, as events refer to it."""
+    if any(one["name"] == name for one in app_containers(pod)):
+        return f"spec.containers{{{name}}}"
+    kind = "initContainers" if any(one["name"] == name for one in init_containers(pod)) else "ephemeralContainers"
+    return f"spec.{kind}{{{name}}}"
+
+
+def _named_objects(container: Mapping[str, Any]) -> set[tuple[str, str]]:
+    named: set[tuple[str, str]] = set()
+    for entry in container.get("envFrom") or ():
+        for kind, key in (("ConfigMap", "configMapRef"), ("Secret", "secretRef")):
+            if entry.get(key):
+                named.add((kind, entry[key].get("name", "")))
+    for variable in container.get("env") or ():
+        origin = variable.get("valueFrom") or {}
+        for kind, key in (("ConfigMap", "configMapKeyRef"), ("Secret", "secretKeyRef")):
+            if origin.get(key):
+                named.add((kind, origin[key].get("name", "")))
+    return named

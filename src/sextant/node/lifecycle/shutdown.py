@@ -1,0 +1,126 @@
+"""Ending all pods of a machine that is about to stop, from what the runtime knows of them: neither agent nor API is needed.
+
+Each pod ends as if it were deleted: hooks, the stop signal, its own grace period, sidecars last. Its records and logs stay,
+so that the next start finds out how it ended. Upstream counterparts: kubelet's ``nodeshutdown`` and the restoring of specs
+from a container's annotations.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, Literal
+
+import orjson
+
+from sextant.foundation.clock import Clock
+from sextant.node.cri import (
+    GRACE_SECONDS,
+    POD_NAME,
+    POD_NAMESPACE,
+    POD_UID,
+    PORTS,
+    PRE_STOP,
+    RUNTIME,
+    SIDECAR,
+    CRIClient,
+    CRIError,
+)
+from sextant.node.lifecycle.ending import PodEnder
+from sextant.node.pod.observed import State
+from sextant.node.pod.spec import DEFAULT_GRACE_SECONDS
+
+JSONObject = dict[str, Any]
+
+LONGEST_SECONDS = 120
+"""However long a pod may take by its own word: the machine's user waits."""
+
+logger = logging.getLogger("sextant.node.shutdown")
+
+
+async def end_pods(
+    cri: CRIClient, clock: Clock, *, longest: int = LONGEST_SECONDS, tell: Callable[[str], None] = logger.info
+) -> None:
+    """End every pod of the runtime, side by side; ``tell`` learns what went wrong, in a line each.
+
+    From the first moment the runtime starts nothing new. Safe to repeat, and with an agent beside it that goes on.
+
+    Raises:
+        CRIError: a pod could not be ended.
+
+    """
+    try:
+        await cri.call(RUNTIME, "BeginShutdown", {})
+    except CRIError as error:
+        if error.code != "UNIMPLEMENTED":  # it is beyond CRI; with another runtime only an agent could start anything
+            raise
+    pods = restored_pods(await cri.sandboxes(), await cri.containers(), longest)
+    async with asyncio.TaskGroup() as group:
+        for pod in pods:
+            group.create_task(_end(pod, _Means(cri, clock, tell)), name=f"end {pod['metadata']['name']}")
+
+
+@dataclass(frozen=True, slots=True)
+class _Means:
+    """What ending a pod takes; there is no API to write events to."""
+
+    cri: CRIClient
+    clock: Clock
+    tell: Callable[[str], None]
+
+    def event(
+        self,
+        pod: Mapping[str, Any],
+        kind: Literal["Normal", "Warning"],
+        reason: str,
+        message: str,
+        container: Mapping[str, Any] | None = None,
+    ) -> None:
+        del container
+        if kind == "Warning":
+            self.tell(f"pod {pod['metadata']['namespace']}/{pod['metadata']['name']}: {reason}: {message}")
+
+
+async def _end(pod: JSONObject, means: _Means) -> None:
+    observed = await means.cri.observe(pod["metadata"]["uid"])
+    await PodEnder(means, pod).end(observed)
+
+
+def restored_pods(sandboxes: Iterable[JSONObject], containers: Iterable[JSONObject], longest: int) -> list[JSONObject]:
+    """What is needed of the pods to end them, out of the labels and annotations of what the runtime has. Pure."""
+    pods = {uid: _skeleton(one) for one in sandboxes if (uid := (one.get("labels") or {}).get(POD_UID))}
+    for one in sorted(containers, key=_order):
+        notes, pod = one.get("annotations") or {}, pods.get((one.get("labels") or {}).get(POD_UID) or "")
+        if pod is None or one.get("state") != _RUNNING:
+            continue
+        grace = min(int(notes.get(GRACE_SECONDS) or DEFAULT_GRACE_SECONDS), longest)
+        pod["spec"]["terminationGracePeriodSeconds"] = grace
+        place = "initContainers" if SIDECAR in notes else "containers"
+        pod["spec"][place].append(_container(one, notes))
+    return list(pods.values())
+
+
+_RUNNING = f"CONTAINER_{State.RUNNING.name}"
+
+
+def _order(container: JSONObject) -> int:
+    return int((container.get("annotations") or {}).get(SIDECAR) or 0)
+
+
+def _skeleton(sandbox: JSONObject) -> JSONObject:
+    labels = sandbox["labels"]
+    metadata = {
+        "uid": labels[POD_UID],
+        "namespace": labels.get(POD_NAMESPACE) or "",
+        "name": labels.get(POD_NAME) or "",
+    }
+    return {"metadata": metadata, "spec": {"containers": [], "initContainers": []}}
+
+
+def _container(item: JSONObject, notes: Mapping[str, str]) -> JSONObject:
+    described: JSONObject = {"name": item["metadata"]["name"], "ports": orjson.loads(notes.get(PORTS) or b"[]")}
+    if SIDECAR in notes:
+        described["restartPolicy"] = "Always"
+    if PRE_STOP in notes:
+        described["lifecycle"] = {"preStop": orjson.loads(notes[PRE_STOP])}
+    return described

@@ -1,0 +1,399 @@
+"""One worker per pod UID: observe, plan, act, report; then sleep until something wakes it.
+
+A worker has three lives: syncing, terminating, terminated. The API object is deleted only after the containers are dead,
+the sandbox is gone and the volumes are removed. A hung call for one pod stalls only that pod's worker. What may take long
+(pulls, hooks, probes) runs beside the worker; waiting for a container to end is cut short by a deletion.
+Upstream counterpart: kubelet's ``pod_workers`` and ``kuberuntime``.
+"""
+
+import asyncio
+import logging
+from pathlib import Path
+from typing import Any
+
+from sextant.apimachinery.meta import parse_rfc3339
+from sextant.apimachinery.status import StatusError
+from sextant.foundation.errors import one_sentence
+from sextant.node.cri import CRIError
+from sextant.node.lifecycle.containers import ContainerStarter, StartError
+from sextant.node.lifecycle.ending import PodEnder, finished_before
+from sextant.node.lifecycle.hooks import PostStartHooks
+from sextant.node.lifecycle.images import ImagePending
+from sextant.node.lifecycle.probes import ProbeManager
+from sextant.node.lifecycle.shared import PodServices
+from sextant.node.logs.reader import log_files
+from sextant.node.logs.termination import TerminationMessages
+from sextant.node.pod.actions import FINAL_PHASES, Kill, Plan, Probes, Start, compute, garbage
+from sextant.node.pod.containerstatus import Trouble, View
+from sextant.node.pod.criconfig import log_directory, sandbox_config
+from sextant.node.pod.dns import dns_problems
+from sextant.node.pod.observed import Container, Observed
+from sextant.node.pod.spec import find_container, grace_seconds
+from sextant.node.pod.status import failed_status, pod_status
+from sextant.node.volumes.sources import NotYetError, VolumeSourceError
+from sextant.wire.http.messages import TransportError
+
+JSONObject = dict[str, Any]
+
+REFRESH_SECONDS = 60.0
+RETRY_SECONDS = 5.0
+CLAIM_SECONDS = 0.1
+AT_ONCE_SECONDS = 0.05
+EVICTION_GRACE_SECONDS = 1
+
+logger = logging.getLogger("sextant.node.pod")
+
+
+class PodWorker:
+    """Brings one pod to what its spec says, and to its end when it is deleted.
+
+    ``predecessor`` is the worker of an older pod of the same name: that one ends first.
+    """
+
+    def __init__(self, pod: JSONObject, services: PodServices, predecessor: "PodWorker | None" = None) -> None:
+        self.pod = pod
+        self.is_removed = False
+        self.done = asyncio.Event()
+        self._predecessor = predecessor
+        self._services = services
+        self._wake = asyncio.Event()
+        self._ending = asyncio.Event()
+        self.is_admitted = False
+        self._troubles: dict[str, Trouble] = {}
+        self._held: set[str] = set()
+        self._is_stuck = False
+        self._is_finished = False
+        self._eviction = ""
+        self._told_backoffs: set[str] = set()
+        self._retry = REFRESH_SECONDS
+        self._claim_pause = CLAIM_SECONDS
+        self._refreshed = -REFRESH_SECONDS
+        pod_dir = services.volumes.pod_dir(self.uid)
+        self._messages = TerminationMessages(pod_dir, log_directory(pod, services.log_root))
+        self._probes = ProbeManager(services.cri, services.clock, self.wake, self._warn)
+        self._hooks = PostStartHooks(services.cri, services.clock, pod_dir, self.wake, self._warn)
+        self._starter = ContainerStarter(services, self.wake)
+        self._ender = PodEnder(services, pod)
+        self.update(pod)
+
+    @property
+    def uid(self) -> str:
+        return str(self.pod["metadata"]["uid"])
+
+    @property
+    def name(self) -> tuple[str, str]:
+        return self.pod["metadata"]["namespace"], self.pod["metadata"]["name"]
+
+    @property
+    def is_counted(self) -> bool:
+        """Whether the pod uses the node: it was let in, here or by an earlier agent, and is not over."""
+        status = self._current().get("status") or {}
+        return bool(self.is_admitted or status.get("startTime")) and status.get("phase") not in FINAL_PHASES
+
+    @property
+    def label(self) -> str:
+        return f"{self.pod['metadata']['namespace']}/{self.pod['metadata']['name']}"
+
+    def wake(self) -> None:
+        self._wake.set()
+
+    def update(self, pod: JSONObject) -> None:
+        if _metadata_of(pod) != _metadata_of(self.pod):
+            self._refreshed = -REFRESH_SECONDS  # downward API volumes show labels and annotations
+        self.pod = pod
+        self._ender.update(pod)
+        if "deletionTimestamp" in pod["metadata"]:
+            self._ending.set()
+        self.wake()
+
+    def evict(self, reason: str) -> None:
+        """End the pod for good, at once: it takes more of the node than it may."""
+        if not self._eviction and not self._ending.is_set():
+            self._eviction = reason
+            self._ender.hurry(EVICTION_GRACE_SECONDS)
+            self._warn("Evicted", reason)
+            self.wake()
+
+    def remove(self, last: JSONObject) -> None:
+        """The API object is gone: end what runs here, there is nobody to report to."""
+        self.is_removed = True
+        self.update(last)
+        self._ender.hurry(0)
+        self._ending.set()
+
+    async def run(self) -> None:
+        """Work until the pod is gone."""
+        if self._predecessor is not None:
+            await self._predecessor.done.wait()
+            self._predecessor = None
+        try:
+            while not self._ending.is_set():
+                await self._wait()
+                if not self._ending.is_set():
+                    await self._sync_safely()
+            await self._stop_helpers()
+            await self._terminate_until_done()
+            self.done.set()
+        finally:
+            await self._stop_helpers()
+
+    async def _stop_helpers(self) -> None:
+        await self._probes.stop()
+        await self._hooks.stop()
+
+    async def _wait(self) -> None:
+        """Sleep until woken, or until the time set by the last sync."""
+        if not self._wake.is_set():
+            await finished_before(self._services.clock.sleep(self._retry), self._wake)
+        self._wake.clear()
+
+    # ---------------------------------------------------------------------------------------------------------- syncing
+    async def _sync_safely(self) -> None:
+        try:
+            await self._sync()
+        except (CRIError, StatusError, TransportError, OSError) as error:
+            logger.warning("pod %s: %s", self.label, one_sentence(error))
+            self._retry = RETRY_SECONDS
+
+    async def _sync(self) -> None:
+        observed = await self._observe()
+        if not self.is_admitted and not await self._admit(observed):
+            return
+        probes = self._ask_probes(observed)
+        if not (self._current().get("status") or {}).get("startTime"):
+            self._report(observed, Plan(), probes)
+        plan = self._plan(observed, probes)
+        self._retry = _pause(plan)
+        if plan.is_idle:
+            await self._refresh_volumes(observed)
+            await self._collect_garbage(observed)
+        else:
+            if plan.finish:
+                self._report(observed, plan, probes)
+            await self._carry_out(plan, observed)
+            observed = await self._observe()
+            probes = self._ask_probes(observed)
+            after = self._plan(observed, probes)
+            self._retry = min(self._retry, _pause(after))
+            if not after.is_idle and not after.finish and not self._is_held_up(after):
+                self._retry = AT_ONCE_SECONDS
+            plan.waiting = after.waiting
+        self._tell_backoffs(plan, observed)
+        self._report(observed, plan, probes)
+
+    def _is_held_up(self, plan: Plan) -> bool:
+        """Whether all that is left to do waits for something: images, missing objects, a second try."""
+        is_only_starts = not plan.kill and not plan.create_sandbox
+        return self._is_stuck or (is_only_starts and all(start.name in self._held for start in plan.start))
+
+    async def _observe(self) -> Observed:
+        observed = await self._services.cri.observe(self.uid)
+        return await asyncio.to_thread(self._messages.fill, self.pod, observed)
+
+    def _current(self) -> JSONObject:
+        return self._services.statuses.current(self.pod)
+
+    def _plan(self, observed: Observed, probes: Probes) -> Plan:
+        pod = self._current()
+        if self._eviction:
+            return Plan(finish=True, failure=("Evicted", self._eviction))
+        started = (pod.get("status") or {}).get("startTime")
+        moment = parse_rfc3339(started) if started else None
+        return compute(pod, observed, probes, self._services.clock.now(), moment)
+
+    def _ask_probes(self, observed: Observed) -> Probes:
+        address = next(iter(self._addresses(observed)), "")
+        self._hooks.ensure(self.pod, observed, address)
+        probes = self._probes.results(self._current(), observed, address)
+        return Probes(
+            probes.failed_liveness,
+            probes.awaiting_startup,
+            probes.not_ready,
+            frozenset(self._hooks.pending),
+            frozenset(self._hooks.failed),
+        )
+
+    async def _admit(self, observed: Observed) -> bool:
+        """Whether the node takes the pod. One that it has run already is not asked again."""
+        status = self._current().get("status") or {}
+        is_new = (
+            observed.is_empty and status.get("phase", "Pending") == "Pending" and not status.get("containerStatuses")
+        )
+        rejection = await self._services.admit(self.pod) if is_new else None
+        self.is_admitted = True
+        if rejection is None:
+            return True
+        self._warn(rejection.reason, rejection.message)
+        failed = failed_status(self._current(), rejection.reason, rejection.message, self._services.clock.now())
+        self._services.statuses.set(self.pod, {"conditions": [], **failed})
+        self._retry = REFRESH_SECONDS
+        return False
+
+    async def _carry_out(self, plan: Plan, observed: Observed) -> None:
+        self._held, self._is_stuck = set(), False
+        if plan.finish:
+            if not self._is_finished or any(observed.running()):
+                self._is_finished = await finished_before(self._ender.end(observed), self._ending)
+            return
+        for kill in plan.kill:
+            await self._kill(kill, observed)
+        if self._ending.is_set() or not (plan.start or plan.create_sandbox):
+            return
+        try:
+            volumes = await self._services.make_volumes(self._current())
+        except VolumeSourceError as error:
+            self._is_stuck = True
+            # claims are often bound only now that the pod has its node
+            is_soon = isinstance(error, NotYetError) and self._claim_pause < RETRY_SECONDS
+            self._retry = self._claim_pause if is_soon else RETRY_SECONDS
+            self._claim_pause *= 2
+            if not is_soon:
+                self._warn("FailedMount", str(error))
+            return
+        if plan.create_sandbox:
+            await self._new_sandbox(plan.sandbox_attempt, observed)
+            observed = await self._observe()
+            self._report(observed, Plan(), Probes())
+        for start in plan.start:
+            if not self._ending.is_set():
+                await self._start(start, volumes, observed)
+
+    async def _new_sandbox(self, attempt: int, observed: Observed) -> None:
+        services, pod = self._services, self._current()
+        if attempt:
+            services.event(pod, "Normal", "SandboxChanged", "Pod sandbox changed, it will be killed and re-created.")
+        for old in observed.sandboxes:
+            await services.cri.stop_sandbox(old.id)
+        dns = services.dns
+        for problem in dns_problems(pod, dns):
+            self._warn("DNSConfigForming", problem)
+        await asyncio.to_thread(services.cgroups.make, pod)
+        try:
+            config = sandbox_config(pod, attempt, dns, services.log_root)
+            await asyncio.to_thread(Path(config["logDirectory"]).mkdir, parents=True, exist_ok=True, mode=0o755)
+            await services.cri.run_sandbox(config, pod["spec"].get("runtimeClassName") or "")
+        except CRIError as error:
+            self._warn("FailedCreatePodSandBox", f"Failed to create pod sandbox: {error}")
+            raise
+
+    async def _start(self, start: Start, volumes: dict[str, Path], observed: Observed) -> None:
+        try:
+            await self._starter.start(self._current(), start, volumes, observed)
+        except ImagePending:
+            self._held.add(start.name)
+        except StartError as error:
+            self._held.add(start.name)
+            self._troubles[start.name] = Trouble(error.reason, str(error))
+            self._retry = min(self._retry, error.retry_seconds)
+        else:
+            self._troubles.pop(start.name, None)
+
+    async def _kill(self, kill: Kill, observed: Observed) -> None:
+        container = find_container(self.pod, kill.name)
+        self._services.event(self.pod, "Normal", "Killing", kill.reason, container)
+        stated = (container.get(kill.cause) or {}).get("terminationGracePeriodSeconds")
+        run = observed.latest(kill.name)
+        if run is not None:
+            grace = grace_seconds(self.pod) if stated is None else int(stated)
+            await finished_before(self._ender.stop_run(run, grace, observed), self._ending)
+
+    async def _refresh_volumes(self, observed: Observed) -> None:
+        """Changed ConfigMaps and Secrets and fresh tokens reach the running containers."""
+        now = self._services.clock.monotonic()
+        if now - self._refreshed < REFRESH_SECONDS or not any(run.is_running for run in observed.runs()):
+            return
+        self._refreshed = now
+        try:
+            await self._services.make_volumes(self._current())
+        except VolumeSourceError as error:
+            logger.info("pod %s: volumes were not refreshed: %s", self.label, error)
+
+    async def _collect_garbage(self, observed: Observed) -> None:
+        runs, sandboxes = garbage(observed)
+        for run in runs:
+            await self._services.cri.remove_container(run.id)
+            await asyncio.to_thread(self._remove_logs, run)
+        for sandbox in sandboxes:
+            await self._services.cri.stop_sandbox(sandbox)
+            await self._services.cri.remove_sandbox(sandbox)
+
+    def _remove_logs(self, run: Container) -> None:
+        directory = log_directory(self.pod, self._services.log_root) / run.name
+        for path in log_files(directory, run.attempt):
+            path.unlink(missing_ok=True)
+
+    def _addresses(self, observed: Observed) -> tuple[str, ...]:
+        if self.pod["spec"].get("hostNetwork"):
+            return (self._services.host_ip,)
+        sandbox = observed.sandbox
+        return sandbox.addresses if sandbox and sandbox.is_ready else ()
+
+    def _report(self, observed: Observed, plan: Plan, probes: Probes, *, is_ending: bool = False) -> None:
+        services, pod = self._services, self._current()
+        view = View(
+            observed,
+            plan,
+            probes,
+            self._troubles,
+            services.host_ip,
+            self._addresses(observed),
+            is_ending,
+            services.runtime_name,
+        )
+        services.statuses.set(self.pod, pod_status(pod, view, services.clock.now()))
+
+    def _tell_backoffs(self, plan: Plan, observed: Observed) -> None:
+        for name in plan.waiting:
+            run = observed.latest(name)
+            if run is not None and run.id not in self._told_backoffs:
+                self._told_backoffs.add(run.id)
+                meta = self.pod["metadata"]
+                where = f"{meta['name']}_{meta['namespace']}({meta['uid']})"
+                text = f"Back-off restarting failed container {name} in pod {where}"
+                self._services.event(self.pod, "Warning", "BackOff", text, find_container(self.pod, name))
+
+    def _warn(self, reason: str, message: str) -> None:
+        self._services.event(self.pod, "Warning", reason, message)
+
+    # ------------------------------------------------------------------------------------------------------ terminating
+    async def _terminate_until_done(self) -> None:
+        while True:
+            try:
+                await self._terminate()
+            except (CRIError, StatusError, TransportError, OSError) as error:
+                logger.warning("pod %s cannot be ended yet: %s", self.label, one_sentence(error))
+                await self._services.clock.sleep(RETRY_SECONDS)
+            else:
+                return
+
+    async def _terminate(self) -> None:
+        """The whole way out; every step may be repeated."""
+        services = self._services
+        observed = await services.cri.observe(self.uid)
+        for run in observed.running():
+            container = {"name": run.name}
+            services.event(self.pod, "Normal", "Killing", f"Stopping container {run.name}", container)
+        while not await finished_before(self._ender.end(observed), self._ender.hurried):
+            observed = await services.cri.observe(self.uid)
+        observed = await self._observe()
+        if not self.is_removed:
+            is_over = (self._current().get("status") or {}).get("phase") in FINAL_PHASES
+            if not (is_over and observed.is_empty):
+                self._report(observed, Plan(), Probes(), is_ending=True)
+            await services.statuses.flush(self.uid)
+        for sandbox in observed.sandboxes:
+            await services.cri.remove_sandbox(sandbox.id)
+        await asyncio.to_thread(services.cgroups.remove, self._current())
+        await services.volumes.remove(self.uid)
+        await services.remove_logs(log_directory(self.pod, services.log_root))
+        if not self.is_removed:
+            await services.delete_pod(self.pod)
+
+
+def _pause(plan: Plan) -> float:
+    deadlines = [plan.deadline] if plan.deadline is not None else []
+    return min([REFRESH_SECONDS, *plan.waiting.values(), *deadlines])
+
+
+def _metadata_of(pod: JSONObject) -> tuple[Any, Any]:
+    return pod["metadata"].get("labels"), pod["metadata"].get("annotations")

@@ -1,0 +1,1 @@
+"""Container log files: reading, rotation and termination messages."""

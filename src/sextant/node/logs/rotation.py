@@ -1,0 +1,81 @@
+"""Rotating container logs: the file is renamed, the runtime opens a new one, old files are compressed and then deleted.
+
+The newest rotated file stays uncompressed: a reader may be in the middle of it. Upstream: kubelet's container log manager.
+"""
+
+import asyncio
+import gzip
+import shutil
+from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime
+from pathlib import Path
+
+from sextant.foundation.clock import Clock
+from sextant.node.cri import CRIError
+from sextant.node.logs.reader import rotated_files
+
+MAX_BYTES = 10 * 1024 * 1024
+MAX_FILES = 5
+
+
+class LogRotator:
+    """Keeps every log within ``max_files`` files of about ``max_bytes``."""
+
+    def __init__(self, clock: Clock, max_bytes: int = MAX_BYTES, max_files: int = MAX_FILES) -> None:
+        self._clock = clock
+        self._max_bytes = max_bytes
+        self._max_files = max_files
+
+    async def rotate(self, path: Path, reopen: Callable[[], Awaitable[None]]) -> bool:
+        """Rotate the log at ``path`` if it is too long; ``reopen`` makes its writer open the path anew.
+
+        Raises:
+            CRIError: the writer goes on with the old file, which has its name back.
+
+        """
+        if not await asyncio.to_thread(self._is_long, path):
+            return False
+        await asyncio.to_thread(self._tidy, path)
+        stamp = datetime.fromtimestamp(self._clock.now(), UTC).strftime("%Y%m%d-%H%M%S.%f")
+        aside = path.with_name(f"{path.name}.{stamp}")
+        path.rename(aside)  # noqa: ASYNC240 - one call; in a thread a reader could come in between
+        try:
+            await reopen()
+        except CRIError:
+            await asyncio.to_thread(_put_back, aside, path)
+            raise
+        return True
+
+    def _is_long(self, path: Path) -> bool:
+        try:
+            return path.stat().st_size >= self._max_bytes
+        except FileNotFoundError:
+            return False
+
+    def _tidy(self, path: Path) -> None:
+        """Make room for one more: delete the oldest files, compress the others."""
+        for leftover in path.parent.glob(f"{path.name}.*.tmp"):
+            leftover.unlink()
+        files = rotated_files(path)
+        keep = self._max_files - 2
+        for old in files[: max(0, len(files) - keep)]:
+            old.unlink()
+        for old in files[max(0, len(files) - keep) :]:
+            if old.suffix != ".gz":
+                _compress(old)
+
+
+def _put_back(aside: Path, path: Path) -> None:
+    if not path.exists():
+        aside.rename(path)
+
+
+def _compress(path: Path) -> None:
+    """Through a temporary file, so that a crash leaves either form whole."""
+    target = path.with_name(f"{path.name}.gz")
+    temporary = path.with_name(f"{path.name}.tmp")
+    with path.open("rb") as source, gzip.open(temporary, "wb", compresslevel=6) as packed:
+        shutil.copyfileobj(source, packed)
+    temporary.chmod(path.stat().st_mode & 0o777)
+    temporary.rename(target)
+    path.unlink()

@@ -1,0 +1,67 @@
+"""What a container says of its end: the file it wrote, or the tail of its log after a failure.
+
+Upstream counterpart: kubelet's ``getTerminationMessage``.
+"""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from sextant.node.logs.reader import LogOptions, log_files, tail_text
+from sextant.node.pod.observed import Container, Observed, State
+from sextant.node.pod.spec import every_container
+
+MAX_FILE_BYTES = 4096
+MAX_POD_BYTES = 12 * 1024
+MAX_LOG_BYTES = 2048
+MAX_LOG_LINES = 80
+
+
+class TerminationMessages:
+    """The messages of one pod's runs. Each run's is read once."""
+
+    def __init__(self, pod_dir: Path, logs: Path) -> None:
+        self._pod_dir = pod_dir
+        self._logs = logs
+        self._known: dict[str, str] = {}
+
+    def fill(self, pod: Mapping[str, Any], observed: Observed) -> Observed:
+        """The same state with a message in every ended run that left one."""
+        limit = min(MAX_FILE_BYTES, MAX_POD_BYTES // max(1, sum(1 for _ in every_container(pod))))
+        specs = {container["name"]: container for container in every_container(pod)}
+        filled = {
+            name: tuple(self._with_message(specs.get(name) or {}, run, limit) for run in runs)
+            for name, runs in observed.containers.items()
+        }
+        return replace(observed, containers=filled)
+
+    def _with_message(self, spec: Mapping[str, Any], run: Container, limit: int) -> Container:
+        if run.state is not State.EXITED or run.message:
+            return run
+        if run.id not in self._known:
+            self._known[run.id] = self._read(spec, run, limit)
+        return replace(run, message=self._known[run.id])
+
+    def _read(self, spec: Mapping[str, Any], run: Container, limit: int) -> str:
+        path = message_file(self._pod_dir, run.name, run.attempt)
+        text = _head(path, limit)
+        is_log_wanted = spec.get("terminationMessagePolicy") == "FallbackToLogsOnError" and run.exit_code != 0
+        directory = self._logs / run.name
+        if text or not is_log_wanted or not log_files(directory, run.attempt):
+            return text
+        options = LogOptions(tail_lines=MAX_LOG_LINES)
+        return tail_text(directory, run.attempt, options)[-MAX_LOG_BYTES:].decode(errors="replace")
+
+
+def message_file(pod_dir: Path, container: str, attempt: int) -> Path:
+    """Where the run's ``terminationMessagePath`` lies on the node."""
+    return pod_dir / "containers" / container / f"{attempt}.termination"
+
+
+def _head(path: Path, limit: int) -> str:
+    try:
+        with path.open("rb") as file:
+            return file.read(limit).decode(errors="replace")
+    except FileNotFoundError:
+        return ""

@@ -1,0 +1,1 @@
+"""The machine as a member of the cluster: its Node object and its heartbeat."""

@@ -1,0 +1,99 @@
+"""Keeping the Node's status true: a look at the runtime every ten seconds, a write on change and every five minutes.
+
+Upstream counterpart: kubelet's ``syncNodeStatus`` and runtime state.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Any
+
+import orjson
+
+from sextant.apimachinery.status import StatusError
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import one_sentence
+from sextant.node.cri import CRIClient, CRIError
+from sextant.node.machine.registration import Health, NodeRegistration, node_status, signature
+from sextant.wire.http.messages import TransportError
+
+JSONObject = dict[str, Any]
+
+STATUS_SECONDS = 300.0
+CHECK_SECONDS = 10.0
+
+logger = logging.getLogger("sextant.node.nodestatus")
+
+
+class NodeHeartbeat:
+    """``network_problem`` says why services do not work on this node, "" while they do, None before that is known."""
+
+    def __init__(
+        self,
+        cri: CRIClient,
+        registration: NodeRegistration,
+        clock: Clock,
+        network_problem: Callable[[], str | None],
+    ) -> None:
+        self._cri = cri
+        self._registration = registration
+        self._clock = clock
+        self._network_problem = network_problem
+        self._version: JSONObject = {}
+        self._written = ""
+        self._written_at = 0.0
+
+    async def register(self, version: JSONObject) -> None:
+        """Create or take over the Node and write its first status."""
+        self._version = version
+        health = await self.look()
+        await self._registration.register(_labels(version, health))
+        await self._write(await self._status(health))
+
+    async def run(self) -> None:
+        while True:
+            try:
+                await self.refresh()
+            except (StatusError, TransportError, TimeoutError) as error:
+                logger.warning("the node's status was not written: %s", one_sentence(error))
+            await self._clock.sleep(CHECK_SECONDS)
+
+    async def refresh(self) -> None:
+        """Write the status if it says something new, or if the last time was long ago."""
+        status = await self._status(await self.look())
+        is_old = self._clock.monotonic() - self._written_at >= STATUS_SECONDS
+        if is_old or signature(status) != self._written:
+            await self._write(status)
+
+    async def look(self) -> Health:
+        """Ask the runtime how it is."""
+        try:
+            reply = await self._cri.status()
+        except CRIError as error:
+            return Health(f"container runtime is down: {error}", self._network_problem())
+        conditions = (reply.get("status") or {}).get("conditions") or []
+        bad = [one for one in conditions if not one.get("status")]
+        problem = "; ".join(f"{one.get('reason') or one['type']}: {one.get('message', '')}" for one in bad)
+        info = orjson.loads((reply.get("info") or {}).get("sextant") or b"{}")
+        return Health(problem, self._network_problem(), info.get("tier") or "", tuple(info.get("clamped") or ()))
+
+    async def _status(self, health: Health) -> JSONObject:
+        images: list[JSONObject] = []
+        if not health.problem:
+            try:
+                self._version = await self._cri.version()
+                images = await self._cri.images()
+            except CRIError as error:
+                logger.info("images were not listed: %s", error)
+        return await asyncio.to_thread(node_status, self._registration.facts, self._version, images, health)
+
+    async def _write(self, status: JSONObject) -> None:
+        await self._registration.write_status(status)
+        self._written, self._written_at = signature(status), self._clock.monotonic()
+
+
+def _labels(version: JSONObject, health: Health) -> dict[str, str]:
+    labels = {"sextant.dev/runtime": str(version.get("runtimeName") or "unknown")}
+    if health.tier:
+        labels["sextant.dev/isolation"] = health.tier
+    return labels

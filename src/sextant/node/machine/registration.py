@@ -1,0 +1,269 @@
+"""The Node object: what the machine has, whether it is well, and the lease that says it is alive.
+
+Promises: the lease is renewed every ten seconds whatever else is slow; the status is written only when it changes or every
+five minutes. Upstream counterpart: kubelet's ``nodestatus`` and node lease controller.
+"""
+
+import asyncio
+import logging
+import os
+import platform
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from sextant import __version__
+from sextant.apimachinery.meta import rfc3339, rfc3339_micro
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import LEASES, NODES
+from sextant.client.response_status import is_already_exists, is_not_found
+from sextant.client.rest import RestClient
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import one_sentence
+from sextant.node.pod.status import merge_conditions
+from sextant.node.volumes.claims import persistent_directory
+from sextant.wire.http.messages import TransportError
+
+JSONObject = dict[str, Any]
+
+LEASE_NAMESPACE = "kube-node-lease"
+LEASE_SECONDS = 40
+RENEW_SECONDS = 10.0
+MAX_PODS = 110
+KUBELET_VERSION = "v1.37.0"
+
+logger = logging.getLogger("sextant.node.registration")
+
+
+@dataclass(frozen=True, slots=True)
+class NodeFacts:
+    """What does not change while the agent runs. ``kubelet_address`` is where the API server finds the kubelet."""
+
+    name: str
+    address: str
+    kubelet_port: int
+    pod_cidr: str
+    data_dir: Path
+    kubelet_address: str = ""
+
+    @property
+    def memory_bytes(self) -> int:
+        return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    """How the node is. ``problem`` and ``network_problem`` are "" when all is well; ``clamped`` tells what pods do without.
+
+    ``network_problem`` None: not known yet, the condition stays as it was.
+    """
+
+    problem: str = ""
+    network_problem: str | None = None
+    tier: str = ""
+    clamped: tuple[str, ...] = ()
+
+
+def signature(status: JSONObject) -> str:
+    """Equal for two statuses that need not both be written: without what changes all the time."""
+    images = sorted(name for image in status.get("images") or () for name in image["names"])
+    kept = {key: value for key, value in status.items() if key != "images"}
+    return orjson.dumps([kept, images], option=orjson.OPT_SORT_KEYS).decode()
+
+
+def node_object(facts: NodeFacts, extra_labels: dict[str, str]) -> JSONObject:
+    """The Node to create: metadata and spec; the status is written apart."""
+    machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
+    labels = {
+        "kubernetes.io/hostname": facts.name,
+        "kubernetes.io/os": "linux",
+        "kubernetes.io/arch": machine,
+        "beta.kubernetes.io/os": "linux",
+        "beta.kubernetes.io/arch": machine,
+        **extra_labels,
+    }
+    # where the provisioner of local volumes may put them
+    annotations = {"sextant.dev/volumes": str(persistent_directory(facts.data_dir))}
+    # the API server beside the node needs no way through the pod network
+    annotations["sextant.dev/kubelet-address"] = facts.kubelet_address or facts.address
+    metadata = {"name": facts.name, "labels": labels, "annotations": annotations}
+    spec = {"podCIDR": facts.pod_cidr, "podCIDRs": [facts.pod_cidr]}
+    return {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec}
+
+
+def node_status(facts: NodeFacts, runtime: JSONObject, images: list[JSONObject], health: Health) -> JSONObject:
+    """The whole status but the times of its conditions. ``runtime`` is the runtime's Version reply."""
+    cpus = len(os.sched_getaffinity(0))
+    disk = shutil.disk_usage(facts.data_dir)
+    capacity = {
+        "cpu": str(cpus),
+        "memory": f"{facts.memory_bytes // 1024}Ki",
+        "ephemeral-storage": f"{disk.total // 1024}Ki",
+        "pods": str(MAX_PODS),
+    }
+    return {
+        "capacity": capacity,
+        "allocatable": capacity,
+        "addresses": [
+            {"type": "InternalIP", "address": facts.address},
+            {"type": "Hostname", "address": facts.name},
+        ],
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": facts.kubelet_port}},
+        "nodeInfo": _node_info(runtime),
+        "images": [_image(image) for image in images[:50]],
+        "conditions": [*_pressures(disk.free / disk.total), *_own_conditions(health), _ready(health.problem)],
+    }
+
+
+def _node_info(runtime: JSONObject) -> JSONObject:
+    release = _os_release()
+    return {
+        "machineID": _first_line("/etc/machine-id"),
+        "systemUUID": _first_line("/sys/class/dmi/id/product_uuid") or _first_line("/etc/machine-id"),
+        "bootID": _first_line("/proc/sys/kernel/random/boot_id"),
+        "kernelVersion": platform.release(),
+        "osImage": release,
+        "containerRuntimeVersion": f"{runtime.get('runtimeName', 'unknown')}://{runtime.get('runtimeVersion', '')}",
+        "kubeletVersion": f"{KUBELET_VERSION}+sextant.{__version__}",
+        "kubeProxyVersion": "",
+        "operatingSystem": "linux",
+        "architecture": {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine()),
+    }
+
+
+def _os_release() -> str:
+    try:
+        return platform.freedesktop_os_release().get("PRETTY_NAME", "Linux")
+    except OSError:
+        return "Linux"
+
+
+def _first_line(path: str) -> str:
+    try:
+        return Path(path).read_text().strip()
+    except OSError:
+        return ""
+
+
+def _image(image: JSONObject) -> JSONObject:
+    names = [*(image.get("repoDigests") or ()), *(image.get("repoTags") or ())]
+    return {"names": names, "sizeBytes": int(image.get("size") or 0)}
+
+
+def _pressures(free_share: float) -> list[JSONObject]:
+    def one(kind: str, good: str, bad: str, text: str, *, is_bad: bool) -> JSONObject:
+        state = "has" if is_bad else "has no"
+        reason = bad if is_bad else good
+        return {"type": kind, "status": str(is_bad), "reason": reason, "message": f"kubelet {state} {text}"}
+
+    is_full = free_share < 0.10
+    return [
+        one("MemoryPressure", "KubeletHasSufficientMemory", "", "sufficient memory available", is_bad=False)
+        | {"message": "kubelet has sufficient memory available"},
+        one("DiskPressure", "KubeletHasNoDiskPressure", "KubeletHasDiskPressure", "disk pressure", is_bad=is_full),
+        one("PIDPressure", "KubeletHasSufficientPID", "", "sufficient PID available", is_bad=False)
+        | {"message": "kubelet has sufficient PID available"},
+    ]
+
+
+def _own_conditions(health: Health) -> list[JSONObject]:
+    """Conditions of the project: True is good, as with Ready, but for what pods have to do without."""
+    clamped = "; ".join(health.clamped)
+    network = {
+        "type": "ServiceNetworkReady",
+        "status": "False" if health.network_problem else "True",
+        "reason": "ServiceNetworkUnavailable" if health.network_problem else "ServiceNetworkReady",
+        "message": health.network_problem or "service addresses and cluster DNS are served by nftables rules",
+    }
+    features = {
+        "type": "FeaturesClamped",
+        "status": "True" if clamped else "False",
+        "reason": "MachineLacksFeatures" if clamped else "AllFeaturesPresent",
+        "message": clamped or "the machine has all that containers can ask for",
+    }
+    return [features] if health.network_problem is None else [network, features]
+
+
+def _ready(problem: str) -> JSONObject:
+    if problem:
+        return {"type": "Ready", "status": "False", "reason": "KubeletNotReady", "message": problem}
+    return {"type": "Ready", "status": "True", "reason": "KubeletReady", "message": "kubelet is posting ready status"}
+
+
+class NodeRegistration:
+    """Creates the Node and keeps its status and lease."""
+
+    def __init__(self, client: RestClient, clock: Clock, facts: NodeFacts) -> None:
+        self._client = client
+        self._clock = clock
+        self.facts = facts
+        self.node: JSONObject = {}
+
+    async def register(self, labels: dict[str, str]) -> None:
+        """Create the Node, or take over the one that is there, and set its labels and annotations."""
+        wanted = node_object(self.facts, labels)
+        try:
+            self.node = await self._client.create(NODES, wanted)
+        except StatusError as error:
+            if not is_already_exists(error):
+                raise
+            patch = {"metadata": {key: wanted["metadata"][key] for key in ("labels", "annotations")}}
+            self.node = await self._client.patch(NODES, self.facts.name, patch)
+
+    async def refresh(self) -> None:
+        """Learn what others have changed of the Node."""
+        self.node = await self._client.get(NODES, self.facts.name)
+
+    async def write_status(self, status: JSONObject) -> None:
+        """Write the status over what the API has; heartbeat times move at every write."""
+        live = await self._client.get(NODES, self.facts.name)
+        now = rfc3339(self._clock.now())
+        old = (live.get("status") or {}).get("conditions") or []
+        conditions = [
+            {**{key: value for key, value in one.items() if key != "lastProbeTime"}, "lastHeartbeatTime": now}
+            for one in merge_conditions(old, status["conditions"], now)
+        ]
+        patch = {"status": {**status, "conditions": conditions}}
+        self.node = await self._client.patch(NODES, self.facts.name, patch, subresource="status")
+
+    async def keep_lease(self) -> None:
+        """Renew for ever; a server that does not answer costs one turn."""
+        while True:
+            try:
+                async with asyncio.timeout(RENEW_SECONDS):
+                    await self.renew_lease()
+            except (StatusError, TransportError, TimeoutError) as error:
+                logger.warning("the node's lease was not renewed: %s", one_sentence(error))
+            await self._clock.sleep(RENEW_SECONDS)
+
+    async def renew_lease(self) -> None:
+        """Say that the node is alive."""
+        stamp = rfc3339_micro(self._clock.now())
+        try:
+            await self._client.patch(LEASES, self.facts.name, {"spec": {"renewTime": stamp}}, LEASE_NAMESPACE)
+        except StatusError as error:
+            if not is_not_found(error):
+                raise
+            await self._create_lease(stamp)
+
+    async def _create_lease(self, stamp: str) -> None:
+        owner = {
+            "apiVersion": "v1",
+            "kind": "Node",
+            "name": self.facts.name,
+            "uid": self.node["metadata"]["uid"],
+        }
+        lease = {
+            "apiVersion": "coordination.k8s.io/v1",
+            "kind": "Lease",
+            "metadata": {"name": self.facts.name, "namespace": LEASE_NAMESPACE, "ownerReferences": [owner]},
+            "spec": {
+                "holderIdentity": self.facts.name,
+                "leaseDurationSeconds": LEASE_SECONDS,
+                "renewTime": stamp,
+            },
+        }
+        await self._client.create(LEASES, lease)

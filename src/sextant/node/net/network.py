@@ -1,0 +1,203 @@
+"""Services and DNS on this node: rules kept in step with the API, names answered, the API server reachable from pods."""
+
+import asyncio
+import logging
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from sextant.client.cache.informer import EventHandler, SharedInformer
+from sextant.foundation.backoff import Backoff
+from sextant.foundation.component import Host
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.flows import forget_flows, local_addresses
+from sextant.foundation.programs import ProgramError, output_of
+from sextant.foundation.tasks import guard
+from sextant.node.dns.server import DNS_PORT, DNSServer
+from sextant.node.dns.zone import Zone, build_zone
+from sextant.node.net.forwarder import PortForwarder
+from sextant.node.net.resolvconf import read_resolv_conf
+from sextant.node.services.model import service_ports
+from sextant.node.services.nft import TABLE, Table, removal, table_from_listing, table_of, transaction
+from sextant.node.services.stale import ServedFlows
+
+JSONObject = dict[str, Any]
+
+SETTLE_SECONDS = 0.05
+RETRY_SECONDS = 10.0
+
+logger = logging.getLogger("sextant.node.network")
+
+
+@dataclass(frozen=True, slots=True)
+class NodeNetworkConfig:
+    """``gateway`` is the node's address on the pod bridge; ``api_port`` the API server's port on loopback."""
+
+    is_enabled: bool = True
+    bridge: str = "sextant0"
+    gateway: str = "10.88.0.1"
+    service_cidr: str = "10.96.0.0/16"
+    dns_address: str = "10.96.0.10"
+    domain: str = "cluster.local"
+    api_port: int = 6443
+
+
+class NodeNetwork:
+    """Keeps one nftables table, the DNS server and the way to the API server."""
+
+    def __init__(
+        self,
+        config: NodeNetworkConfig,
+        services: SharedInformer,
+        slices: SharedInformer,
+        node_name: str,
+    ) -> None:
+        self._config = config
+        self._services = services
+        self._slices = slices
+        self._node_name = node_name
+        self._changed = asyncio.Event()
+        self._host: Host | None = None
+        self._problem: str | None = None if config.is_enabled else "switched off by the node's configuration"
+        self._is_listening = False
+        self._table: Table | None = None
+        self._flows = ServedFlows(())
+        self._serial = 0
+        self._zone = Zone(config.domain, 0)
+        self._dns = DNSServer(config.gateway, DNS_PORT, lambda: self._zone, _resolvers)
+        self._api = PortForwarder(config.gateway, config.api_port, "127.0.0.1", config.api_port)
+        for informer in (services, slices):
+            informer.add_handler(EventHandler(self._added, self._updated, self._deleted))
+
+    @property
+    def problem(self) -> str | None:
+        """Why services do not work on this node, "" while they do, None before the first try."""
+        return self._problem
+
+    async def start(self, host: Host) -> None:
+        """Return when DNS answers and the rules of everything present are set, or when it is known why not.
+
+        A node whose services do not work runs pods all the same; it says so, and tries again.
+        """
+        if not self._config.is_enabled:
+            return
+        self._host = host
+        self._zone = self._new_zone()
+        await self._try()
+        host.spawn(guard("services", self._follow, host.clock, Backoff(0.5, 10.0), logger), name="services")
+
+    async def stop(self) -> None:
+        """Rules stay: pods go on talking while the agent restarts."""
+        await self._dns.stop()
+        await self._api.stop()
+
+    async def _try(self) -> bool:
+        try:
+            await self._listen()
+            await self._apply()
+        except (ProgramError, OSError) as error:
+            problem = one_sentence(error)
+            if problem != self._problem:
+                logger.warning("services do not work on this node: %s", problem)
+            self._problem = problem
+            return False
+        self._problem = ""
+        return True
+
+    async def _listen(self) -> None:
+        """Forwarding on, a way out for node-made packets to service addresses, DNS and the API server on the bridge."""
+        if self._is_listening:
+            return
+        assert self._host is not None
+        config = self._config
+        await asyncio.to_thread(_switch_on, ("net/ipv4/ip_forward", "net/bridge/bridge-nf-call-iptables"))
+        await output_of("ip", "route", "replace", config.service_cidr, "dev", config.bridge)
+        for listener in (self._dns, self._api):
+            await listener.stop()
+            await listener.start(self._host)
+        self._is_listening = True
+
+    async def _follow(self) -> None:
+        assert self._host is not None
+        while True:
+            if self._problem:
+                await self._host.clock.sleep(RETRY_SECONDS)
+            else:
+                await self._changed.wait()
+                await self._host.clock.sleep(SETTLE_SECONDS)
+            self._changed.clear()
+            await self._try()
+
+    def _new_zone(self) -> Zone:
+        self._serial += 1
+        return build_zone(self._config.domain, self._serial, self._services.lister.list(), self._slices.lister.list())
+
+    async def _apply(self) -> None:
+        self._zone = self._new_zone()
+        ports = service_ports(self._services.lister.list(), self._slices.lister.list(), self._node_name)
+        wanted = table_of(ports, service_cidr=self._config.service_cidr, node_name=self._node_name)
+        if self._table is None:
+            self._table = await self._left_table()
+        text = transaction(self._table, wanted)
+        if text:
+            await self._run_nft(text, wanted)
+        self._table = wanted
+        flows = ServedFlows(ports)
+        if flows != self._flows:
+            await self._forget_flows(flows)
+        self._flows = flows
+
+    async def _left_table(self) -> Table | None:
+        """The table of an agent before this one, None when there is none that can be read."""
+        try:
+            listing = await output_of("nft", "--json", "--terse", "list", "table", "ip", TABLE)
+            return table_from_listing(orjson.loads(listing))
+        except (ProgramError, orjson.JSONDecodeError) as error:
+            logger.debug("no table is taken over: %s", error)
+            return None
+
+    async def _run_nft(self, text: str, wanted: Table) -> None:
+        try:
+            await output_of("nft", "-f", "-", stdin=text.encode())
+        except ProgramError as error:
+            # somebody else changed the table: from here on only the whole is sure
+            self._table = None
+            logger.warning("the service rules are written anew: %s", error)
+            await output_of("nft", "-f", "-", stdin=transaction(None, wanted).encode())
+
+    async def _forget_flows(self, served: ServedFlows) -> None:
+        own, before = local_addresses(), self._flows
+        try:
+            await asyncio.to_thread(forget_flows, lambda flow: served.is_stale(flow, own, before))
+        except OSError as error:
+            logger.warning("clients of UDP services may go on asking pods that are gone: %s", error)
+
+    def _added(self, _obj: JSONObject, _initial: bool) -> None:
+        self._changed.set()
+
+    def _updated(self, _old: JSONObject, _new: JSONObject) -> None:
+        self._changed.set()
+
+    def _deleted(self, _obj: Any) -> None:
+        self._changed.set()
+
+
+def _resolvers() -> Sequence[str]:
+    """The host's resolvers of now: a laptop changes its network."""
+    return read_resolv_conf().servers
+
+
+def _switch_on(names: Iterable[str]) -> None:
+    """Set kernel switches to 1, where the kernel has them; one that is on already needs no right to write."""
+    for name in names:
+        place = Path("/proc/sys") / name
+        if place.exists() and place.read_text().strip() != "1":
+            place.write_text("1")
+
+
+async def remove_rules() -> None:
+    """Take every service rule off this node."""
+    await output_of("nft", "-f", "-", stdin=removal().encode())

@@ -1,0 +1,312 @@
+"""What to do next for one pod: a pure function of the pod, the observed state, the probes and the time.
+
+Nothing here remembers anything: after a restart of the agent the same state gives the same actions. Invariants, tested by
+property: no app container before every init container is done, never two runs of one container at once, a finished pod
+is never started again, and repeated application comes to rest.
+Upstream counterpart: kubelet's ``computePodActions``.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from sextant.node.pod.observed import Container, Observed, State
+from sextant.node.pod.spec import (
+    app_containers,
+    container_hash,
+    ephemeral_containers,
+    init_containers,
+    is_sidecar,
+    restarts_after,
+)
+
+JSONObject = Mapping[str, Any]
+
+FINAL_PHASES = frozenset({"Succeeded", "Failed"})
+FIRST_BACKOFF_SECONDS = 10.0
+MAX_BACKOFF_SECONDS = 300.0
+GOOD_RUN_SECONDS = 600.0
+KEPT_DEAD_RUNS = 1
+LOST_EXIT_CODE = 137
+
+
+@dataclass(frozen=True, slots=True)
+class Probes:
+    """What probes and hooks say now, by container id. A container without a probe is in none of the sets."""
+
+    failed_liveness: frozenset[str] = frozenset()
+    awaiting_startup: frozenset[str] = frozenset()
+    not_ready: frozenset[str] = frozenset()
+    in_post_start: frozenset[str] = frozenset()
+    failed_post_start: frozenset[str] = frozenset()
+
+
+NO_PROBES = Probes()
+
+
+@dataclass(frozen=True, slots=True)
+class Start:
+    """A run to start. ``replaces`` is a run that was created but never started, to be removed first."""
+
+    name: str
+    attempt: int
+    streak: int = 0
+    replaces: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Kill:
+    """``cause`` names a probe whose own grace period counts."""
+
+    id: str
+    name: str
+    reason: str
+    cause: str = ""
+
+
+@dataclass(slots=True)
+class Plan:
+    """Steps in their order: kills, then the sandbox, then starts. ``waiting`` tells the back-off of containers held back.
+
+    ``finish`` means the pod has ended: its remaining containers and its sandbox are to be stopped for good. ``failure`` is
+    then the reason and message, where the node itself ended it. ``deadline`` is how long the pod may go on, if bounded.
+    """
+
+    kill: list[Kill] = field(default_factory=list)
+    create_sandbox: bool = False
+    sandbox_attempt: int = 0
+    start: list[Start] = field(default_factory=list)
+    waiting: dict[str, float] = field(default_factory=dict)
+    finish: bool = False
+    failure: tuple[str, str] | None = None
+    deadline: float | None = None
+
+    @property
+    def is_idle(self) -> bool:
+        return not (self.kill or self.create_sandbox or self.start or self.finish)
+
+
+def compute(pod: JSONObject, observed: Observed, probes: Probes, now: float, started: float | None = None) -> Plan:
+    """The plan for a pod that shall run (not one that is being deleted). ``started`` is when the node took it on."""
+    if _is_final(pod) or has_ended(pod, observed):
+        return Plan(finish=True)
+    left = _time_left(pod, now, started)
+    if left is not None and left <= 0:
+        text = "Pod was active on the node longer than the specified deadline"
+        return Plan(finish=True, failure=("DeadlineExceeded", text))
+    sandbox = observed.sandbox
+    if sandbox is None or not sandbox.is_ready:
+        return _new_sandbox(pod, observed)
+    planner = _Planner(pod, observed, probes, now, Plan(deadline=left))
+    planner.run()
+    return planner.plan
+
+
+def has_ended(pod: JSONObject, observed: Observed) -> bool:
+    """Whether every app container ended for good, or an init container failed for good."""
+    for init in init_containers(pod):
+        run = observed.latest(init["name"])
+        if not is_sidecar(init) and run is not None and run.has_failed and not _restarts(pod, init, run):
+            return True
+    return all(_is_done(pod, container, observed.latest(container["name"])) for container in app_containers(pod))
+
+
+def lost_exit_code(pod: JSONObject, name: str) -> int | None:
+    """How the run ended that the API knows of a container and the runtime may have forgotten; None if it knows of none."""
+    for one in (pod.get("status") or {}).get("containerStatuses") or ():
+        if one["name"] == name and one.get("containerID"):
+            state = one.get("state") or {}
+            if "terminated" in state:
+                return int(state["terminated"]["exitCode"])
+            return LOST_EXIT_CODE if "running" in state else None
+    return None
+
+
+def _is_done(pod: JSONObject, container: JSONObject, run: Container | None) -> bool:
+    """Whether a container has run and is not to run again, even where only the API remembers."""
+    if run is not None:
+        return run.is_over and not _restarts(pod, container, run)
+    code = lost_exit_code(pod, container["name"])
+    return code is not None and not restarts_after(pod, container, code)
+
+
+def backoff_seconds(run: Container) -> float:
+    """How long after its end a run may be followed by the next: 0, 10, 20 … 300 s; 0 again after ten good minutes."""
+    if run.streak == 0 or _was_good(run):
+        return 0.0
+    return float(min(FIRST_BACKOFF_SECONDS * 2.0 ** min(run.streak - 1, 16), MAX_BACKOFF_SECONDS))
+
+
+def garbage(observed: Observed) -> tuple[list[Container], list[str]]:
+    """Dead runs beyond the one kept for ``logs --previous``, and ids of old sandboxes that hold no kept run."""
+    runs: list[Container] = []
+    for name in observed.containers:
+        past = observed.containers[name][1:]
+        runs += [run for run in past[KEPT_DEAD_RUNS:] if run.is_over]
+        runs += [run for run in past if run.state is State.CREATED]
+    dropped = {run.id for run in runs}
+    used = {run.sandbox_id for run in observed.runs() if run.id not in dropped}
+    return runs, [box.id for box in observed.sandboxes[1:] if box.id not in used]
+
+
+def next_run(last: Container) -> tuple[int, int]:
+    """The attempt number and the streak of the run that follows ``last``."""
+    return last.attempt + 1, 1 if _was_good(last) else last.streak + 1
+
+
+def _is_final(pod: JSONObject) -> bool:
+    return (pod.get("status") or {}).get("phase") in FINAL_PHASES
+
+
+def _time_left(pod: JSONObject, now: float, started: float | None) -> float | None:
+    limit = pod["spec"].get("activeDeadlineSeconds")
+    return None if limit is None or started is None else float(started + limit - now)
+
+
+def _was_good(run: Container) -> bool:
+    return run.started_at > 0 and run.finished_at - run.started_at >= GOOD_RUN_SECONDS
+
+
+def _restarts(pod: JSONObject, container: JSONObject, run: Container) -> bool:
+    if not run.is_over:
+        return True
+    if _is_outdated(container, run):
+        return True
+    code = run.exit_code if run.state is State.EXITED else LOST_EXIT_CODE
+    return restarts_after(pod, container, code)
+
+
+def _is_outdated(container: JSONObject, run: Container) -> bool:
+    """Whether the pod says by now that another image shall run: then the restart policy does not matter."""
+    return bool(run.spec_hash) and run.spec_hash != container_hash(container)
+
+
+def _new_sandbox(pod: JSONObject, observed: Observed) -> Plan:
+    """A dead sandbox takes everything with it: all containers go, init containers run again."""
+    attempt = observed.sandbox.attempt + 1 if observed.sandbox else 0
+    plan = Plan(create_sandbox=True, sandbox_attempt=attempt)
+    plan.kill = [Kill(run.id, run.name, "pod sandbox is gone") for run in observed.running()]
+    inits = init_containers(pod)
+    for container in inits[:1] or app_containers(pod):
+        run = observed.latest(container["name"])
+        if run is None or inits or _restarts(pod, container, run):
+            plan.start.append(_start(pod, container["name"], run))
+            if _has_post_start(container):
+                break
+    return plan
+
+
+def _has_post_start(container: JSONObject) -> bool:
+    """Whether the next container waits: one after another is started as long as hooks run."""
+    return "postStart" in (container.get("lifecycle") or {})
+
+
+def _start(pod: JSONObject, name: str, last: Container | None) -> Start:
+    if last is None:
+        return Start(name, _lost_runs(pod, name))
+    if last.state is State.CREATED:
+        return Start(name, last.attempt, last.streak, replaces=last.id)
+    attempt, streak = next_run(last)
+    return Start(name, attempt, streak)
+
+
+def _lost_runs(pod: JSONObject, name: str) -> int:
+    """How many runs the API knows of a container that the runtime knows nothing of, as after its state was wiped."""
+    status = pod.get("status") or {}
+    for key in ("initContainerStatuses", "containerStatuses"):
+        for one in status.get(key) or ():
+            if one["name"] == name:
+                return int(one.get("restartCount") or 0) + (1 if one.get("containerID") else 0)
+    return 0
+
+
+@dataclass(slots=True)
+class _Planner:
+    """The plan of a pod whose sandbox is well."""
+
+    pod: JSONObject
+    observed: Observed
+    probes: Probes
+    now: float
+    plan: Plan
+
+    def run(self) -> None:
+        if not self._init():
+            return
+        for container in app_containers(self.pod):
+            planned = len(self.plan.start)
+            self._step(container)
+            run = self._current(container["name"])
+            is_starting = len(self.plan.start) > planned and _has_post_start(container)
+            if is_starting or (run is not None and run.id in self.probes.in_post_start):
+                break
+        for container in ephemeral_containers(self.pod):
+            last = self.observed.latest(container["name"])
+            if last is None or last.state is State.CREATED:
+                self.plan.start.append(_start(self.pod, container["name"], last))
+
+    def _init(self) -> bool:
+        """Advance the init containers; True when the app containers may run."""
+        are_apps_started = any(self._current(container["name"]) is not None for container in app_containers(self.pod))
+        for init in init_containers(self.pod):
+            may_go_on = self._sidecar(init) if is_sidecar(init) else are_apps_started or self._plain_init(init)
+            if not may_go_on and not are_apps_started:
+                return False
+        return True
+
+    def _plain_init(self, init: JSONObject) -> bool:
+        run = self._current(init["name"])
+        if run is None or run.state is State.CREATED:
+            self.plan.start.append(_start(self.pod, init["name"], self.observed.latest(init["name"])))
+            return False
+        if run.state is State.EXITED and run.exit_code == 0:
+            return True
+        if run.is_over and _restarts(self.pod, init, run):
+            self._restart_later(run)
+        return False
+
+    def _sidecar(self, init: JSONObject) -> bool:
+        """A sidecar lets the next container start once it runs and its startup probe has passed."""
+        self._step(init)
+        run = self._current(init["name"])
+        if run is None or not run.is_running:
+            return False
+        return run.id not in self.probes.awaiting_startup and run.id not in self.probes.in_post_start
+
+    def _step(self, container: JSONObject) -> None:
+        """Start, restart or kill one container that may run now."""
+        run = self._current(container["name"])
+        last = self.observed.latest(container["name"])
+        if run is None:
+            if last is None or _restarts(self.pod, container, last):
+                self.plan.start.append(_start(self.pod, container["name"], last))
+        elif run.state is State.CREATED:
+            self.plan.start.append(_start(self.pod, container["name"], run))
+        elif run.is_running:
+            self._check(container, run)
+        elif _restarts(self.pod, container, run):
+            self._restart_later(run)
+
+    def _check(self, container: JSONObject, run: Container) -> None:
+        if _is_outdated(container, run):
+            self.plan.kill.append(Kill(run.id, run.name, f"Container {run.name} definition changed, will be restarted"))
+        elif run.id in self.probes.failed_post_start:
+            self.plan.kill.append(Kill(run.id, run.name, "FailedPostStartHook"))
+        elif run.id in self.probes.failed_liveness:
+            kind = "startup" if run.id in self.probes.awaiting_startup else "liveness"
+            text = f"Container {run.name} failed {kind} probe"
+            if restarts_after(self.pod, container, 137):
+                text += ", will be restarted"
+            self.plan.kill.append(Kill(run.id, run.name, text, f"{kind}Probe"))
+
+    def _restart_later(self, run: Container) -> None:
+        wait = run.finished_at + backoff_seconds(run) - self.now
+        if wait > 0:
+            self.plan.waiting[run.name] = wait
+        else:
+            self.plan.start.append(_start(self.pod, run.name, run))
+
+    def _current(self, name: str) -> Container | None:
+        """The newest run, if it belongs to the newest sandbox."""
+        run, sandbox = self.observed.latest(name), self.observed.sandbox
+        return run if run is not None and sandbox is not None and run.sandbox_id == sandbox.id else None

@@ -1,0 +1,114 @@
+"""What the node checks itself before it runs a pod: the scheduler may have decided on old news, or not at all. Pure.
+
+Upstream counterpart: kubelet's ``lifecycle`` predicate admit handler.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from sextant.node.pod.resources import amount, pod_amounts
+
+JSONObject = Mapping[str, Any]
+
+_LABELS = {"cpu": "cpu", "memory": "memory", "ephemeral-storage": "ephemeral-storage", "pods": "pods"}
+
+
+@dataclass(frozen=True, slots=True)
+class Rejection:
+    """Why a pod may not run here: the reason and message of its Failed status."""
+
+    reason: str
+    message: str
+
+
+def admit(pod: JSONObject, others: Iterable[JSONObject], node: JSONObject) -> Rejection | None:
+    """Whether the pod may run beside ``others``, the node's pods that are not over."""
+    if (pod["spec"].get("os") or {}).get("name", "linux") != "linux":
+        return _rejected("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS")
+    if not matches_node(pod["spec"], node):
+        return _predicate("NodeAffinity", "node(s) didn't match Pod's node affinity/selector")
+    others = list(others)
+    taken = {port for other in others for port in host_ports(other)}
+    if any(_collides(port, used) for port in host_ports(pod) for used in taken):
+        return _predicate("NodePorts", "node(s) didn't have free ports for the requested pod ports")
+    return _lacking(pod, others, node)
+
+
+def _lacking(pod: JSONObject, others: list[JSONObject], node: JSONObject) -> Rejection | None:
+    allocatable = (node.get("status") or {}).get("allocatable") or {}
+    used: dict[str, int] = {"pods": len(others)}
+    for other in others:
+        for name, value in pod_amounts(other["spec"], "requests").items():
+            used[name] = used.get(name, 0) + value
+    for name, wanted in {"pods": 1, **pod_amounts(pod["spec"], "requests")}.items():
+        capacity = amount(name, allocatable.get(name, "0"))
+        is_known = name in allocatable or name not in _LABELS
+        if is_known and wanted and used.get(name, 0) + wanted > capacity:
+            text = f"requested: {wanted}, used: {used.get(name, 0)}, capacity: {capacity}"
+            return _rejected(f"OutOf{name}", f"Node didn't have enough resource: {name}, {text}")
+    return None
+
+
+def host_ports(pod: JSONObject) -> set[tuple[str, str, int]]:
+    """(address, protocol, port) of everything the pod takes on the host."""
+    spec = pod["spec"]
+    return {
+        (port.get("hostIP") or "0.0.0.0", port.get("protocol") or "TCP", port["hostPort"])  # noqa: S104 - a wildcard to compare
+        for container in (*spec["containers"], *(spec.get("initContainers") or ()))
+        for port in container.get("ports") or ()
+        if port.get("hostPort")
+    }
+
+
+def _collides(one: tuple[str, str, int], other: tuple[str, str, int]) -> bool:
+    return one[1:] == other[1:] and (one[0] == other[0] or "0.0.0.0" in (one[0], other[0]))  # noqa: S104 - as above
+
+
+def matches_node(spec: JSONObject, node: JSONObject) -> bool:
+    """Whether the node has the labels that the pod's selector and required affinity ask for."""
+    labels = node["metadata"].get("labels") or {}
+    if any(labels.get(key) != value for key, value in (spec.get("nodeSelector") or {}).items()):
+        return False
+    affinity = ((spec.get("affinity") or {}).get("nodeAffinity")) or {}
+    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
+    if not required:
+        return True
+    fields = {"metadata.name": node["metadata"]["name"]}
+    return any(
+        (term.get("matchExpressions") or term.get("matchFields"))
+        and all(_holds(one, labels) for one in term.get("matchExpressions") or ())
+        and all(_holds(one, fields) for one in term.get("matchFields") or ())
+        for term in required.get("nodeSelectorTerms") or ()
+    )
+
+
+def _holds(requirement: JSONObject, labels: Mapping[str, str]) -> bool:
+    key, values = requirement["key"], requirement.get("values") or []
+    match requirement["operator"]:
+        case "In":
+            return labels.get(key) in values
+        case "NotIn":
+            return labels.get(key) not in values
+        case "Exists":
+            return key in labels
+        case "DoesNotExist":
+            return key not in labels
+        case "Gt":
+            return _number(labels.get(key)) > _number(values[0])
+        case "Lt":
+            return key in labels and _number(labels[key]) < _number(values[0])
+    return False
+
+
+def _number(text: str | None) -> float:
+    """A label as a number; one that is none is greater and less than nothing."""
+    return int(text) if text is not None and text.lstrip("-").isdigit() else float("nan")
+
+
+def _predicate(name: str, text: str) -> Rejection:
+    return _rejected(name, f"Predicate {name} failed: {text}")
+
+
+def _rejected(reason: str, text: str) -> Rejection:
+    return Rejection(reason, f"Pod was rejected: {text}")

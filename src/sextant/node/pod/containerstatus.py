@@ -1,0 +1,215 @@
+"""The status of one container as the API shows it: a pure function of its spec, its runs and what keeps it from running.
+
+Upstream counterpart: kubelet's ``convertToAPIContainerStatuses``.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from sextant.apimachinery.meta import rfc3339
+from sextant.node.pod.actions import LOST_EXIT_CODE, NO_PROBES, Plan, Probes, backoff_seconds, has_ended
+from sextant.node.pod.observed import Container, Observed, State
+from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
+
+JSONObject = dict[str, Any]
+
+LOST_REASON = "ContainerStatusUnknown"
+
+
+@dataclass(frozen=True, slots=True)
+class Trouble:
+    """Why a container is not there: a reason of the API (``ErrImagePull``, ``CreateContainerConfigError``) and a text."""
+
+    reason: str
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    """Everything the status is made of. ``is_ending`` says that nothing of the pod will be started any more."""
+
+    observed: Observed
+    plan: Plan = field(default_factory=Plan)
+    probes: Probes = NO_PROBES
+    troubles: Mapping[str, Trouble] = field(default_factory=dict)
+    host_ip: str = ""
+    pod_ips: tuple[str, ...] = ()
+    is_ending: bool = False
+    runtime_name: str = "containerd"
+
+
+def container_statuses(
+    pod: Mapping[str, Any], containers: list[JSONObject], key: str, view: View, *, is_init: bool = False
+) -> list[JSONObject]:
+    """The list for ``key`` of a pod's status."""
+    known = {one["name"]: one for one in (pod.get("status") or {}).get(key) or ()}
+    return [_ContainerView(pod, one, view, known.get(one["name"]) or {}, is_init).status() for one in containers]
+
+
+def is_initialized(pod: Mapping[str, Any], observed: Observed) -> bool:
+    """Whether the init containers have done their part."""
+    if any(observed.latest(container["name"]) is not None for container in app_containers(pod)):
+        return True
+    return all(
+        (run := observed.latest(init["name"])) is not None
+        and (run.is_running if is_sidecar(init) else run.state is State.EXITED and run.exit_code == 0)
+        for init in init_containers(pod)
+    )
+
+
+@dataclass(slots=True)
+class _ContainerView:
+    pod: Mapping[str, Any]
+    spec: JSONObject
+    view: View
+    old: JSONObject
+    is_init: bool
+
+    def status(self) -> JSONObject:
+        run = self.view.observed.latest(self.spec["name"])
+        if run is None and self.old.get("containerID"):
+            return self._lost()
+        probes = self.view.probes
+        is_started = (
+            run is not None
+            and run.is_running
+            and run.id not in probes.awaiting_startup
+            and run.id not in probes.in_post_start
+        )
+        state = self._state(run)
+        status: JSONObject = {
+            "name": self.spec["name"],
+            "state": state,
+            "lastState": self._last_state(run, state),
+            "ready": self._is_ready(run, is_started=is_started),
+            "restartCount": run.attempt if run else int(self.old.get("restartCount") or 0),
+            "image": self._image(run),
+            "imageID": run.image_id if run else "",
+            "started": is_started,
+        }
+        if run is not None and run.state is not State.CREATED:
+            status["containerID"] = self._id(run)
+        if run is not None:
+            status |= self._given(run)
+        return status
+
+    def _given(self, run: Container) -> JSONObject:
+        """What the run has of the machine: resources, mounts, and the user that its image or the pod chose."""
+        resources = self.spec.get("resources") or {}
+        given: JSONObject = {"resources": resources}
+        if resources.get("requests"):
+            given["allocatedResources"] = resources["requests"]
+        if mounts := self.spec.get("volumeMounts"):
+            given["volumeMounts"] = [_mount_status(one) for one in mounts]
+        if run.user:
+            given["user"] = run.user
+        return given
+
+    def _image(self, run: Container | None) -> str:
+        """The name that the pod asked for; an image is looked up by its id, which nobody would recognize."""
+        named = self.spec.get("image") or ""
+        return run.image if run is not None and run.image and not run.image.startswith("sha256:") else named
+
+    def _lost(self) -> JSONObject:
+        """The API knows of a run that the runtime does not: what had ended stays so, what ran has ended unseen."""
+        is_over = has_ended_for_good(self.pod) or pod_has_ended(self.pod, self.view)
+        state = self.old.get("state") or {}
+        if "terminated" in state and is_over:
+            return {**self.old, "ready": self.is_init and state["terminated"]["exitCode"] == 0, "started": False}
+        ended = state.get("terminated") or self.old.get("lastState", {}).get("terminated")
+        if "running" in state:
+            text = "The container could not be located when the pod was terminated"
+            ended = {
+                "exitCode": LOST_EXIT_CODE,
+                "reason": LOST_REASON,
+                "message": text,
+                "startedAt": None,
+                "finishedAt": None,
+            }
+        status = {**self.old, "ready": False, "started": False}
+        if is_over:
+            return {**status, "state": {"terminated": ended} if ended else state}
+        del status["containerID"]  # the loss is told once
+        status["restartCount"] = int(self.old.get("restartCount") or 0) + 1
+        return {**status, "state": self._state(None), "lastState": {"terminated": ended} if ended else {}}
+
+    def _is_ready(self, run: Container | None, *, is_started: bool) -> bool:
+        if run is None:
+            return False
+        if self.is_init and not is_sidecar(self.spec):
+            return run.state is State.EXITED and run.exit_code == 0
+        return is_started and run.id not in self.view.probes.not_ready
+
+    def _state(self, run: Container | None) -> JSONObject:
+        name, view = self.spec["name"], self.view
+        if run is not None and run.is_running and run.id not in view.probes.in_post_start:
+            return {"running": {"startedAt": rfc3339(run.started_at)}}
+        if run is not None and run.is_over and name in view.plan.waiting:
+            return {"waiting": {"reason": "CrashLoopBackOff", "message": self._backoff_text(run)}}
+        trouble = view.troubles.get(name)
+        if trouble is not None and not view.is_ending and (run is None or not run.is_running):
+            return {"waiting": {"reason": trouble.reason, "message": trouble.message}}
+        if run is not None and run.is_over:
+            return {"terminated": self._terminated(run)}
+        is_initializing = bool(init_containers(self.pod)) and not self._is_ephemeral()
+        return {"waiting": {"reason": "PodInitializing" if is_initializing else "ContainerCreating"}}
+
+    def _is_ephemeral(self) -> bool:
+        return any(one["name"] == self.spec["name"] for one in ephemeral_containers(self.pod))
+
+    def _last_state(self, run: Container | None, state: JSONObject) -> JSONObject:
+        name = self.spec["name"]
+        before = run if run is not None and "waiting" in state and run.is_over else self.view.observed.previous(name)
+        if before is not None and before.is_over:
+            return {"terminated": self._terminated(before)}
+        is_same_run = run is None or self.old.get("restartCount") == run.attempt
+        return (self.old.get("lastState") or {}) if is_same_run else {}
+
+    def _backoff_text(self, run: Container) -> str:
+        meta = self.pod["metadata"]
+        pod = f"{meta['name']}_{meta.get('namespace', '')}({meta.get('uid', '')})"
+        return f"back-off {go_duration(backoff_seconds(run))} restarting failed container={run.name} pod={pod}"
+
+    def _terminated(self, run: Container) -> JSONObject:
+        is_unknown = run.state is State.UNKNOWN
+        reason = LOST_REASON if is_unknown else run.reason or ("Completed" if run.exit_code == 0 else "Error")
+        ended: JSONObject = {
+            "exitCode": LOST_EXIT_CODE if is_unknown else run.exit_code,
+            "reason": reason,
+            "startedAt": rfc3339(run.started_at) if run.started_at else None,
+            "finishedAt": rfc3339(run.finished_at) if run.finished_at else None,
+            "containerID": self._id(run),
+        }
+        if run.message:
+            ended["message"] = run.message
+        return ended
+
+    def _id(self, run: Container) -> str:
+        """The id with the runtime's scheme, as the API carries it."""
+        return f"{self.view.runtime_name}://{run.id}"
+
+
+def _mount_status(mount: JSONObject) -> JSONObject:
+    status: JSONObject = {"name": mount["name"], "mountPath": mount["mountPath"]}
+    if mount.get("readOnly"):
+        status |= {"readOnly": True, "recursiveReadOnly": "Disabled"}
+    return status
+
+
+def has_ended_for_good(pod: Mapping[str, Any]) -> bool:
+    """Whether the API says that the pod is over."""
+    return (pod.get("status") or {}).get("phase") in {"Succeeded", "Failed"}
+
+
+def pod_has_ended(pod: Mapping[str, Any], view: View) -> bool:
+    """Whether nothing of the pod runs or will run: the moment its phase becomes final."""
+    if any(view.observed.running()):
+        return False
+    return view.is_ending or view.plan.failure is not None or has_ended(pod, view.observed)
+
+
+def go_duration(seconds: float) -> str:
+    """As Go prints a duration of whole seconds: ``40s``, ``2m40s``, ``5m0s``."""
+    minutes, rest = divmod(round(seconds), 60)
+    return f"{minutes}m{rest}s" if minutes else f"{rest}s"

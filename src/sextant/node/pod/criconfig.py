@@ -1,0 +1,286 @@
+"""From a pod's spec to CRI configurations. Pure.
+
+Upstream counterpart: kubelet's ``generatePodSandboxConfig`` and ``generateContainerConfig``.
+"""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from sextant.apimachinery.quantity import Quantity
+from sextant.node import cri
+from sextant.node.pod.actions import Start
+from sextant.node.pod.dns import DNSSettings, dns_config
+from sextant.node.pod.environment import expand
+from sextant.node.pod.spec import container_hash, sidecars
+
+JSONObject = dict[str, Any]
+
+MASKED_PATHS = [
+    "/proc/acpi",
+    "/proc/asound",
+    "/proc/interrupts",
+    "/proc/kcore",
+    "/proc/keys",
+    "/proc/latency_stats",
+    "/proc/sched_debug",
+    "/proc/scsi",
+    "/proc/timer_list",
+    "/proc/timer_stats",
+    "/sys/devices/virtual/powercap",
+    "/sys/firmware",
+]
+READONLY_PATHS = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"]
+CPU_PERIOD = 100_000
+MAX_HOSTNAME = 64
+# A container that runs out of memory ends as a whole, not with one process missing.
+_WHOLE_OOM = {"unified": {"memory.oom.group": "1"}}
+_PROPAGATION = {"HostToContainer": "PROPAGATION_HOST_TO_CONTAINER", "Bidirectional": "PROPAGATION_BIDIRECTIONAL"}
+
+
+def log_directory(pod: Mapping[str, Any], root: Path) -> Path:
+    meta = pod["metadata"]
+    return root / f"{meta['namespace']}_{meta['name']}_{meta['uid']}"
+
+
+def pod_labels(pod: Mapping[str, Any]) -> dict[str, str]:
+    meta = pod["metadata"]
+    own = {cri.POD_NAME: meta["name"], cri.POD_NAMESPACE: meta["namespace"], cri.POD_UID: meta["uid"]}
+    return {**(meta.get("labels") or {}), **own}
+
+
+def sandbox_config(pod: Mapping[str, Any], attempt: int, dns: DNSSettings, logs: Path) -> JSONObject:
+    """A PodSandboxConfig.
+
+    Raises:
+        CRIError: the pod's full name is longer than the kernel takes.
+
+    """
+    meta, spec = pod["metadata"], pod["spec"]
+    ports = [port for container in spec["containers"] for port in container.get("ports") or () if port.get("hostPort")]
+    config: JSONObject = {
+        "metadata": {"name": meta["name"], "namespace": meta["namespace"], "uid": meta["uid"], "attempt": attempt},
+        "logDirectory": str(log_directory(pod, logs)),
+        "dnsConfig": dns_config(pod, dns),
+        "portMappings": [_port_mapping(port) for port in ports],
+        "labels": pod_labels(pod),
+        "annotations": dict(meta.get("annotations") or {}),
+        "linux": {
+            "cgroupParent": cgroup_parent(pod),
+            "securityContext": _sandbox_security(spec),
+            "sysctls": {one["name"]: one["value"] for one in (spec.get("securityContext") or {}).get("sysctls") or ()},
+        },
+    }
+    if not spec.get("hostNetwork"):
+        config["hostname"] = kernel_hostname(pod, dns.domain)
+    return config
+
+
+def hostname(pod: Mapping[str, Any]) -> str:
+    spec = pod["spec"]
+    return str(spec.get("hostnameOverride") or spec.get("hostname") or pod["metadata"]["name"])[:63].rstrip("-.")
+
+
+def host_domain(pod: Mapping[str, Any], domain: str) -> str:
+    """The domain below which the pod's name is found, "" for a pod without a subdomain."""
+    spec = pod["spec"]
+    if spec.get("hostnameOverride") or not spec.get("subdomain"):
+        return ""
+    return f"{spec['subdomain']}.{pod['metadata']['namespace']}.svc.{domain}"
+
+
+def kernel_hostname(pod: Mapping[str, Any], domain: str) -> str:
+    """What ``hostname`` prints in the pod: the short name, or the full one where that is asked for."""
+    own = host_domain(pod, domain)
+    if not own or not pod["spec"].get("setHostnameAsFQDN"):
+        return hostname(pod)
+    full = f"{hostname(pod)}.{own}"
+    if len(full) > MAX_HOSTNAME:
+        text = f"FQDN {full} is too long ({MAX_HOSTNAME} is the max, {len(full)} characters requested)"
+        raise cri.CRIError("INVALID_ARGUMENT", f"Failed to construct FQDN from pod hostname and cluster domain, {text}")
+    return full
+
+
+def quality_of_service(pod: Mapping[str, Any]) -> str:
+    """The class that the API server gave the pod."""
+    return str((pod.get("status") or {}).get("qosClass") or "BestEffort")
+
+
+def cgroup_parent(pod: Mapping[str, Any]) -> str:
+    """Guaranteed pods sit directly under kubepods, others under their class."""
+    quality = quality_of_service(pod).lower()
+    middle = "" if quality == "guaranteed" else f"/{quality}"
+    return f"/kubepods{middle}/pod{pod['metadata']['uid']}"
+
+
+def container_config(
+    pod: Mapping[str, Any],
+    container: Mapping[str, Any],
+    start: Start,
+    *,
+    image: str,
+    env: Mapping[str, str],
+    mounts: Sequence[JSONObject],
+    memory_capacity: int,
+    target_id: str = "",
+    is_unified: bool = False,
+) -> JSONObject:
+    """A ContainerConfig.
+
+    ``image`` is the id the image resolved to, ``memory_capacity`` the node's bytes, ``target_id`` the container whose
+    processes an ephemeral container sees. ``is_unified`` tells that the node has control groups of version 2.
+    """
+    name, attempt = container["name"], start.attempt
+    labels = {**pod_labels(pod), cri.CONTAINER_NAME: name}
+    return {
+        "metadata": {"name": name, "attempt": attempt},
+        "image": {"image": image, "userSpecifiedImage": container.get("image", "")},
+        "command": [expand(word, env) for word in container.get("command") or ()],
+        "args": [expand(word, env) for word in container.get("args") or ()],
+        "workingDir": container.get("workingDir") or "",
+        "envs": [{"key": key, "value": value} for key, value in env.items()],
+        "mounts": list(mounts),
+        "labels": labels,
+        "annotations": {
+            cri.CONTAINER_HASH: container_hash(container),
+            cri.RESTART_COUNT: str(attempt),
+            cri.RESTART_STREAK: str(start.streak),
+            "io.kubernetes.container.terminationMessagePath": container.get("terminationMessagePath") or "",
+            **_ending_notes(pod, container),
+        },
+        "logPath": f"{name}/{attempt}.log",
+        "stdin": bool(container.get("stdin")),
+        "stdinOnce": bool(container.get("stdinOnce")),
+        "tty": bool(container.get("tty")),
+        "linux": {
+            "resources": {**linux_resources(pod, container, memory_capacity), **(_WHOLE_OOM if is_unified else {})},
+            "securityContext": _container_security(pod["spec"], container, target_id),
+        },
+    }
+
+
+def _ending_notes(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[str, str]:
+    """What ``shutdown`` needs of the spec."""
+    notes = {}
+    if (grace := pod["spec"].get("terminationGracePeriodSeconds")) is not None:
+        notes[cri.GRACE_SECONDS] = str(grace)
+    if hook := (container.get("lifecycle") or {}).get("preStop"):
+        notes[cri.PRE_STOP] = orjson.dumps(hook).decode()
+    if container.get("ports"):
+        notes[cri.PORTS] = orjson.dumps(container["ports"]).decode()
+    for place, one in enumerate(sidecars(pod)):
+        if one["name"] == container["name"]:
+            notes[cri.SIDECAR] = str(place)
+    return notes
+
+
+def linux_resources(pod: Mapping[str, Any], container: Mapping[str, Any], memory_capacity: int) -> JSONObject:
+    """Shares from the CPU request, quota from the CPU limit, memory limit, and the OOM score of the pod's class."""
+    resources = container.get("resources") or {}
+    requests, limits = resources.get("requests") or {}, resources.get("limits") or {}
+    cpu_request = _milli(requests.get("cpu", limits.get("cpu")))
+    config: JSONObject = {"cpuShares": max(2, cpu_request * 1024 // 1000)}
+    if cpu_limit := _milli(limits.get("cpu")):
+        config |= {"cpuPeriod": CPU_PERIOD, "cpuQuota": max(1000, cpu_limit * CPU_PERIOD // 1000)}
+    if memory := _units(limits.get("memory")):
+        config["memoryLimitInBytes"] = memory
+    config["oomScoreAdj"] = _oom_score(pod, _units(requests.get("memory")), memory_capacity)
+    return config
+
+
+def _oom_score(pod: Mapping[str, Any], memory_request: int, memory_capacity: int) -> int:
+    quality = quality_of_service(pod)
+    if quality == "Guaranteed":
+        return -997
+    if quality != "Burstable":
+        return 1000
+    return min(max(1000 - 1000 * memory_request // memory_capacity, 3), 999)
+
+
+def _milli(text: str | None) -> int:
+    return Quantity.parse(text).milli_value() if text is not None else 0
+
+
+def _units(text: str | None) -> int:
+    return Quantity.parse(text).value() if text is not None else 0
+
+
+def _port_mapping(port: Mapping[str, Any]) -> JSONObject:
+    return {
+        "protocol": port.get("protocol") or "TCP",
+        "containerPort": port["containerPort"],
+        "hostPort": port["hostPort"],
+        "hostIp": port.get("hostIP") or "",
+    }
+
+
+def _namespace_options(spec: Mapping[str, Any]) -> JSONObject:
+    pid = "NODE" if spec.get("hostPID") else "POD" if spec.get("shareProcessNamespace") else "CONTAINER"
+    return {
+        "network": "NODE" if spec.get("hostNetwork") else "POD",
+        "pid": pid,
+        "ipc": "NODE" if spec.get("hostIPC") else "POD",
+    }
+
+
+def _sandbox_security(spec: Mapping[str, Any]) -> JSONObject:
+    contexts = [one.get("securityContext") or {} for one in spec["containers"]]
+    pod_level = spec.get("securityContext") or {}
+    security: JSONObject = {
+        "namespaceOptions": _namespace_options(spec),
+        "privileged": any(context.get("privileged") for context in contexts),
+        "supplementalGroups": _groups(pod_level),
+    }
+    if pod_level.get("runAsUser") is not None:
+        security["runAsUser"] = {"value": pod_level["runAsUser"]}
+    return security
+
+
+def _groups(pod_level: Mapping[str, Any]) -> list[int]:
+    groups = list(pod_level.get("supplementalGroups") or ())
+    return groups + ([pod_level["fsGroup"]] if pod_level.get("fsGroup") is not None else [])
+
+
+def _container_security(spec: Mapping[str, Any], container: Mapping[str, Any], target_id: str) -> JSONObject:
+    """The container's own settings over the pod's."""
+    pod_level, own = spec.get("securityContext") or {}, container.get("securityContext") or {}
+    merged = {**pod_level, **own}
+    capabilities = own.get("capabilities") or {}
+    is_unmasked = own.get("procMount") == "Unmasked" or own.get("privileged")
+    target = {"pid": "TARGET", "targetId": target_id} if target_id else {}
+    security: JSONObject = {
+        "namespaceOptions": {**_namespace_options(spec), **target},
+        "privileged": bool(own.get("privileged")),
+        "readonlyRootfs": bool(own.get("readOnlyRootFilesystem")),
+        "noNewPrivs": own.get("allowPrivilegeEscalation") is False,
+        "supplementalGroups": _groups(pod_level),
+        "capabilities": {
+            "addCapabilities": list(capabilities.get("add") or ()),
+            "dropCapabilities": list(capabilities.get("drop") or ()),
+        },
+        "maskedPaths": [] if is_unmasked else MASKED_PATHS,
+        "readonlyPaths": [] if is_unmasked else READONLY_PATHS,
+        "seccomp": _seccomp(merged.get("seccompProfile") or {}),
+    }
+    for key in ("runAsUser", "runAsGroup"):
+        if merged.get(key) is not None:
+            security[key] = {"value": merged[key]}
+    return security
+
+
+def _seccomp(profile: Mapping[str, Any]) -> JSONObject:
+    kinds = {"RuntimeDefault": "RuntimeDefault", "Localhost": "Localhost"}
+    kind = kinds.get(profile.get("type") or "", "Unconfined")
+    return {"profileType": kind, "localhostRef": profile.get("localhostProfile") or ""}
+
+
+def mount(host_path: Path | str, container_path: str, *, readonly: bool = False, propagation: str = "") -> JSONObject:
+    """A CRI Mount."""
+    return {
+        "hostPath": str(host_path),
+        "containerPath": container_path,
+        "readonly": readonly,
+        "propagation": _PROPAGATION.get(propagation, "PROPAGATION_PRIVATE"),
+    }

@@ -1,0 +1,55 @@
+"""The ``/etc/hosts`` that a pod's containers share. Pure but for writing it. Upstream: kubelet's ``ensureHostsFile``."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from sextant.node.pod.criconfig import host_domain, hostname, mount
+
+JSONObject = dict[str, Any]
+
+CONTAINER_PATH = "/etc/hosts"
+_HOST_HEADER = "# Kubernetes-managed hosts file (host network)."
+_LOOPBACK = (
+    "# Kubernetes-managed hosts file.",
+    "127.0.0.1\tlocalhost",
+    "::1\tlocalhost ip6-localhost ip6-loopback",
+    "fe00::0\tip6-localnet",
+    "fe00::0\tip6-mcastprefix",
+    "fe00::1\tip6-allnodes",
+    "fe00::2\tip6-allrouters",
+)
+
+
+def hosts_text(pod: Mapping[str, Any], addresses: Sequence[str], domain: str, host_file: str = "") -> str:
+    """The file's text; a pod on the host's network has the host's file, its own aliases added."""
+    spec = pod["spec"]
+    lines = [_HOST_HEADER, host_file.rstrip("\n")] if spec.get("hostNetwork") else [*_LOOPBACK]
+    if not spec.get("hostNetwork"):
+        name = hostname(pod)
+        own = host_domain(pod, domain)
+        full = f"{name}.{own}" if own else ""
+        lines += [f"{address}\t{full}\t{name}" if full else f"{address}\t{name}" for address in addresses]
+    aliases = spec.get("hostAliases") or ()
+    if aliases:
+        lines += ["", "# Entries added by HostAliases."]
+        lines += [f"{alias['ip']}\t" + "\t".join(alias.get("hostnames") or ()) for alias in aliases]
+    return "\n".join(lines) + "\n"
+
+
+def hosts_mount(
+    pod: Mapping[str, Any], container: Mapping[str, Any], addresses: Sequence[str], domain: str, pod_dir: Path
+) -> list[JSONObject]:
+    """Write the pod's file and mount it, unless the container mounts something there itself."""
+    paths = {one["mountPath"].rstrip("/") for one in container.get("volumeMounts") or ()}
+    if CONTAINER_PATH in paths:
+        return []
+    host = Path(CONTAINER_PATH).read_text() if pod["spec"].get("hostNetwork") else ""
+    place = pod_dir / "etc-hosts"
+    text = hosts_text(pod, addresses, domain, host)
+    pod_dir.mkdir(parents=True, exist_ok=True, mode=0o750)
+    if not place.exists() or place.read_text() != text:
+        # written in place: running containers have this very file mounted
+        place.write_text(text)
+        place.chmod(0o644)
+    return [mount(place, CONTAINER_PATH)]

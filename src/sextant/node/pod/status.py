@@ -1,0 +1,154 @@
+"""The status of a pod as the API server shall see it: a pure function of the pod, the observed state and the plan.
+
+Promises: a final phase stays final and comes only when nothing runs any more; a condition's time moves only when its
+status does. Upstream counterpart: kubelet's ``generateAPIPodStatus``.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from sextant.apimachinery.meta import rfc3339
+from sextant.node.pod.actions import FINAL_PHASES, lost_exit_code
+from sextant.node.pod.containerstatus import View, container_statuses, is_initialized, pod_has_ended
+from sextant.node.pod.observed import State
+from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
+
+JSONObject = dict[str, Any]
+
+_KEPT = ("qosClass", "nominatedNodeName", "resize", "reason", "message", "resourceClaimStatuses")
+
+
+def pod_status(pod: Mapping[str, Any], view: View, now: float) -> JSONObject:
+    """The whole status document. ``pod`` carries the newest status known."""
+    old = pod.get("status") or {}
+    inits = container_statuses(pod, init_containers(pod), "initContainerStatuses", view, is_init=True)
+    apps = container_statuses(pod, app_containers(pod), "containerStatuses", view)
+    extras = container_statuses(pod, ephemeral_containers(pod), "ephemeralContainerStatuses", view)
+    phase = _phase(pod, old, view)
+    status: JSONObject = {key: old[key] for key in _KEPT if key in old}
+    if view.plan.failure is not None and old.get("phase") not in FINAL_PHASES:
+        status["reason"], status["message"] = view.plan.failure
+    status["phase"] = phase
+    status["observedGeneration"] = pod["metadata"].get("generation", 0)
+    status["startTime"] = old.get("startTime") or rfc3339(now)
+    status |= _addresses(view, old)
+    if inits:
+        status["initContainerStatuses"] = inits
+    status["containerStatuses"] = apps
+    if extras:
+        status["ephemeralContainerStatuses"] = extras
+    wanted = _conditions(pod, view, phase, inits, apps)
+    status["conditions"] = merge_conditions(old.get("conditions") or [], wanted, rfc3339(now))
+    return status
+
+
+def _addresses(view: View, old: Mapping[str, Any]) -> JSONObject:
+    """The pod keeps its last address when its sandbox has gone."""
+    found: JSONObject = {}
+    if view.host_ip:
+        found |= {"hostIP": view.host_ip, "hostIPs": [{"ip": view.host_ip}]}
+    if view.pod_ips:
+        found |= {"podIP": view.pod_ips[0], "podIPs": [{"ip": ip} for ip in view.pod_ips]}
+    elif old.get("podIP"):
+        found |= {"podIP": old["podIP"], "podIPs": old.get("podIPs") or [{"ip": old["podIP"]}]}
+    return found
+
+
+def failed_status(pod: Mapping[str, Any], reason: str, message: str, now: float) -> JSONObject:
+    """The status of a pod the node refuses to run."""
+    old = pod.get("status") or {}
+    started = old.get("startTime") or rfc3339(now)
+    return {**old, "phase": "Failed", "reason": reason, "message": message, "startTime": started}
+
+
+def merge_conditions(old: Iterable[JSONObject], wanted: Iterable[JSONObject], now: str) -> list[JSONObject]:
+    """``wanted`` over ``old``: unknown types are kept, times are kept while the status is the same."""
+    merged = {condition["type"]: condition for condition in old}
+    for condition in wanted:
+        before = merged.get(condition["type"])
+        is_same = before is not None and before["status"] == condition["status"]
+        time = before.get("lastTransitionTime", now) if before is not None and is_same else now
+        merged[condition["type"]] = {"lastProbeTime": None, "lastTransitionTime": time, **condition}
+    return list(merged.values())
+
+
+def _phase(pod: Mapping[str, Any], old: Mapping[str, Any], view: View) -> str:
+    if old.get("phase") in FINAL_PHASES:
+        return str(old["phase"])
+    observed = view.observed
+    runs = [observed.latest(container["name"]) for container in app_containers(pod)]
+    if pod_has_ended(pod, view):
+        lost = [lost_exit_code(pod, one["name"]) for one in app_containers(pod) if observed.latest(one["name"]) is None]
+        has_failed = view.plan.failure is not None or any(run.has_failed for run in runs if run is not None)
+        has_failed = has_failed or any(code != 0 for code in lost)
+        return "Failed" if has_failed else "Succeeded"
+    is_waiting = any(
+        run is None or (run.state is State.CREATED and observed.previous(run.name) is None) for run in runs
+    )
+    if is_waiting or not is_initialized(pod, observed):
+        return "Pending"
+    return "Running"
+
+
+def _conditions(
+    pod: Mapping[str, Any], view: View, phase: str, inits: list[JSONObject], apps: list[JSONObject]
+) -> list[JSONObject]:
+    has_sandbox = view.observed.sandbox is not None and view.observed.sandbox.is_ready
+    unready = [one["name"] for one in apps if not one["ready"]]
+    unready += [
+        one["name"]
+        for one, init in zip(inits, init_containers(pod), strict=True)
+        if is_sidecar(init) and not one["ready"]
+    ]
+    why = _why_unready(phase, unready)
+    gates = _failing_gates(pod)
+    is_ready = not why and not gates
+    gate_text = {
+        "reason": "ReadinessGatesNotReady",
+        "message": "; ".join(gates),
+    }
+    conditions = [
+        _condition("PodReadyToStartContainers", has_sandbox and phase not in FINAL_PHASES),
+        _initialized_condition(pod, view, inits, phase),
+        _condition("Ready", is_ready, **({} if is_ready else why or gate_text)),
+        _condition("ContainersReady", not why, **why),
+        _condition("PodScheduled", True),
+    ]
+    generation = pod["metadata"].get("generation", 0)
+    return [{**condition, "observedGeneration": generation} for condition in conditions]
+
+
+def _initialized_condition(pod: Mapping[str, Any], view: View, inits: list[JSONObject], phase: str) -> JSONObject:
+    if phase == "Succeeded" or is_initialized(pod, view.observed):
+        return _condition("Initialized", True, **({"reason": "PodCompleted"} if phase == "Succeeded" else {}))
+    pending = [one["name"] for one in inits if not one["ready"]]
+    text = f"containers with incomplete status: [{' '.join(pending)}]"
+    return _condition("Initialized", False, reason="ContainersNotInitialized", message=text)
+
+
+def _why_unready(phase: str, unready: list[str]) -> dict[str, str]:
+    if phase == "Succeeded":
+        return {"reason": "PodCompleted"}
+    if phase == "Failed":
+        return {"reason": "PodFailed"}
+    if unready:
+        return {"reason": "ContainersNotReady", "message": f"containers with unready status: [{' '.join(unready)}]"}
+    return {}
+
+
+def _failing_gates(pod: Mapping[str, Any]) -> list[str]:
+    """A text for every readiness gate whose condition, set by somebody else, is not True."""
+    conditions = {one["type"]: one["status"] for one in (pod.get("status") or {}).get("conditions") or ()}
+    texts = []
+    for gate in pod["spec"].get("readinessGates") or ():
+        kind = gate["conditionType"]
+        if kind not in conditions:
+            texts.append(f'corresponding condition of pod readiness gate "{kind}" does not exist.')
+        elif conditions[kind] != "True":
+            was = f'the status of pod readiness gate "{kind}" is not "True", but {conditions[kind]}'
+            texts.append(was)
+    return texts
+
+
+def _condition(kind: str, holds: bool, **why: str) -> JSONObject:
+    return {"type": kind, "status": "True" if holds else "False", **why}

@@ -1,0 +1,1 @@
+"""Resource usage of the node and its pods, as the summary API and as Prometheus metrics."""

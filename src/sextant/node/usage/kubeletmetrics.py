@@ -1,0 +1,71 @@
+"""What the node says of itself at ``/metrics``, with the kubelet's names. Upstream counterpart: kubelet's ``metrics``."""
+
+import os
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+from sextant.foundation.exposition import process_lines
+from sextant.node.operations import OperationCounts
+from sextant.node.usage.stats import Samples
+
+JSONObject = Mapping[str, Any]
+
+_HELP = "How long operations of the container runtime took, in seconds, by type."
+_RUNNING = {"running": "running", "terminated": "exited", "waiting": "created"}
+
+
+def kubelet_metrics(
+    name: str, pods: Iterable[JSONObject], counts: OperationCounts, claims: Iterable[tuple[str, str, Path]]
+) -> str:
+    """The text of ``/metrics``; ``claims`` are in use: namespace, name and place of each."""
+    samples, pods = Samples(), list(pods)
+    samples.add("kubelet_node_name", "gauge", 1, {"node": name})
+    running = [pod for pod in pods if (pod.get("status") or {}).get("phase") == "Running"]
+    samples.add("kubelet_running_pods", "gauge", len(running))
+    states: Counter[str] = Counter()
+    for pod in pods:
+        for one in (pod.get("status") or {}).get("containerStatuses") or ():
+            states[_RUNNING[next(iter(one.get("state") or {}), "waiting")]] += 1
+    for state, count in sorted(states.items()):
+        samples.add("kubelet_running_containers", "gauge", count, {"container_state": state})
+    for kind in sorted(counts.calls):
+        samples.add("kubelet_runtime_operations_total", "counter", counts.calls[kind], {"operation_type": kind})
+        if counts.errors[kind]:
+            samples.add(
+                "kubelet_runtime_operations_errors_total", "counter", counts.errors[kind], {"operation_type": kind}
+            )
+    for namespace, claim, place in claims:
+        _add_volume(samples, {"namespace": namespace, "persistentvolumeclaim": claim}, place)
+    return samples.text() + "\n".join([*_durations(counts), *process_lines()]) + "\n"
+
+
+def _durations(counts: OperationCounts) -> list[str]:
+    """One histogram in the exposition's sense: its label goes into every line."""
+    name = "kubelet_runtime_operations_duration_seconds"
+    lines = [f"# HELP {name} {_HELP}", f"# TYPE {name} histogram"]
+    for kind, histogram in sorted(counts.seconds.items()):
+        label = f'operation_type="{kind}"'
+        for line in histogram.lines(name, _HELP)[2:]:
+            head, _, value = line.rpartition(" ")
+            lines.append(f"{head[:-1]},{label}}} {value}" if head.endswith("}") else f"{head}{{{label}}} {value}")
+    return lines if counts.seconds else []
+
+
+def _add_volume(samples: Samples, labels: Mapping[str, str], place: Path) -> None:
+    """How full the file system behind a claim is."""
+    try:
+        found = os.statvfs(place)
+    except OSError:
+        return  # it has just been taken away
+    values = {
+        "capacity_bytes": found.f_blocks * found.f_frsize,
+        "available_bytes": found.f_bavail * found.f_frsize,
+        "used_bytes": (found.f_blocks - found.f_bfree) * found.f_frsize,
+        "inodes": found.f_files,
+        "inodes_free": found.f_ffree,
+        "inodes_used": found.f_files - found.f_ffree,
+    }
+    for name, value in values.items():
+        samples.add(f"kubelet_volume_stats_{name}", "gauge", value, labels)

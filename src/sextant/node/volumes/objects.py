@@ -1,0 +1,78 @@
+"""Objects that pods name: ConfigMaps, Secrets, claims, tokens. While the API server is away, what was last seen still serves.
+
+Promises: a container of a running pod can be restarted without the API server. Upstream counterpart: kubelet's configmap
+and secret managers.
+"""
+
+import asyncio
+import logging
+from collections import OrderedDict
+from collections.abc import Mapping
+from typing import Any
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, SECRETS, ResourceType
+from sextant.client.response_status import is_not_found
+from sextant.client.rest import RestClient
+from sextant.foundation.clock import Clock
+from sextant.node.volumes.certificates import PodCertificates
+from sextant.node.volumes.tokens import TokenCache
+from sextant.wire.http.messages import TransportError
+
+JSONObject = dict[str, Any]
+
+TRUST_BUNDLES = ResourceType("certificates.k8s.io", "v1", "clustertrustbundles", "ClusterTrustBundle", namespaced=False)
+GET_SECONDS = 30.0
+REMEMBERED = 1000
+_KINDS: dict[str, ResourceType] = {
+    "ConfigMap": CONFIGMAPS,
+    "Secret": SECRETS,
+    "PersistentVolumeClaim": PERSISTENTVOLUMECLAIMS,
+    "PersistentVolume": PERSISTENTVOLUMES,
+    "ClusterTrustBundle": TRUST_BUNDLES,
+}
+
+logger = logging.getLogger("sextant.node.objects")
+
+
+class ObjectStore:
+    """Reads with a memory."""
+
+    def __init__(self, client: RestClient, clock: Clock) -> None:
+        self._client = client
+        self.tokens = TokenCache(client, clock)
+        self.certificates = PodCertificates(client, clock)
+        self._seen: OrderedDict[tuple[str, str, str], JSONObject] = OrderedDict()
+
+    async def get(self, kind: str, namespace: str, name: str) -> JSONObject | None:
+        """The object, or None where it does not exist."""
+        key = (kind, namespace, name)
+        try:
+            async with asyncio.timeout(GET_SECONDS):
+                found = await self._client.get(_KINDS[kind], name, namespace)
+        except (StatusError, TransportError, TimeoutError) as error:
+            if isinstance(error, StatusError) and is_not_found(error):
+                self._seen.pop(key, None)
+                return None
+            if key not in self._seen or (isinstance(error, StatusError) and error.code < 500):
+                raise
+            logger.info("%s %s/%s is taken as it was seen last: %s", kind, namespace, name, error)
+            return self._seen[key]
+        self._seen[key] = found
+        self._seen.move_to_end(key)
+        if len(self._seen) > REMEMBERED:
+            self._seen.popitem(last=False)
+        return found
+
+    async def token(self, pod: Mapping[str, Any], audience: str, seconds: int) -> str:
+        return await self.tokens.token(pod, audience, seconds)
+
+    async def trust_bundles(self) -> list[JSONObject]:
+        async with asyncio.timeout(GET_SECONDS):
+            return list((await self._client.list(TRUST_BUNDLES))["items"])
+
+    async def certificate(
+        self, pod: Mapping[str, Any], node: Mapping[str, Any], place: tuple[str, int]
+    ) -> tuple[bytes, bytes]:
+        found = await self.certificates.bundle(pod, node, place)
+        return found.key, found.chain

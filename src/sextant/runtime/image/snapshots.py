@@ -1,0 +1,179 @@
+"""Snapshots: unpacked layers, and root file systems made of them.
+
+Promises: a layer stack is named by its chain id and never changes; a root file system is mounted while its container
+exists and can be mounted again after a restart.
+Does not: unpack (``unpack`` does) or decide what is unused.
+Upstream counterpart: containerd's overlayfs and native snapshotters.
+"""
+
+import logging
+import os
+import shutil
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from sextant.runtime.errors import FailedPreconditionError, NotFoundError
+from sextant.runtime.system.mounts import mount_overlay, unmount
+from sextant.runtime.unpack.merge import adopt_directories, merge_layers
+
+logger = logging.getLogger("sextant.runtime.snapshots")
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """A directory ``<number>/fs``: a committed layer above ``parent``, or a container's writable layer."""
+
+    key: str
+    number: int
+    parent: str
+    kind: str
+    size: int = 0
+
+
+class Snapshotter:
+    """Snapshots below ``directory``. ``use_overlay`` false copies layers instead (the native snapshotter)."""
+
+    def __init__(self, directory: Path, *, use_overlay: bool) -> None:
+        self.directory = directory
+        self.use_overlay = use_overlay
+        directory.mkdir(parents=True, exist_ok=True, mode=0o711)
+        self._snapshots: dict[str, Snapshot] = {}
+        self._next = 1
+        self._load()
+
+    def _load(self) -> None:
+        for child in self.directory.iterdir():
+            if child.name.startswith("new-") or not (child / "meta.json").exists():
+                unmount(child / "rootfs")
+                shutil.rmtree(child)  # an unpack or a prepare that never finished
+                continue
+            document = orjson.loads((child / "meta.json").read_bytes())
+            snapshot = Snapshot(**document)
+            self._snapshots[snapshot.key] = snapshot
+            self._next = max(self._next, snapshot.number + 1)
+
+    def get(self, key: str) -> Snapshot | None:
+        return self._snapshots.get(key)
+
+    def all(self) -> list[Snapshot]:
+        return list(self._snapshots.values())
+
+    def number(self) -> int:
+        self._next += 1
+        return self._next - 1
+
+    def new_layer(self) -> Path:
+        """Make an empty directory to unpack a layer into; ``commit_layer`` or ``abandon`` ends it."""
+        path = self.directory / f"new-{self.number()}"
+        (path / "fs").mkdir(parents=True)
+        (path / "fs").chmod(0o755)
+        path.chmod(0o711)
+        return path
+
+    def commit_layer(self, path: Path, chain_id: str, parent: str, applied: dict[str, Any]) -> Snapshot:
+        """Publish an unpacked layer; its parent must be committed before."""
+        if chain_id in self._snapshots:
+            self.abandon(path)
+            return self._snapshots[chain_id]
+        if parent and parent not in self._snapshots:
+            raise FailedPreconditionError(f"snapshot {chain_id}: parent {parent} is not committed")
+        lowers = [self._fs(snapshot) for snapshot in self._chain(parent)]
+        adopt_directories(path / "fs", applied["implied"], lowers)
+        number = int(path.name.removeprefix("new-"))
+        snapshot = Snapshot(chain_id, number, parent, "committed", applied["size"])
+        self._publish(path, snapshot)
+        return snapshot
+
+    def abandon(self, path: Path) -> None:
+        shutil.rmtree(path)
+
+    def _publish(self, path: Path, snapshot: Snapshot) -> None:
+        fields = {name: getattr(snapshot, name) for name in ("key", "number", "parent", "kind", "size")}
+        (path / "meta.json").write_bytes(orjson.dumps(fields))
+        path.rename(self.directory / str(snapshot.number))
+        self._snapshots[snapshot.key] = snapshot
+
+    def prepare(self, key: str, parent: str) -> Path:
+        """Make a writable snapshot above ``parent`` and mount it; returns the root file system's directory."""
+        if parent and parent not in self._snapshots:
+            raise NotFoundError(f"snapshot {parent} does not exist")
+        snapshot = Snapshot(key, self.number(), parent, "active")
+        path = self.directory / f"new-{snapshot.number}"
+        for name, mode in (("fs", 0o755), ("work", 0o711), ("rootfs", 0o755)):
+            (path / name).mkdir(parents=True)
+            (path / name).chmod(mode)
+        path.chmod(0o711)
+        if not self.use_overlay:
+            merge_layers([self._fs(layer) for layer in reversed(self._chain(parent))], path / "rootfs")
+        self._publish(path, snapshot)
+        return self.mount(key)
+
+    def mount(self, key: str) -> Path:
+        """Mount an active snapshot; nothing happens when it is mounted."""
+        snapshot = self._snapshots.get(key)
+        if snapshot is None:
+            raise NotFoundError(f"snapshot {key} does not exist")
+        target = self.directory / str(snapshot.number) / "rootfs"
+        if self.use_overlay and not target.is_mount():
+            lowers = [f"{layer.number}/fs" for layer in self._chain(snapshot.parent)] or [self._empty()]
+            own = str(snapshot.number)
+            mount_overlay(self.directory, lowers, f"{own}/fs", f"{own}/work", target)
+        return target
+
+    def unmount_all(self) -> None:
+        """Unmount every writable snapshot; ``mount`` brings one back."""
+        for snapshot in self.all():
+            if snapshot.kind == "active":
+                unmount(self.directory / str(snapshot.number) / "rootfs")
+
+    def remove(self, key: str) -> None:
+        """Unmount and delete; nothing happens when there is no such snapshot."""
+        snapshot = self._snapshots.pop(key, None)
+        if snapshot is None:
+            return
+        path = self.directory / str(snapshot.number)
+        unmount(path / "rootfs")
+        doomed = self.directory / f"new-{snapshot.number}"
+        path.rename(doomed)
+        shutil.rmtree(doomed)
+
+    def usage(self, key: str) -> tuple[int, int]:
+        """Return the bytes and inodes that a writable snapshot uses, none if it has gone; walks it."""
+        snapshot = self._snapshots.get(key)
+        if snapshot is None:
+            return 0, 0
+        size = inodes = 0
+        top = self.directory / str(snapshot.number) / ("fs" if self.use_overlay else "rootfs")
+        for current, directories, files in os.walk(top):
+            for name in (*directories, *files):
+                try:
+                    size += os.lstat(os.path.join(current, name)).st_blocks * 512  # noqa: PTH118 - many files
+                except FileNotFoundError:
+                    continue
+                inodes += 1
+        return size, inodes
+
+    def is_parent(self, chain_id: str) -> bool:
+        return any(snapshot.parent == chain_id for snapshot in self._snapshots.values())
+
+    def _chain(self, key: str) -> Sequence[Snapshot]:
+        """List the layers of a stack, topmost first."""
+        found: list[Snapshot] = []
+        while key:
+            found.append(self._snapshots[key])
+            key = found[-1].parent
+        return found
+
+    def _fs(self, snapshot: Snapshot) -> Path:
+        return self.directory / str(snapshot.number) / "fs"
+
+    def _empty(self) -> str:
+        # overlayfs wants at least one lower directory; "0" is never a snapshot's number
+        (self.directory / "0" / "fs").mkdir(parents=True, exist_ok=True)
+        meta = {"key": "empty", "number": 0, "parent": "", "kind": "committed", "size": 0}
+        (self.directory / "0" / "meta.json").write_bytes(orjson.dumps(meta))
+        return "0/fs"

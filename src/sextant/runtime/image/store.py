@@ -1,0 +1,261 @@
+"""The image store: names and digests of what has been pulled or imported, and unpacking on demand.
+
+Promises: an image is listed only when all its content is verified and durable; every reference to it finds the same id.
+"""
+
+import asyncio
+import logging
+import os
+import sys
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from sextant.images.content import ContentStore
+from sextant.images.oci.manifest import ImageConfig, Manifest, chain_ids, parse_config, parse_manifest
+from sextant.images.oci.platform import Platform, check_config
+from sextant.images.oci.reference import is_digest, parse_reference
+from sextant.runtime.errors import ImageError, InternalError, InvalidArgumentError, NotFoundError
+from sextant.runtime.image.snapshots import Snapshotter
+from sextant.runtime.system.keyed import KeyedLocks
+from sextant.runtime.system.records import RecordStore
+
+logger = logging.getLogger("sextant.runtime.images")
+
+
+@dataclass(slots=True)
+class Image:
+    """One image: ``id`` is its config's digest. ``tags`` and ``digests`` are full references in normal form."""
+
+    id: str
+    manifest: str
+    size: int
+    user: str
+    chain_id: str
+    tags: list[str] = field(default_factory=list)
+    digests: list[str] = field(default_factory=list)
+    pinned: bool = False
+
+    def to_record(self) -> dict[str, Any]:
+        return {name: getattr(self, name) for name in self.__slots__}
+
+    def to_cri(self) -> dict[str, Any]:
+        """Render as the CRI ``Image`` message."""
+        name = (self.user or "").partition(":")[0]
+        document: dict[str, Any] = {
+            "id": self.id,
+            "repoTags": self.tags,
+            "repoDigests": self.digests,
+            "size": self.size,
+            "spec": {"image": self.id},
+            "pinned": self.pinned,
+        }
+        if name.isdigit() or not name:
+            document["uid"] = {"value": int(name or 0)}
+        else:
+            document["username"] = name
+        return document
+
+
+class ImageStore:
+    """Images by id, found by any reference."""
+
+    def __init__(self, records: RecordStore, content: ContentStore, snapshotter: Snapshotter, host: Platform) -> None:
+        self._records = records
+        self._content = content
+        self._snapshotter = snapshotter
+        self._host = host
+        self._locks = KeyedLocks()
+        self._leases = 0
+        self._workers = asyncio.Semaphore(max(2, os.cpu_count() or 1))
+        self._images: dict[str, Image] = {key: Image(**document) for key, document in records.load()}
+
+    def all(self) -> list[Image]:
+        return list(self._images.values())
+
+    def find(self, reference: str) -> Image | None:
+        """Find by id (whole, or at least 12 digits of it), digest, tag, or name with digest."""
+        bare = reference.removeprefix("sha256:")
+        if len(bare) >= 12 and all(c in "0123456789abcdef" for c in bare):
+            matches = [image for image in self._images.values() if image.id.startswith(f"sha256:{bare}")]
+            if len(matches) == 1:
+                return matches[0]
+        if is_digest(reference):
+            return next((image for image in self.all() if image.manifest == reference), None)
+        try:
+            name = str(parse_reference(reference))
+        except InvalidArgumentError:
+            return None
+        return next((image for image in self.all() if name in image.tags or name in image.digests), None)
+
+    def get(self, reference: str) -> Image:
+        image = self.find(reference)
+        if image is None:
+            raise NotFoundError(f"image {reference!r} not found")
+        return image
+
+    def config(self, image: Image) -> ImageConfig:
+        _, config = self.read(image.manifest)
+        return config
+
+    def read(self, manifest_digest: str) -> tuple[Manifest, ImageConfig]:
+        manifest = parse_manifest(self._content.read(manifest_digest))
+        if not isinstance(manifest, Manifest):
+            raise ImageError(f"image {manifest_digest}: is an index, not a manifest")
+        return manifest, parse_config(self._content.read(manifest.config.digest), len(manifest.layers))
+
+    def is_whole(self, image: Image) -> bool:
+        """Whether everything that the image is made of is here."""
+        try:
+            manifest, _ = self.read(image.manifest)
+        except NotFoundError:
+            return False
+        return all(self._content.has(blob.digest, blob.size) for blob in (manifest.config, *manifest.layers))
+
+    def describe(self, manifest_digest: str) -> Image:
+        """An image whose content is complete, listed or not.
+
+        Raises:
+            ImageError: something of it is missing, or it is for another kind of machine.
+
+        """
+        manifest, config = self.read(manifest_digest)
+        check_config(config.os, config.architecture, config.variant, self._host)
+        for blob in (manifest.config, *manifest.layers):
+            if not self._content.has(blob.digest, blob.size):
+                raise ImageError(f"image {manifest_digest}: content {blob.digest} is missing")
+        return self._images.get(manifest.config.digest) or Image(
+            id=manifest.config.digest,
+            manifest=manifest_digest,
+            size=sum(blob.size for blob in (manifest.config, *manifest.layers)),
+            user=str(config.process.get("User") or ""),
+            chain_id=(chain_ids(config.diff_ids) or [""])[-1],
+        )
+
+    def add(self, manifest_digest: str, references: Iterable[str]) -> Image:
+        """List an image that has been unpacked; a tag that named another image moves to this one."""
+        image = self.describe(manifest_digest)
+        for reference in references:
+            self._name(image, reference)
+        self._images[image.id] = image
+        self._records.put(image.id, image.to_record())
+        return image
+
+    def _name(self, image: Image, reference: str) -> None:
+        parsed = parse_reference(reference)
+        names = image.digests if parsed.digest else image.tags
+        if str(parsed) not in names:
+            names.append(str(parsed))
+        if parsed.digest:
+            return
+        for other in self.all():
+            if other.id != image.id and str(parsed) in other.tags:
+                other.tags.remove(str(parsed))
+                self._records.put(other.id, other.to_record())
+
+    def remove(self, image: Image) -> None:
+        """Forget an image by all its names; ``collect`` frees what it alone used."""
+        self._records.delete(image.id)
+        del self._images[image.id]
+
+    @asynccontextmanager
+    async def lease(self) -> AsyncIterator[None]:
+        """Keep ``collect`` from content that is on its way in and belongs to no image yet."""
+        self._leases += 1
+        try:
+            yield
+        finally:
+            self._leases -= 1
+
+    def collect(self) -> None:
+        """Delete content and committed snapshots that no image and no container uses; nothing while a lease is held."""
+        if self._leases:
+            return
+        used: set[str] = set()
+        chains: set[str] = set()
+        for image in self.all():
+            manifest, config = self.read(image.manifest)
+            used |= {image.manifest, manifest.config.digest, *(layer.digest for layer in manifest.layers)}
+            chains |= set(chain_ids(config.diff_ids))
+        for digest in list(self._content.digests()):
+            if digest not in used:
+                self._content.delete(digest)
+        self._collect_snapshots(chains)
+
+    def _collect_snapshots(self, chains: set[str]) -> None:
+        while True:
+            doomed = [
+                snapshot.key
+                for snapshot in self._snapshotter.all()
+                if snapshot.kind == "committed" and snapshot.number and snapshot.key not in chains
+                if not self._snapshotter.is_parent(snapshot.key)
+            ]
+            if not doomed:
+                return
+            for key in doomed:
+                self._snapshotter.remove(key)
+
+    async def unpack(self, image: Image) -> str:
+        """Unpack the layers that are not yet, side by side; returns the chain id to prepare root file systems on."""
+        manifest, config = self.read(image.manifest)
+        chains = chain_ids(config.diff_ids)
+        if not chains or self._snapshotter.get(chains[-1]):
+            return image.chain_id
+        try:
+            async with asyncio.TaskGroup() as group:
+                previous: asyncio.Task[None] | None = None
+                for number, layer in enumerate(manifest.layers):
+                    parent = chains[number - 1] if number else ""
+                    work = self._unpack_layer(layer.digest, config.diff_ids[number], chains[number], parent, previous)
+                    previous = group.create_task(work, name=f"unpack {layer.digest}")
+        except BaseExceptionGroup as problems:
+            raise problems.exceptions[0] from None
+        return image.chain_id
+
+    async def _unpack_layer(
+        self, blob: str, diff_id: str, chain_id: str, parent: str, below: "asyncio.Task[None] | None"
+    ) -> None:
+        async with self._locks.hold(chain_id):
+            if self._snapshotter.get(chain_id):
+                return
+            path = self._snapshotter.new_layer()
+            try:
+                async with self._workers:
+                    applied = await run_unpack_worker(self._content.path(blob), path / "fs", diff_id)
+                if below:
+                    await below
+                self._snapshotter.commit_layer(path, chain_id, parent, applied)
+            except BaseException:
+                if path.exists():
+                    self._snapshotter.abandon(path)
+                raise
+
+
+async def run_unpack_worker(blob: Path, target: Path, diff_id: str) -> dict[str, Any]:
+    """Unpack one layer in a process of its own."""
+    request = {"blob": str(blob), "target": str(target), "diffID": diff_id}
+    process = await asyncio.create_subprocess_exec(
+        sys.executable,
+        "-m",
+        "sextant.runtime.unpack.worker",
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.PIPE,
+    )
+    try:
+        out, err = await process.communicate(orjson.dumps(request))
+    except BaseException:
+        process.kill()
+        await process.wait()
+        raise
+    if process.returncode or not out:
+        raise InternalError(f"unpacking {blob.name} failed: {err.decode(errors='replace').strip()[-400:]}")
+    result: dict[str, Any] = orjson.loads(out)
+    if "error" in result:
+        kind = ImageError if result["kind"] == "image" else InternalError
+        raise kind(f"{result['error']} (layer {diff_id})")
+    return result

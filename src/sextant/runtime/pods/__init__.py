@@ -1,0 +1,1 @@
+"""Sandboxes and containers: their records and their life cycle."""

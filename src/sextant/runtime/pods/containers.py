@@ -1,0 +1,461 @@
+"""Containers: create, start, stop, remove, and what becomes of them."""
+
+import asyncio
+import contextlib
+import logging
+import secrets
+import shutil
+import signal
+import tempfile
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from sextant.foundation.cgroups import CgroupTree
+from sextant.foundation.clock import Clock
+from sextant.foundation.component import Host
+from sextant.runtime.errors import CRIError, FailedPreconditionError, InternalError, InvalidArgumentError
+from sextant.runtime.image.snapshots import Snapshotter
+from sextant.runtime.image.store import Image, ImageStore
+from sextant.runtime.image.volumes import ImageVolumes
+from sextant.runtime.pods.sandboxes import SandboxService
+from sextant.runtime.pods.state import CREATED, EXITED, READY, RUNNING, UNKNOWN, Container, Sandbox, State
+from sextant.runtime.spec.builder import Clamps, SpecInput, build_spec, namespace_mode, oci_resources, security_context
+from sextant.runtime.spec.users import User, resolve_user
+from sextant.runtime.system.keyed import KeyedLocks
+from sextant.runtime.tasks.monitor_link import MonitorGoneError, MonitorLink
+from sextant.runtime.tasks.runc import Runc, runtime_error
+
+logger = logging.getLogger("sextant.runtime.containers")
+START_ERROR_CODE = 128
+LOST_CODE = 255
+_KILL_SECONDS = 10.0
+
+
+class ContainerService:
+    """The life of containers. Their processes belong to the pod's monitor; here is what they mean."""
+
+    def __init__(
+        self,
+        *,
+        state: State,
+        sandboxes: SandboxService,
+        images: ImageStore,
+        snapshotter: Snapshotter,
+        runc: Runc,
+        cgroups: CgroupTree,
+        clamps: Clamps,
+        default_cgroup_parent: str,
+        clock: Clock,
+    ) -> None:
+        self._state = state
+        self._sandboxes = sandboxes
+        self._images = images
+        self._snapshotter = snapshotter
+        self._volumes = ImageVolumes(images, snapshotter)
+        self._runc = runc
+        self._cgroups = cgroups
+        self._clamps = clamps
+        self._default_parent = default_cgroup_parent
+        self._clock = clock
+        self._locks = KeyedLocks()
+        self._starting = KeyedLocks()  # an exit is noted only after the start that it may overtake
+        self._host: Host | None = None
+
+    def run_in(self, host: Host) -> None:
+        self._host = host
+
+    def link(self, container: Container) -> MonitorLink:
+        """Return the way to the container's monitor.
+
+        Raises:
+            MonitorGoneError: its sandbox is gone, and the monitor with it.
+
+        """
+        sandbox = self._state.sandboxes.get(container.sandbox_id)
+        if sandbox is None:
+            raise MonitorGoneError(f"container {container.id!r} has no sandbox any more")
+        return self._sandboxes.link(sandbox)
+
+    # --- create ---------------------------------------------------------------------------------------------------
+
+    async def create(self, sandbox: Sandbox, config: dict[str, Any], sandbox_config: dict[str, Any]) -> Container:
+        """Prepare everything but the process; a failure leaves nothing behind."""
+        if sandbox.state != READY:
+            raise FailedPreconditionError(f"sandbox container {sandbox.id!r} is not running")
+        if not (config.get("metadata") or {}).get("name"):
+            raise InvalidArgumentError("container config must include metadata with a name")
+        image = self._images.get(str((config.get("image") or {}).get("image") or ""))
+        container = Container(secrets.token_hex(32), sandbox.id, config, image.id, self._now())
+        self._state.require_free_name(container.metadata, sandbox.id)
+        self._state.save(container)  # reserves the name
+        try:
+            await self._prepare(container, sandbox, sandbox_config or sandbox.config, image)
+        except BaseException:
+            self._discard(container)
+            raise
+        self._state.save(container)
+        self._state.publish("CONTAINER_CREATED_EVENT", container, self._now())
+        return container
+
+    async def _prepare(
+        self, container: Container, sandbox: Sandbox, sandbox_config: dict[str, Any], image: Image
+    ) -> None:
+        parent = await self._images.unpack(image)
+        bundle = self._state.directory(container)
+        bundle.mkdir(mode=0o711)
+        rootfs = await asyncio.to_thread(self._snapshotter.prepare, container.id, parent)
+        process = self._images.config(image).process
+        user = _user(container.config, rootfs, image)
+        container.user = {"linux": {"uid": user.uid, "gid": user.gid, "supplementalGroups": list(user.groups)}}
+        container.stop_signal = str(container.config.get("stopSignal") or process.get("StopSignal") or "")
+        container.log_path = _log_path(sandbox, container)
+        group = sandbox.cgroup_parent or f"{self._default_parent}/{sandbox.id}"
+        container.cgroups_path = f"{group}/{container.id}"
+        mounts = await self._volumes.resolve(container.id, container.config.get("mounts") or [])
+        spec = build_spec(
+            SpecInput(
+                config={**container.config, "mounts": mounts},
+                sandbox_config=sandbox_config,
+                image_process=process,
+                user=user,
+                rootfs=rootfs,
+                cgroups_path=container.cgroups_path,
+                namespaces=self._namespaces(container, sandbox),
+                hostname=self._sandboxes.hostname(sandbox),
+                files=self._sandboxes.files(sandbox),
+                clamps=self._clamps,
+            )
+        )
+        (bundle / "config.json").write_bytes(orjson.dumps(spec))
+
+    def _namespaces(self, container: Container, sandbox: Sandbox) -> dict[str, str]:
+        namespaces = dict(sandbox.namespaces)
+        if namespace_mode(container.config, "pid") == "TARGET":
+            namespaces.pop("pid", None)
+            options = security_context(container.config)["namespaceOptions"]
+            target = self._state.container(str(options.get("targetId")))
+            if target.state == RUNNING:
+                namespaces["pid"] = f"/proc/{target.pid}/ns/pid"
+        return namespaces
+
+    def _discard(self, container: Container) -> None:
+        self._volumes.remove(container.id)
+        self._snapshotter.remove(container.id)
+        bundle = self._state.directory(container)
+        if bundle.exists():
+            shutil.rmtree(bundle)
+        self._state.forget(container)
+
+    # --- start ----------------------------------------------------------------------------------------------------
+
+    async def start(self, container: Container) -> None:
+        async with self._locks.hold(container.id), self._starting.hold(container.id):
+            if container.state != CREATED:
+                raise FailedPreconditionError(f"container {container.id!r} is in {container.state} state")
+            sandbox = self._state.sandbox(container.sandbox_id)
+            if sandbox.state != READY:
+                raise FailedPreconditionError(f"sandbox container {sandbox.id!r} is not running")
+            try:
+                self._snapshotter.mount(container.id)
+                self._volumes.mount(container.id)
+                container.pid = await self._create_process(container)
+                container.state, container.started_at = RUNNING, self._now()
+                self._state.save(container)  # before the process runs: its exit may come at once
+                await self._let_run(container)
+            except (CRIError, OSError) as problem:
+                await self._start_failed(container, str(problem))
+                raise
+            self._state.publish("CONTAINER_STARTED_EVENT", container, self._now())
+
+    async def _let_run(self, container: Container) -> None:
+        await self._runc.start(container.id, self._state.directory(container))
+        container.is_started = True
+        if container.state == RUNNING:
+            self._state.save(container)
+
+    async def _create_process(self, container: Container) -> int:
+        bundle = self._state.directory(container)
+        if container.log_path:
+            Path(container.log_path).parent.mkdir(parents=True, exist_ok=True)
+        with contextlib.ExitStack() as cleanup:
+            console = None
+            if container.config.get("tty"):
+                # a socket's path may have 107 bytes only
+                console = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="sextant-"))) / "console"
+            reply = await self.link(container).request(
+                "create",
+                id=container.id,
+                argv=self._runc.create_argv(container.id, bundle, console),
+                pidFile=str(bundle / "init.pid"),
+                exitFile=str(bundle / "exit.json"),
+                oomFile=str(self._oom_file(container)),
+                logPath=container.log_path,
+                tty=bool(container.config.get("tty")),
+                stdin=bool(container.config.get("stdin")),
+                stdinOnce=bool(container.config.get("stdinOnce")),
+                consoleSocket=str(console or ""),
+            )
+        if "error" in reply:
+            raise runtime_error("create", bundle / "runc.log", reply["error"])
+        return int(reply["pid"])
+
+    def _oom_file(self, container: Container) -> Path:
+        path = container.cgroups_path.lstrip("/")
+        if self._cgroups.version == 2:
+            return self._cgroups.root / path / "memory.events"
+        return self._cgroups.root / "memory" / path / "memory.oom_control"
+
+    async def _start_failed(self, container: Container, message: str) -> None:
+        with contextlib.suppress(MonitorGoneError):
+            await self.link(container).request("forget", id=container.id)
+        await self._runc.delete(container.id)
+        now = self._now()
+        container.started_at = container.started_at or now
+        self._finish(container, START_ERROR_CODE, now, "StartError", message)
+
+    # --- exit -----------------------------------------------------------------------------------------------------
+
+    def _finish(self, container: Container, code: int, at: int, reason: str, message: str = "") -> None:
+        container.state, container.exit_code, container.finished_at = EXITED, code, at
+        container.reason, container.message, container.pid = reason, message, 0
+        container.exited.set()
+        if container.id not in self._state.containers:
+            return  # removed while its end was being noted: saving would bring it back
+        self._state.save(container)
+        self._state.publish("CONTAINER_STOPPED_EVENT", container, self._now())
+
+    async def on_exit(self, container: Container, document: dict[str, Any]) -> None:
+        """Note the end of a container's first process and free what the kernel still holds of it."""
+        async with self._starting.hold(container.id):
+            await self._note_exit(container, document)
+
+    async def _note_exit(self, container: Container, document: dict[str, Any]) -> None:
+        if container.state == EXITED:
+            return
+        code = int(document["exitCode"])
+        reason = "OOMKilled" if document.get("oomKilled") else "Completed" if code == 0 else "Error"
+        if namespace_mode(container.config, "pid") != "CONTAINER":
+            self._cgroups.kill(container.cgroups_path)  # in a pid namespace of its own the others died with it
+        self._finish(container, code, int(document["finishedAt"]), reason)
+        await self._runc.delete(container.id)
+
+    def watch(self, sandbox: Sandbox) -> None:
+        """Follow the sandbox's monitor until it ends."""
+        assert self._host is not None, "run_in comes first"
+        self._host.spawn(self._follow(sandbox), name=f"monitor {sandbox.id[:12]}")
+
+    async def _follow(self, sandbox: Sandbox) -> None:
+        try:
+            talk = await self._sandboxes.link(sandbox).open("subscribe")
+        except MonitorGoneError:
+            await self._take(sandbox, {"event": "gone"})
+            return
+        try:
+            async for event in talk.lines():
+                await self._take(sandbox, event)
+        finally:
+            talk.close()
+        if sandbox.id in self._state.sandboxes:
+            await self._take(sandbox, {"event": "gone"})
+
+    async def _take(self, sandbox: Sandbox, event: dict[str, Any]) -> None:
+        """Handle an event; one that fails is logged, and must not end the pods of this node."""
+        try:
+            await self._on_event(sandbox, event)
+        except (CRIError, OSError):
+            logger.exception("sandbox=%s event %s could not be handled", sandbox.id, event)
+
+    async def _on_event(self, sandbox: Sandbox, event: dict[str, Any]) -> None:
+        if event["event"] == "exit":
+            container = self._state.find_container(event["id"])
+            if container:
+                await self.on_exit(container, event)
+        elif event["event"] == "state":
+            await self._reconcile(sandbox, event["containers"])
+        elif event["event"] == "gone":
+            await self._lose(sandbox)
+        elif event["event"] == "pause-exit":
+            logger.warning("sandbox=%s its pause process has died", sandbox.id)
+            self._set_not_ready(sandbox)
+
+    async def _reconcile(self, sandbox: Sandbox, known: dict[str, dict[str, Any]]) -> None:
+        """Bring records up to date with a monitor that went on while nobody listened."""
+        for container in self._state.containers_of(sandbox.id):
+            seen = known.get(container.id)
+            if seen is not None and seen["exit"]:
+                await self.on_exit(container, seen["exit"])
+            elif seen is not None and container.state == CREATED and not container.started_at:
+                await self._start_failed(container, "the runtime was restarted while the container started")
+            elif seen is None and container.state == RUNNING:
+                await self._lost(container)
+            elif container.state == RUNNING and not container.is_started:
+                await self._finish_start(container)
+
+    async def _finish_start(self, container: Container) -> None:
+        """Carry out a start that was noted, but perhaps not done, when the process before this one ended."""
+        try:
+            if (await self._runc.state(container.id))["status"] == "created":
+                await self._let_run(container)
+            else:
+                container.is_started = True
+                self._state.save(container)
+        except CRIError as problem:
+            await self._start_failed(container, str(problem))
+
+    async def _lose(self, sandbox: Sandbox) -> None:
+        """Give up on a sandbox without monitor: nobody would read its pipes or learn of its exits."""
+        if sandbox.state != READY:
+            return
+        logger.warning("sandbox=%s its monitor has died: its containers are killed", sandbox.id)
+        self._set_not_ready(sandbox)
+        for container in self._state.containers_of(sandbox.id):
+            if container.state == RUNNING:
+                await self._lost(container)
+
+    def _set_not_ready(self, sandbox: Sandbox) -> None:
+        sandbox.state = "SANDBOX_NOTREADY"
+        self._state.save(sandbox)
+        self._state.publish("CONTAINER_STOPPED_EVENT", sandbox, self._now())
+
+    async def _lost(self, container: Container) -> None:
+        if self._cgroups.exists(container.cgroups_path):
+            self._cgroups.kill(container.cgroups_path)
+        exit_file = self._state.directory(container) / "exit.json"
+        if exit_file.exists():
+            await self.on_exit(container, orjson.loads(exit_file.read_bytes()))
+            return
+        self._finish(container, LOST_CODE, self._now(), "Unknown", "the exit status is not known: its monitor died")
+        await self._runc.delete(container.id)
+
+    # --- stop and remove ------------------------------------------------------------------------------------------
+
+    async def stop(self, container: Container, grace_seconds: float) -> None:
+        """Signal, wait, kill; a container that does not run is fine."""
+        if container.state not in (RUNNING, UNKNOWN):
+            return
+        if grace_seconds > 0:
+            await self._signal(container, stop_signal_number(container.stop_signal))
+            if await self._wait(container, grace_seconds):
+                return
+        await self.kill(container)
+
+    async def kill(self, container: Container) -> None:
+        """SIGKILL everything in the container and wait until its end has been noted."""
+        with contextlib.suppress(MonitorGoneError):
+            await self.link(container).request("mark_killed", id=container.id)
+        if self._cgroups.exists(container.cgroups_path):
+            await asyncio.to_thread(self._cgroups.kill, container.cgroups_path)
+        else:  # without a group the end of the first process has to do: it ends its pid namespace
+            await self._signal(container, signal.SIGKILL)
+        if not await self._wait(container, _KILL_SECONDS):
+            raise InternalError(f"container {container.id!r} did not end {_KILL_SECONDS:g} s after SIGKILL")
+
+    async def _signal(self, container: Container, number: int) -> None:
+        with contextlib.suppress(MonitorGoneError):
+            await self.link(container).request("signal", id=container.id, signal=number)
+
+    async def _wait(self, container: Container, seconds: float) -> bool:
+        try:
+            async with asyncio.timeout(seconds):
+                await container.exited.wait()
+        except TimeoutError:
+            return False
+        return True
+
+    async def stop_all(self, sandbox: Sandbox) -> None:
+        running = [c for c in self._state.containers_of(sandbox.id) if c.state == RUNNING]
+        async with asyncio.TaskGroup() as group:
+            for container in running:
+                group.create_task(self.kill(container), name=f"kill {container.id}")
+
+    async def remove(self, container: Container) -> None:
+        """Kill if it runs, and delete all that is left; may be repeated."""
+        async with self._locks.hold(container.id):
+            if container.id not in self._state.containers:
+                return
+            if container.state == RUNNING and container.sandbox_id in self._state.sandboxes:
+                await self.kill(container)
+            elif container.state == RUNNING:
+                await self._lost(container)  # without its sandbox nobody tells of its end
+            with contextlib.suppress(MonitorGoneError):
+                await self.link(container).request("forget", id=container.id)
+            await self._runc.delete(container.id)
+            await asyncio.to_thread(self._snapshotter.remove, container.id)
+            await asyncio.to_thread(self._volumes.remove, container.id)
+            self._discard(container)
+        self._state.publish("CONTAINER_DELETED_EVENT", container, self._now())
+
+    async def unmount_all(self) -> None:
+        """Leave no root file system mounted; a container that is started later gets its own back."""
+        await asyncio.to_thread(self._snapshotter.unmount_all)
+
+    async def remove_all(self, sandbox: Sandbox) -> None:
+        for container in self._state.containers_of(sandbox.id):
+            await self.remove(container)
+        if not sandbox.cgroup_parent:
+            self._cgroups.remove(f"{self._default_parent}/{sandbox.id}")
+
+    # --- while it runs --------------------------------------------------------------------------------------------
+
+    async def update_resources(self, container: Container, linux: dict[str, Any]) -> None:
+        """Change limits; they are kept in the config, so that a created container starts with them."""
+        resources = oci_resources(linux)
+        if container.state == RUNNING and resources:
+            await self._runc.update(container.id, resources)
+        elif container.state == CREATED:
+            path = self._state.directory(container) / "config.json"
+            spec = orjson.loads(path.read_bytes())
+            for key, value in resources.items():
+                spec["linux"]["resources"].setdefault(key, {}).update(value)
+            path.write_bytes(orjson.dumps(spec))
+        else:
+            raise FailedPreconditionError(f"container {container.id!r} is in {container.state} state")
+        merged = container.config.setdefault("linux", {}).setdefault("resources", {})
+        merged.update({key: value for key, value in linux.items() if value})
+        self._state.save(container)
+
+    async def reopen_log(self, container: Container) -> None:
+        if container.state != RUNNING:
+            raise FailedPreconditionError("container is not running")
+        await self.link(container).request("reopen", id=container.id)
+
+    def _now(self) -> int:
+        return int(self._clock.now() * 1e9)
+
+
+def stop_signal_number(name: str) -> int:
+    """Return the number of "SIGQUIT", "QUIT", "SIGRTMIN+3" or "3"; SIGTERM for the empty name."""
+    if not name or name == "RUNTIME_DEFAULT":
+        return signal.SIGTERM
+    if name.isdigit():
+        return int(name)
+    base, plus, offset = name.upper().removeprefix("SIG").replace("RTMINPLUS", "RTMIN+").partition("+")
+    try:
+        return signal.Signals[f"SIG{base}"] + (int(offset) if plus else 0)
+    except (KeyError, ValueError) as problem:
+        raise InvalidArgumentError(f"failed to parse stop signal {name!r}") from problem
+
+
+def _user(config: dict[str, Any], rootfs: Path, image: Image) -> User:
+    context = security_context(config)
+    uid, gid = (context.get("runAsUser") or {}).get("value"), (context.get("runAsGroup") or {}).get("value")
+    if "runAsUser" in context and uid is None:
+        uid = 0  # proto3 leaves out a zero inside the wrapper
+    if "runAsGroup" in context and gid is None:
+        gid = 0
+    groups = [int(group) for group in context.get("supplementalGroups") or []]
+    return resolve_user(
+        rootfs,
+        image_user=image.user,
+        uid=None if uid is None else int(uid),
+        username=str(context.get("runAsUsername") or ""),
+        gid=None if gid is None else int(gid),
+        groups=groups,
+    )
+
+
+def _log_path(sandbox: Sandbox, container: Container) -> str:
+    directory, name = str(sandbox.config.get("logDirectory") or ""), str(container.config.get("logPath") or "")
+    return str(Path(directory) / name) if directory and name else ""

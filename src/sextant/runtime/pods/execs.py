@@ -1,0 +1,196 @@
+"""Running further processes in a container."""
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import secrets
+import shutil
+import signal
+import socket
+import struct
+import tempfile
+import termios
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from sextant.foundation.clock import Clock
+from sextant.runtime.errors import DeadlineExceededError, FailedPreconditionError, InvalidArgumentError
+from sextant.runtime.pods.containers import ContainerService
+from sextant.runtime.pods.state import RUNNING, Container, State
+from sextant.runtime.system.descriptors import Descriptor
+from sextant.runtime.tasks.monitor_link import MonitorGoneError, Talk
+from sextant.runtime.tasks.runc import Runc, runtime_error
+
+MAX_OUTPUT_BYTES = 16 << 20
+_DRAIN_SECONDS = 2.0
+
+
+@dataclass(slots=True)
+class Exec:
+    """A process in a container with our ends of its streams. A terminal is both ``stdin`` and ``stdout``."""
+
+    id: str
+    container: Container
+    talk: Talk
+    stdin: Descriptor | None
+    stdout: Descriptor
+    stderr: Descriptor | None
+    tty: bool
+
+    async def wait(self) -> int:
+        """Return the exit code; 137 when its monitor died with it."""
+        reply = await self.talk.line()
+        return 137 if reply is None else int(reply["exitCode"])
+
+    def resize(self, height: int, width: int) -> None:
+        if self.tty and self.stdout.number >= 0:
+            fcntl.ioctl(self.stdout.number, termios.TIOCSWINSZ, struct.pack("HHHH", height, width, 0, 0))
+
+    def close_stdin(self) -> None:
+        if self.stdin and not self.tty:
+            self.stdin.close()
+
+    def close(self) -> None:
+        for stream in (self.stdin, self.stdout, self.stderr):
+            if stream:
+                stream.close()
+        self.talk.close()
+
+
+class ExecService:
+    """Starts processes through ``runc exec``, run by the pod's monitor."""
+
+    def __init__(self, state: State, containers: ContainerService, runc: Runc, clock: Clock) -> None:
+        self._state = state
+        self._containers = containers
+        self._runc = runc
+        self._clock = clock
+
+    async def start(self, container: Container, command: list[str], *, tty: bool = False, stdin: bool = False) -> Exec:
+        if container.state != RUNNING:
+            raise FailedPreconditionError(f"container {container.id!r} is in {container.state} state")
+        if not command:
+            raise InvalidArgumentError("exec command is empty")
+        # a socket's path may have 107 bytes only: not below the data directory
+        scratch = Path(await asyncio.to_thread(tempfile.mkdtemp, prefix="sextant-"))
+        try:
+            process = self._process(container, command, tty=tty)
+            (scratch / "process.json").write_bytes(orjson.dumps(process))
+            if tty:
+                return await self._start_on_terminal(container, scratch)
+            return await self._start_on_pipes(container, scratch, stdin=stdin)
+        finally:
+            shutil.rmtree(scratch)
+
+    def _process(self, container: Container, command: list[str], *, tty: bool) -> dict[str, Any]:
+        spec = orjson.loads((self._state.directory(container) / "config.json").read_bytes())
+        process: dict[str, Any] = spec["process"]
+        process.update(args=command, terminal=tty)
+        if tty and not any(line.startswith("TERM=") for line in process["env"]):
+            process["env"].append("TERM=xterm")
+        return process
+
+    async def _start_on_pipes(self, container: Container, scratch: Path, *, stdin: bool) -> Exec:
+        inner = os.pipe() if stdin else (os.open(os.devnull, os.O_RDONLY), -1)
+        out, err = os.pipe(), os.pipe()
+        theirs = [inner[0], out[1], err[1]]
+        ours = [Descriptor(number) for number in (inner[1], out[0], err[0]) if number >= 0]
+        try:
+            talk, key = await self._launch(container, scratch, theirs, None)
+        except BaseException:
+            for stream in ours:
+                stream.close()
+            raise
+        finally:
+            for number in theirs:
+                os.close(number)
+        return Exec(key, container, talk, ours[0] if stdin else None, ours[-2], ours[-1], tty=False)
+
+    async def _start_on_terminal(self, container: Container, scratch: Path) -> Exec:
+        console = scratch / "console"
+        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listener:
+            listener.bind(str(console))
+            listener.listen(1)
+            listener.setblocking(False)
+            talk, key = await self._launch(container, scratch, [], console)
+            loop = asyncio.get_running_loop()
+            connection, _ = await loop.sock_accept(listener)
+        with connection:
+            connection.setblocking(True)
+            fds = (await asyncio.to_thread(socket.recv_fds, connection, 4096, 1))[1]
+        terminal = Descriptor(fds[0])
+        return Exec(key, container, talk, terminal, terminal, None, tty=True)
+
+    async def _launch(
+        self, container: Container, scratch: Path, fds: list[int], console: Path | None
+    ) -> tuple[Talk, str]:
+        key = f"exec-{secrets.token_hex(8)}"
+        log = scratch / "runc.log"
+        argv = self._runc.exec_argv(container.id, scratch / "process.json", scratch / "pid", log, console)
+        talk = await self._containers.link(container).open("exec", fds, id=key, argv=argv, pidFile=str(scratch / "pid"))
+        try:
+            await _require_started(talk, log)
+        except BaseException:
+            talk.close()
+            raise
+        return talk, key
+
+    async def run(self, container: Container, command: list[str], timeout_seconds: float) -> tuple[bytes, bytes, int]:
+        """Run to the end and return stdout, stderr and the exit code.
+
+        Raises:
+            DeadlineExceededError: ``timeout_seconds`` (0: none) passed; the process has been killed.
+
+        """
+        process = await self.start(container, command)
+        assert process.stderr is not None
+        try:
+            async with asyncio.timeout(timeout_seconds or None):
+                collecting = asyncio.gather(_collect(process.stdout), _collect(process.stderr))
+                code = await process.wait()
+                out, err = await self._drain(process, collecting)
+        except TimeoutError as problem:
+            await self.kill(process)
+            raise DeadlineExceededError(
+                f"failed to exec in container: timeout {timeout_seconds:g}s exceeded: context deadline exceeded"
+            ) from problem
+        except BaseException:
+            await self.kill(process)
+            raise
+        finally:
+            process.close()
+        return out, err, code
+
+    async def _drain(self, process: Exec, collecting: "asyncio.Future[tuple[bytes, bytes]]") -> tuple[bytes, bytes]:
+        """Take what is left in the pipes; a process left in the background may hold them open for ever."""
+        done, _ = await asyncio.wait([collecting], timeout=_DRAIN_SECONDS)
+        if not done:
+            process.stdout.close()
+            assert process.stderr is not None
+            process.stderr.close()
+        return await collecting
+
+    async def kill(self, process: Exec) -> None:
+        with contextlib.suppress(MonitorGoneError):
+            await self._containers.link(process.container).request("signal", id=process.id, signal=int(signal.SIGKILL))
+
+
+async def _require_started(talk: Talk, log: Path) -> None:
+    reply = await talk.line()
+    if reply is None or "error" in reply:
+        raise runtime_error("exec", log, "" if reply is None else str(reply["error"]))
+
+
+async def _collect(stream: Descriptor) -> bytes:
+    """Read to the end; what exceeds the limit is read too, or the process would block, and dropped."""
+    pieces: list[bytes] = []
+    size = 0
+    while piece := await stream.read():
+        if size < MAX_OUTPUT_BYTES:
+            pieces.append(piece[: MAX_OUTPUT_BYTES - size])
+            size += len(pieces[-1])
+    return b"".join(pieces)

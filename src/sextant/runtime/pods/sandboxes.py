@@ -1,0 +1,218 @@
+"""Pod sandboxes: run, stop, remove, and finding them again after a restart."""
+
+import logging
+import secrets
+import shutil
+import socket
+from pathlib import Path
+from typing import Any, Protocol
+
+from sextant.foundation.clock import Clock
+from sextant.runtime.errors import InvalidArgumentError, UnavailableError
+from sextant.runtime.net.bridge import BridgeNetwork
+from sextant.runtime.pods.state import NOT_READY, READY, Sandbox, State
+from sextant.runtime.spec.builder import namespace_mode
+from sextant.runtime.spec.mounts import PodFiles
+from sextant.runtime.system import mounts
+from sextant.runtime.system.keyed import KeyedLocks
+from sextant.runtime.tasks.monitor_link import MonitorGoneError, MonitorLink, start_monitor
+
+logger = logging.getLogger("sextant.runtime.sandboxes")
+HANDLERS = ("", "runc")
+_SHM_OPTIONS = "mode=1777,size=65536k"
+_DEFAULT_SYSCTLS = {"net.ipv4.ip_unprivileged_port_start": "0", "net.ipv4.ping_group_range": "0 2147483647"}
+_IPC_SYSCTLS = ("kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.")
+
+
+class SandboxContainers(Protocol):
+    """Who looks after the containers of sandboxes."""
+
+    def watch(self, sandbox: Sandbox) -> None:
+        """Take note of a sandbox that has become ready."""
+        ...
+
+    async def stop_all(self, sandbox: Sandbox) -> None: ...
+
+    async def remove_all(self, sandbox: Sandbox) -> None: ...
+
+
+class SandboxService:
+    """Makes and unmakes sandboxes; ``containers`` is set before the first call."""
+
+    containers: SandboxContainers
+
+    def __init__(self, state: State, network: BridgeNetwork, clock: Clock) -> None:
+        self._state = state
+        self._network = network
+        self._clock = clock
+        self.locks = KeyedLocks()
+
+    def link(self, sandbox: Sandbox) -> MonitorLink:
+        return MonitorLink(self._state.directory(sandbox))
+
+    async def run(self, config: dict[str, Any], handler: str) -> Sandbox:
+        """Make the sandbox; a failure leaves nothing behind."""
+        if handler not in HANDLERS:
+            raise InvalidArgumentError(f"no runtime for {handler!r} is configured (valid values: {list(HANDLERS)})")
+        if not (config.get("metadata") or {}).get("name"):
+            raise InvalidArgumentError("sandbox config must include metadata with a name")
+        _check_options(config)
+        sandbox = Sandbox(secrets.token_hex(32), config, self._now(), handler)
+        async with self.locks.hold(sandbox.id):
+            self._state.require_free_name(sandbox.metadata)
+            self._state.save(sandbox)  # reserves the name
+            try:
+                await self._build(sandbox)
+            except BaseException:
+                await self.discard(sandbox)
+                raise
+            self._state.save(sandbox)
+        self.containers.watch(sandbox)
+        self._state.publish("CONTAINER_CREATED_EVENT", sandbox, self._now())
+        self._state.publish("CONTAINER_STARTED_EVENT", sandbox, self._now())
+        return sandbox
+
+    async def _build(self, sandbox: Sandbox) -> None:
+        directory = self._state.directory(sandbox)
+        (directory / "ns").mkdir(parents=True, mode=0o711)
+        for name in shared_namespaces(sandbox.config):
+            pin = directory / "ns" / name
+            pin.touch()
+            sandbox.namespaces[name] = str(pin)
+        if "net" in sandbox.namespaces and self._network.problem:
+            raise UnavailableError(self._network.problem)
+        sandbox.monitor_pid = await start_monitor(directory, _monitor_config(sandbox))
+        if "net" in sandbox.namespaces:
+            ports = sandbox.config.get("portMappings") or []
+            sandbox.address = await self._network.attach(sandbox.id, Path(sandbox.namespaces["net"]), ports)
+        _write_files(directory, sandbox)
+        if "ipc" in sandbox.namespaces:
+            (directory / "shm").mkdir()
+            mounts.mount("shm", str(directory / "shm"), "tmpfs", 0xE, _SHM_OPTIONS)
+        sandbox.state = READY
+
+    async def stop(self, sandbox: Sandbox) -> None:
+        """Kill what runs in it and give back its network and namespaces; may be repeated."""
+        async with self.locks.hold(sandbox.id):
+            await self.containers.stop_all(sandbox)
+            was_ready = sandbox.state == READY
+            sandbox.state = NOT_READY  # before the monitor ends: whoever follows it must not take that for its death
+            await self._tear_down(sandbox)
+            self._state.save(sandbox)
+        if was_ready:
+            self._state.publish("CONTAINER_STOPPED_EVENT", sandbox, self._now())
+
+    async def remove(self, sandbox: Sandbox) -> None:
+        await self.stop(sandbox)
+        await self.containers.remove_all(sandbox)
+        self._forget(sandbox)
+        self._state.publish("CONTAINER_DELETED_EVENT", sandbox, self._now())
+
+    async def discard(self, sandbox: Sandbox) -> None:
+        """Undo a sandbox that nobody has learnt of."""
+        await self._tear_down(sandbox)
+        self._forget(sandbox)
+
+    async def _tear_down(self, sandbox: Sandbox) -> None:
+        directory = self._state.directory(sandbox)
+        if namespace_mode(sandbox.config, "network") == "POD":
+            await self._network.detach(sandbox.id)
+        try:
+            await self.link(sandbox).request("shutdown")
+        except MonitorGoneError:
+            logger.debug("sandbox=%s its monitor is gone", sandbox.id)
+        unmount_sandbox(directory)
+        sandbox.monitor_pid = 0
+
+    def _forget(self, sandbox: Sandbox) -> None:
+        directory = self._state.directory(sandbox)
+        if directory.exists():
+            shutil.rmtree(directory)
+        self._state.forget(sandbox)
+
+    def files(self, sandbox: Sandbox) -> PodFiles:
+        directory = self._state.directory(sandbox)
+
+        def existing(name: str) -> str:
+            path = directory / name
+            return str(path) if path.exists() else ""
+
+        # with the host's ipc namespace the host's shared memory belongs to it
+        shm = existing("shm") or "/dev/shm"  # noqa: S108
+        return PodFiles(existing("hostname"), existing("hosts"), existing("resolv.conf"), shm)
+
+    def hostname(self, sandbox: Sandbox) -> str:
+        return str(sandbox.config.get("hostname") or "") if "uts" in sandbox.namespaces else socket.gethostname()
+
+    def _now(self) -> int:
+        return int(self._clock.now() * 1e9)
+
+
+def unmount_sandbox(directory: Path) -> None:
+    """Release the namespaces and the shared memory below a sandbox's directory, recorded or not."""
+    for mounted in [*(directory / "ns").glob("*"), directory / "shm"]:
+        mounts.unmount(mounted)
+
+
+def shared_namespaces(config: dict[str, Any]) -> list[str]:
+    """List the namespaces that the sandbox makes for its containers to share."""
+    names: list[str] = []
+    if namespace_mode(config, "network") == "POD":
+        names += ["net", "uts"]  # the host's network goes with the host's name
+    if namespace_mode(config, "ipc") == "POD":
+        names.append("ipc")
+    if namespace_mode(config, "pid") == "POD":
+        names.append("pid")
+    return names
+
+
+def _check_options(config: dict[str, Any]) -> None:
+    options = ((config.get("linux") or {}).get("securityContext") or {}).get("namespaceOptions") or {}
+    if str((options.get("usernsOptions") or {}).get("mode") or "NODE") == "POD":
+        raise InvalidArgumentError("user namespaces are not supported on this node")
+    for name in _sysctls(config):
+        if name.startswith("net.") and namespace_mode(config, "network") != "POD":
+            raise InvalidArgumentError(f"sysctl {name!r} is not allowed with the host's network namespace")
+        if not name.startswith(("net.", *_IPC_SYSCTLS)) or "/" in name or ".." in name:
+            raise InvalidArgumentError(f"sysctl {name!r} is not namespaced")
+
+
+def _sysctls(config: dict[str, Any]) -> dict[str, str]:
+    return {str(key): str(value) for key, value in ((config.get("linux") or {}).get("sysctls") or {}).items()}
+
+
+def _monitor_config(sandbox: Sandbox) -> dict[str, Any]:
+    return {
+        "sandbox": sandbox.id,
+        "hostname": str(sandbox.config.get("hostname") or ""),
+        "namespaces": sandbox.namespaces,
+        "sysctls": _sysctls(sandbox.config),
+        "defaultSysctls": _DEFAULT_SYSCTLS if "net" in sandbox.namespaces else {},
+    }
+
+
+def _write_files(directory: Path, sandbox: Sandbox) -> None:
+    if "uts" in sandbox.namespaces:
+        hostname = str(sandbox.config.get("hostname") or "")
+        _write(directory / "hostname", hostname + "\n")
+        lines = ["127.0.0.1\tlocalhost", "::1\tlocalhost ip6-localhost ip6-loopback"]
+        if sandbox.address:
+            lines.append(f"{sandbox.address}\t{hostname}")
+        _write(directory / "hosts", "\n".join(lines) + "\n")
+    dns = sandbox.config.get("dnsConfig") or {}
+    lines = []
+    if dns.get("searches"):
+        lines.append("search " + " ".join(dns["searches"]))
+    lines += [f"nameserver {server}" for server in dns.get("servers") or []]
+    if dns.get("options"):
+        lines.append("options " + " ".join(dns["options"]))
+    host = Path("/etc/resolv.conf")
+    if lines:
+        _write(directory / "resolv.conf", "\n".join(lines) + "\n")
+    elif host.exists():
+        _write(directory / "resolv.conf", host.read_text())
+
+
+def _write(path: Path, text: str) -> None:
+    path.write_text(text)
+    path.chmod(0o644)

@@ -1,0 +1,181 @@
+"""What this machine can do, found by doing it: a container is really run at start.
+
+Promises: a missing feature is clamped and named here, once, instead of failing pods later.
+"""
+
+import contextlib
+import logging
+import os
+import shutil
+import tempfile
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from sextant.foundation.cgroups import CgroupTree
+from sextant.foundation.privileges import is_in_user_namespace
+from sextant.foundation.programs import find_program, run_program
+from sextant.runtime.spec.builder import Clamps, SpecInput, build_spec
+from sextant.runtime.spec.capabilities import SYS_RESOURCE, from_mask
+from sextant.runtime.spec.mounts import PodFiles
+from sextant.runtime.spec.users import User
+from sextant.runtime.system.mounts import mount_overlay, unmount
+from sextant.runtime.tasks.runc import Runc
+from sextant.runtime.unpack.inroot import has_openat2
+
+logger = logging.getLogger("sextant.runtime.probe")
+_HOST_DIRECTORIES = ("bin", "lib", "lib32", "lib64", "libx32", "usr")
+
+
+@dataclass(slots=True)
+class Findings:
+    """The result. ``problem`` says why no container can run, "" when one did; ``clamped`` lists what pods do without."""
+
+    tier: str = "T0"
+    problem: str = ""
+    oci_runtime: str = "runc"
+    oci_runtime_version: str = ""
+    cgroup_version: int = 0
+    has_overlay: bool = False
+    has_openat2: bool = False
+    clamped: list[str] = field(default_factory=list)
+    clamps: Clamps = field(default_factory=lambda: Clamps(frozenset()))
+
+    def to_json(self) -> dict[str, Any]:
+        names = (
+            "tier",
+            "problem",
+            "oci_runtime",
+            "oci_runtime_version",
+            "cgroup_version",
+            "has_overlay",
+            "has_openat2",
+        )
+        document = {name: getattr(self, name) for name in (*names, "clamped")}
+        return {**document, "oomScoreAdjMinimum": self.clamps.oom_score_adj_minimum}
+
+
+def current_capabilities() -> int:
+    for line in Path("/proc/self/status").read_text().splitlines():
+        if line.startswith("CapEff:"):
+            return int(line.split()[1], 16)
+    return 0
+
+
+def own_oom_score_adj() -> int:
+    return int(Path("/proc/self/oom_score_adj").read_text())
+
+
+async def probe(binary: str, root: Path, cgroups: CgroupTree) -> Findings:
+    """Find out what works. Takes a few tens of milliseconds where everything does."""
+    findings = Findings(cgroup_version=cgroups.version, has_openat2=has_openat2())
+    mask = current_capabilities()
+    minimum = -1000
+    is_rootless = is_in_user_namespace()
+    if is_rootless or not mask >> SYS_RESOURCE & 1:
+        minimum = own_oom_score_adj()
+        findings.clamped.append(f"no CAP_SYS_RESOURCE: oom_score_adj below {minimum} becomes {minimum}")
+    if is_rootless:
+        findings.tier = "rootless"
+    if not cgroups.version:
+        findings.clamped.append("no control groups: limits of CPU and memory are not enforced, and usage is not known")
+    findings.clamps = Clamps(from_mask(mask), minimum, cgroup_version=cgroups.version)
+    path = find_program(binary)
+    findings.problem = _missing(binary, path, cgroups)
+    if findings.problem:
+        findings.tier = "none"
+        return findings
+    findings.has_overlay = _try_overlay(root)
+    if not findings.has_overlay:
+        findings.clamped.append("no overlayfs: images are copied for each container")
+    runc = Runc(path, root / "probe-runc")
+    findings.oci_runtime_version = await runc.version()
+    await _try_containers(runc, root, findings)
+    for clamp in findings.clamped:
+        logger.warning("%s", clamp)
+    return findings
+
+
+def _missing(binary: str, path: str, cgroups: CgroupTree) -> str:
+    if os.geteuid() != 0:
+        return "containers need root: this process runs as another user"
+    if not path:
+        return f"{binary} is not installed (Debian: apt-get install {binary})"
+    if not cgroups.version and not is_in_user_namespace():
+        return f"no cgroup hierarchy that can be written to is mounted at {cgroups.root}"
+    return ""
+
+
+def _try_overlay(root: Path) -> bool:
+    with tempfile.TemporaryDirectory(dir=root, prefix="probe-") as name:
+        directory = Path(name)
+        for part in ("lower", "upper", "work", "merged"):
+            (directory / part).mkdir()
+        try:
+            mount_overlay(directory, ["lower"], "upper", "work", directory / "merged")
+        except OSError as problem:
+            logger.info("overlayfs does not work in %s: %s", root, problem)
+            return False
+        unmount(directory / "merged")
+    return True
+
+
+async def _try_containers(runc: Runc, root: Path, findings: Findings) -> None:
+    """Run /bin/true with everything; without seccomp if that is what fails."""
+    error = await _smoke(runc, root, findings.clamps)
+    if not error:
+        return
+    weaker = Clamps(
+        findings.clamps.capabilities,
+        findings.clamps.oom_score_adj_minimum,
+        has_seccomp=False,
+        cgroup_version=findings.clamps.cgroup_version,
+    )
+    if not await _smoke(runc, root, weaker):
+        findings.clamps = weaker
+        findings.clamped.append(f"no seccomp: {error}")
+        return
+    findings.tier, findings.problem = "none", f"a test container did not run: {error}"
+
+
+async def _smoke(runc: Runc, root: Path, clamps: Clamps) -> str:
+    """Run a container of the machine's own /bin/true; returns why it failed, "" if it did not."""
+    bundle = Path(tempfile.mkdtemp(dir=root, prefix="probe-"))
+    try:
+        spec = build_spec(_smoke_input(bundle, clamps))
+        spec["process"]["oomScoreAdj"] = max(-998, clamps.oom_score_adj_minimum)
+        (bundle / "config.json").write_bytes(orjson.dumps(spec))
+        outcome = await run_program(
+            runc.binary, "--root", str(root / "probe-runc"), "run", "--bundle", str(bundle), bundle.name
+        )
+        return outcome.err.decode(errors="replace").strip() or "it failed" if outcome.code else ""
+    finally:
+        with contextlib.suppress(FileNotFoundError):
+            shutil.rmtree(bundle)
+
+
+def _smoke_input(bundle: Path, clamps: Clamps) -> SpecInput:
+    rootfs = bundle / "rootfs"
+    rootfs.mkdir()
+    mounts: list[dict[str, Any]] = []
+    for name in _HOST_DIRECTORIES:
+        host = Path("/", name)
+        if host.is_symlink():
+            (rootfs / name).symlink_to(host.readlink())
+        elif host.is_dir():
+            mounts.append({"hostPath": str(host), "containerPath": str(host), "readonly": True})
+    context = {"namespaceOptions": {"pid": "CONTAINER"}, "seccomp": {"profileType": "RuntimeDefault"}}
+    return SpecInput(
+        config={"command": ["/bin/true"], "mounts": mounts, "linux": {"securityContext": context}},
+        sandbox_config={},
+        image_process={},
+        user=User(0, 0),
+        rootfs=rootfs,
+        cgroups_path=f"/sextant-{bundle.name}",
+        namespaces={},
+        hostname="",
+        files=PodFiles(),
+        clamps=clamps,
+    )

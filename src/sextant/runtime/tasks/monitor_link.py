@@ -1,0 +1,138 @@
+"""The daemon's side of the monitor protocol."""
+
+import asyncio
+import os
+import socket
+import struct
+import sys
+from collections.abc import AsyncIterator, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from sextant.foundation.programs import run_program
+from sextant.runtime.errors import InternalError, UnavailableError
+
+_MAIN = Path(__file__).parents[1] / "monitor" / "main.py"
+
+
+class MonitorGoneError(UnavailableError):
+    """The monitor does not answer: it has died, or was shut down."""
+
+
+async def start_monitor(directory: Path, config: dict[str, Any]) -> int:
+    """Start a monitor that serves in ``directory``; returns its pid once it does."""
+    (directory / "monitor.json").write_bytes(orjson.dumps(config))
+    outcome = await run_program(sys.executable, "-I", "-E", "-S", str(_MAIN), str(directory))
+    if outcome.code:
+        raise InternalError(f"pod monitor: {outcome.err.decode(errors='replace').strip()}")
+    return int(outcome.out)
+
+
+def running_monitors(parent: Path) -> Iterator[tuple[int, Path]]:
+    """Find the monitors (and their pause processes) that serve directories below ``parent``, by their command lines."""
+    wanted = os.fsencode(_MAIN)
+    for process in Path("/proc").iterdir():
+        if process.name.isdigit():
+            try:
+                words = (process / "cmdline").read_bytes().split(b"\0")
+            except OSError:
+                continue  # it has just ended
+            if wanted in words and Path(os.fsdecode(words[-2])).parent == parent:
+                yield int(process.name), Path(os.fsdecode(words[-2]))
+
+
+class MonitorLink:
+    """Talks to one monitor; every request is a connection of its own."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+
+    async def request(self, operation: str, **fields: Any) -> dict[str, Any]:
+        """Send one request and return its one reply.
+
+        Raises:
+            MonitorGoneError: nobody serves there.
+
+        """
+        talk = await self.open(operation, **fields)
+        try:
+            reply = await talk.line()
+        finally:
+            talk.close()
+        if reply is None:
+            raise MonitorGoneError(f"pod monitor in {self._directory} closed the connection")
+        return reply
+
+    async def open(self, operation: str, fds: Sequence[int] = (), **fields: Any) -> "Talk":
+        """Send a request whose replies or frames are read one by one; ``fds`` go along."""
+        connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        connection.setblocking(False)
+        try:
+            directory = os.open(self._directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+            try:
+                # through the descriptor: a socket's path may have 107 bytes only
+                connection.connect(f"/proc/self/fd/{directory}/monitor.sock")
+            finally:
+                os.close(directory)
+            talk = Talk(connection)
+            await talk.send(orjson.dumps({"op": operation, **fields}) + b"\n", fds)
+        except BlockingIOError as problem:
+            connection.close()
+            raise MonitorGoneError(f"pod monitor in {self._directory} accepts no connection") from problem
+        except OSError as problem:
+            connection.close()
+            raise MonitorGoneError(f"pod monitor in {self._directory} does not answer: {problem.strerror}") from problem
+        return talk
+
+
+class Talk:
+    """One open connection to a monitor."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        self._socket = connection
+        self._inbox = b""
+
+    async def send(self, data: bytes, fds: Sequence[int] = ()) -> None:
+        if fds:
+            sent = socket.send_fds(self._socket, [data], list(fds))
+            data = data[sent:]
+        if data:
+            await asyncio.get_running_loop().sock_sendall(self._socket, data)
+
+    async def line(self) -> dict[str, Any] | None:
+        """Return the next reply, None at the end."""
+        while b"\n" not in self._inbox:
+            if not await self._fill():
+                return None
+        line, _, self._inbox = self._inbox.partition(b"\n")
+        document: dict[str, Any] = orjson.loads(line)
+        return document
+
+    async def lines(self) -> AsyncIterator[dict[str, Any]]:
+        while (document := await self.line()) is not None:
+            yield document
+
+    async def frame(self) -> tuple[int, bytes] | None:
+        """Return the next frame of an attached stream, None at the end."""
+        while len(self._inbox) < 5 or len(self._inbox) < 5 + struct.unpack_from(">BI", self._inbox)[1]:
+            if not await self._fill():
+                return None
+        stream, size = struct.unpack_from(">BI", self._inbox)
+        data, self._inbox = self._inbox[5 : 5 + size], self._inbox[5 + size :]
+        return stream, data
+
+    async def send_frame(self, stream: int, data: bytes) -> None:
+        await self.send(struct.pack(">BI", stream, len(data)) + data)
+
+    def close(self) -> None:
+        self._socket.close()
+
+    async def _fill(self) -> bool:
+        try:
+            data = await asyncio.get_running_loop().sock_recv(self._socket, 65536)
+        except ConnectionResetError:
+            data = b""
+        self._inbox += data
+        return bool(data)
