@@ -118,6 +118,18 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.runtime.state": "sextant.runtime.pods.state",
     "sextant.runtime.transfer": "sextant.runtime.image.transfer",
     # store, wire
+    "sextant.store.adoption": "sextant.store.etcd_directory",
+    "sextant.store.appending": "sextant.store.disk.appending",
+    "sextant.store.filelog": ("sextant.store.disk.segmentlog", "sextant.store.local"),
+    "sextant.store.filesystems": "sextant.store.disk.filesystems",
+    "sextant.store.frame": "sextant.store.disk.frame",
+    "sextant.store.ledger": "sextant.store.disk.ledger",
+    "sextant.store.mark": "sextant.store.disk.mark",
+    "sextant.store.reading": "sextant.store.disk.reading",
+    "sextant.store.rewriting": "sextant.store.disk.rewriting",
+    "sextant.store.segment": "sextant.store.disk.segment",
+    "sextant.store.takeover": "sextant.store.disk.sqlite_upgrade",
+    "sextant.wire.http.telemetry": "sextant.wire.http.observer",
     "sextant.store.crc32c": "sextant.foundation.crc32c",
 }
 """Old name to new name; to several where a module was split."""

@@ -2,12 +2,12 @@
 
 import pytest
 
-from sextant.store import appending, filelog, rewriting
+from sextant.store.disk import appending, rewriting, segmentlog
 
 
 @pytest.fixture(autouse=True)
 def _small_log_files(monkeypatch):
-    monkeypatch.setattr(filelog, "SEGMENT_BYTES", 1500)
+    monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 1500)
     # a page more than half a file: the system writes the first commits of each by itself, the thread the others
     monkeypatch.setattr(appending, "ROOM_BYTES", 5500)
     monkeypatch.setattr(rewriting, "BATCH_BYTES", 500)

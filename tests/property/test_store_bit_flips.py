@@ -16,11 +16,11 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store import appending, filelog
+from sextant.store.disk import appending, segmentlog
+from sextant.store.disk.segment import HEADER_BYTES, open_segment
 from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from sextant.store.errors import CorruptLogError
 from sextant.store.local import local_engine
-from sextant.store.segment import HEADER_BYTES, open_segment
 from sextant.testing.power_loss import SECTOR
 
 FLIPS = int(os.environ.get("SEXTANT_FLIPS", "120"))
@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(max(60, FLIPS))]
 
 @pytest.fixture(autouse=True)
 def _small_files(monkeypatch):
-    monkeypatch.setattr(filelog, "SEGMENT_BYTES", 6000)
+    monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 6000)
     monkeypatch.setattr(appending, "ROOM_BYTES", 3000)
 
 

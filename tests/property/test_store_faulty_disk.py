@@ -20,11 +20,11 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Status
 from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store import appending, filelog
+from sextant.store.disk import appending, segmentlog
+from sextant.store.disk.segmentlog import Durability, FileOptions
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import Alarm, DeleteRangeRequest, PutRequest, RangeRequest, StoreError, TxnRequest
 from sextant.store.errors import CorruptLogError, LogFailedError, Reason, RefusedError
-from sextant.store.filelog import Durability, FileOptions
 from sextant.store.local import local_engine
 from sextant.store.mvcc import HistoryLimits
 from sextant.testing.faulty_disk import Fault, FaultKind, FaultyDisk
@@ -46,7 +46,7 @@ OPTIONS = EngineOptions(reopen_seconds=0.01, history=HistoryLimits(max_events=10
 @pytest.fixture(autouse=True)
 def _system_writes(monkeypatch):
     """Have the system write by itself wherever these tests run: the faulty disk needs nothing of the file system."""
-    monkeypatch.setattr(filelog, "overwrites_aside", lambda _: True)
+    monkeypatch.setattr(segmentlog, "overwrites_aside", lambda _: True)
 
 
 @dataclass
@@ -195,7 +195,7 @@ async def test_power_may_fail_at_any_point(tmp_path):
     assert run.refusals == []
     assert all(call.response is not None for call in run.calls)
     await read_and_judge(directory, run.calls, run.ticks)
-    assert disk.begun or filelog.durable_writer() is None
+    assert disk.begun or segmentlog.durable_writer() is None
     steps = len(disk.trace)
     assert {step.step for step in disk.trace} >= set(Step) - {Step.FAILED_SYNC}
     rng = random.Random(5)

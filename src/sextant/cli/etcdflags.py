@@ -20,9 +20,9 @@ from sextant.foundation import yamlio
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import ConfigError
 from sextant.store.checks import RequestLimits
+from sextant.store.disk.segmentlog import Durability
 from sextant.store.embedded import VERSION
 from sextant.store.factory import StoreServerConfig
-from sextant.store.filelog import Durability
 from sextant.store.selfsigned import make_certificate
 
 T = TypeVar("T")

@@ -1,4 +1,8 @@
-"""Group commit: whatever waits is made durable together, by one thread, in the order in which it was submitted."""
+"""Group commit: whatever waits is made durable together, in the order in which it was submitted.
+
+A commit takes three steps: ``submit`` queues it, ``_write`` hands a batch to the disk, ``_acknowledge`` makes the batch visible
+and answers its writers.
+"""
 
 import asyncio
 import queue
@@ -185,10 +189,10 @@ class GroupCommit:
 
     def start(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._writer = threading.Thread(target=self._write_batches, name="store-writer", daemon=True)
+        self._writer = threading.Thread(target=self._run_jobs, name="store-writer", daemon=True)
         self._writer.start()
         if self._log.begun >= 0:
-            self._loop.add_reader(self._log.begun, self._on_written)
+            self._loop.add_reader(self._log.begun, self._on_kernel_written)
 
     async def stop(self) -> None:
         """Refuse new entries, make the accepted ones durable, end the thread. Safe twice and unstarted."""
@@ -214,6 +218,8 @@ class GroupCommit:
         if self._queued_bytes > MAX_QUEUED_BYTES:
             raise RefusedError(Reason.TOO_MANY_REQUESTS)
 
+    # the way of a commit
+
     def submit(self, entry: Entry) -> None:
         """Queue an entry. The caller has called ``check`` in the same tick."""
         self._queue.append(entry)
@@ -221,28 +227,11 @@ class GroupCommit:
         if len(self._queue) >= self._gathering.share and self._in_flight is None and self._loop is not None:
             # the disk works while the loop takes the rest in
             self._idle.clear()
-            self._dispatch()
+            self._write()
         else:
             self.schedule()
 
-    def schedule(self) -> None:
-        """Write queued entries, and garbage, soon; what this tick still submits goes along."""
-        if self._is_scheduled or self._in_flight is not None or self._loop is None:
-            return
-        self._idle.clear()
-        if self._queue and self._gathering.is_worth_waiting(len(self._queue)):
-            if self._wait is None:
-                self._wait = self._loop.call_later(AWAITED_SECONDS, self._stop_waiting)
-            return
-        self._is_scheduled = True
-        self._loop.call_soon(self._dispatch)
-
-    def _stop_waiting(self) -> None:
-        self._wait = None
-        self._gathering.ended(in_vain=True)
-        self.schedule()
-
-    def _dispatch(self) -> None:
+    def _write(self) -> None:
         self._is_scheduled = False
         if self._in_flight is not None:
             return
@@ -252,7 +241,7 @@ class GroupCommit:
         self._gathering.ended(in_vain=False)
         if self._queue and (job := self._queue[0].job) is not None:
             self._in_flight = [self._queue.popleft()]
-            self._jobs.put(partial(self._carry_out, job))
+            self._jobs.put(partial(self._write_on_thread, job))
             return
         entries, batch = self._next_batch()
         if self.has_garbage and (not entries or self._batches % GARBAGE_EVERY == 0):
@@ -260,19 +249,74 @@ class GroupCommit:
         self._in_flight = entries
         if batch.is_empty:
             assert self._loop is not None
-            self._loop.call_soon(self._finished, self.size)
+            self._loop.call_soon(self._acknowledge, self.size)
             return
         self._batches += 1
         self._measures.batch_began()
         self._is_deleting = bool(batch.deleted_rows)
-        if not self._has_begun(batch):
-            self._jobs.put(partial(self._carry_out, partial(self._log.commit, batch)))
-
-    def _has_begun(self, batch: LogBatch) -> bool:
         try:
-            return self._log.begin(batch)
+            kernel_writes = self._log.begin(batch)
         except Exception:  # noqa: BLE001 - the thread meets it too, and every entry fails with it
-            return False
+            kernel_writes = False
+        if not kernel_writes:
+            self._jobs.put(partial(self._write_on_thread, partial(self._log.commit, batch)))
+
+    def _acknowledge(self, result: LogSize | Exception) -> None:
+        entries = self._in_flight or []
+        self._in_flight = None
+        self._is_deleting = False
+        self._measures.batch_ended()
+        if not isinstance(result, LogSize):
+            self._fail_all(entries, result)
+            return
+        self._measures.committed += len(entries)
+        self.size = result
+        self._gathering.answered(len(entries), len(self._queue))
+        if self._queue and not self._is_scheduled and not self._gathering.is_worth_waiting(len(self._queue)):
+            self._write()  # the disk takes the next batch while this one is answered
+        changes = [entry.changes for entry in entries if entry.changes is not None]
+        self._on_durable(_commits_of(entries, changes), changes)
+        for entry in entries:
+            entry.settle(None)
+        if self._queue or self.has_garbage:
+            self.schedule()
+        elif not self._is_busy():
+            self._idle.set()
+
+    def _fail_all(self, entries: list[Entry], result: Exception) -> None:
+        error = LogFailedError(f"{type(result).__name__}: {result}")
+        error.__cause__ = result
+        self._error = error
+        failed = [*entries, *self._queue]
+        self._queue.clear()
+        self._queued_bytes = 0
+        self._measures.failed += len(failed)
+        self._on_failure(error)
+        for entry in failed:
+            entry.settle(error)
+        self._idle.set()
+
+    # when a batch goes, and what is in it
+
+    def schedule(self) -> None:
+        """Write queued entries, and garbage, soon; what this tick still submits goes along."""
+        if self._is_busy() or self._loop is None:
+            return
+        self._idle.clear()
+        if self._queue and self._gathering.is_worth_waiting(len(self._queue)):
+            if self._wait is None:
+                self._wait = self._loop.call_later(AWAITED_SECONDS, self._stop_waiting)
+            return
+        self._is_scheduled = True
+        self._loop.call_soon(self._write)
+
+    def _stop_waiting(self) -> None:
+        self._wait = None
+        self._gathering.ended(in_vain=True)
+        self.schedule()
+
+    def _is_busy(self) -> bool:
+        return self._is_scheduled or self._in_flight is not None
 
     def _next_batch(self) -> tuple[list[Entry], LogBatch]:
         entries: list[Entry] = []
@@ -292,65 +336,26 @@ class GroupCommit:
         self._queued_bytes -= size
         return entries, batch
 
-    def _settle(self, entries: list[Entry]) -> None:
-        """Make entries visible that needed nothing written, or whose batch is durable."""
-        self._in_flight = None
-        self._is_deleting = False
-        self._gathering.answered(len(entries), len(self._queue))
-        if self._queue and not self._is_scheduled and not self._gathering.is_worth_waiting(len(self._queue)):
-            self._dispatch()
-        changes = [entry.changes for entry in entries if entry.changes is not None]
-        self._on_durable(_commits_of(entries, changes), changes)
-        for entry in entries:
-            entry.settle(None)
-        self._go_on()
+    # the two writers: the kernel, and a thread for what the kernel cannot do alone
 
-    def _go_on(self) -> None:
-        if self._queue or self.has_garbage:
-            self.schedule()
-        elif not self._is_scheduled and self._in_flight is None:
-            self._idle.set()
-
-    def _finished(self, result: LogSize | Exception) -> None:
-        entries = self._in_flight or []
-        self._measures.batch_ended()
-        if isinstance(result, LogSize):
-            self._measures.committed += len(entries)
-            self.size = result
-            self._settle(entries)
-            return
-        error = LogFailedError(f"{type(result).__name__}: {result}")
-        error.__cause__ = result
-        self._error = error
-        self._in_flight = None
-        self._is_deleting = False
-        failed = [*entries, *self._queue]
-        self._queue.clear()
-        self._queued_bytes = 0
-        self._measures.failed += len(failed)
-        self._on_failure(error)
-        for entry in failed:
-            entry.settle(error)
-        self._idle.set()
-
-    def _on_written(self) -> None:
+    def _on_kernel_written(self) -> None:
         result = _outcome(self._log.finish)
-        self._finished(result)
+        self._acknowledge(result)
         if isinstance(result, LogSize):
             self._log.acknowledged()
             if self._log.is_short and not self._is_preparing:
                 self._is_preparing = True
                 self._jobs.put(self._prepare)
 
-    def _write_batches(self) -> None:
+    def _run_jobs(self) -> None:
         """Run on the writer thread, for what the loop cannot have written by the system alone."""
         while (job := self._jobs.get()) is not None:
             job()
 
-    def _carry_out(self, job: Callable[[], LogSize]) -> None:
+    def _write_on_thread(self, job: Callable[[], LogSize]) -> None:
         assert self._loop is not None
         result = _outcome(job)
-        self._loop.call_soon_threadsafe(self._finished, result)
+        self._loop.call_soon_threadsafe(self._acknowledge, result)
         if isinstance(result, LogSize):
             self._log.acknowledged()
             if self._log.is_short:

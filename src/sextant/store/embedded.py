@@ -15,10 +15,10 @@ from typing import Any, NamedTuple, TypeVar
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host, Status
-from sextant.store.appending import FULL_DISK
 from sextant.store.boot import load_state
 from sextant.store.checks import RequestLimits, check_put, check_range, check_txn, check_watch, request_size
 from sextant.store.commit import Changes, Entry, GroupCommit, Settle, settling
+from sextant.store.disk.appending import FULL_DISK
 from sextant.store.engine import (
     Alarm,
     CompactedError,

@@ -12,8 +12,8 @@ from sextant.foundation.config import ConfigError
 from sextant.foundation.registry import Deps, Factory
 from sextant.store.auth.access import TOKEN_SECONDS
 from sextant.store.checks import RequestLimits
+from sextant.store.disk.segmentlog import Durability, FileOptions
 from sextant.store.embedded import PROGRESS_SECONDS, QUOTA_BYTES, EmbeddedEngine, EngineOptions
-from sextant.store.filelog import Durability, FileOptions
 from sextant.store.local import local_engine
 from sextant.store.upkeep import AutoCompaction
 from sextant.wire.http.server import TCPListener, UnixListener

@@ -1,10 +1,24 @@
 """The store in one directory of this machine."""
 
+from importlib import import_module
 from pathlib import Path
 
 from sextant.foundation.clock import Clock
+from sextant.store.disk.segmentlog import FileOptions, SegmentLog
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
-from sextant.store.filelog import FileLog, FileOptions
+from sextant.store.snapshot import ETCD_MEMBER, OLDER_STORE
+
+
+class FileLog(SegmentLog):
+    """The log of a data directory. Opening it first converts what an etcd, or a store on SQLite, has left there."""
+
+    def _open_files(self) -> None:
+        # the converters are loaded only by the one start that needs them
+        if (self._directory / ETCD_MEMBER).exists():
+            import_module("sextant.store.etcd_directory").adopt(self._directory)
+        if (self._directory / OLDER_STORE).exists():
+            import_module("sextant.store.disk.sqlite_upgrade").take_over(self._directory / OLDER_STORE)
+        super()._open_files()
 
 
 def local_engine(

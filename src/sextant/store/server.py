@@ -13,8 +13,8 @@ from sextant.store.etcd_api.grpc_services import GrpcServices
 from sextant.store.etcd_api.methods import Methods
 from sextant.store.gateway import Gateway
 from sextant.wire.grpc import GRPC_LIMITS, Services
+from sextant.wire.http.observer import Traffic
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
-from sextant.wire.http.telemetry import Traffic
 
 Listeners = Sequence[TCPListener | UnixListener]
 

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import serialization
 
 from sextant.cli import etcdflags
 from sextant.foundation.config import ConfigError
-from sextant.store.filelog import Durability
+from sextant.store.disk.segmentlog import Durability
 
 
 def config(*flags, **environment):

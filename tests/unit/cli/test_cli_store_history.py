@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from sextant.store.filelog import FileLog
+from sextant.store.local import FileLog
 from sextant.store.log import PUT, TOMBSTONE, LogBatch, Row
 from sextant.store.mvcc import row_id
 

@@ -8,11 +8,11 @@ import pytest
 
 from etcd_logs import ADD, CLUSTER, MEMBER, LogWriter
 from sextant.foundation.files import LockHeldError
-from sextant.store.adoption import AdoptionError, adopt
 from sextant.store.bbolt import DatabaseError, write_database
 from sextant.store.engine import Alarm, RangeRequest
 from sextant.store.errors import CorruptLogError
 from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_directory import AdoptionError, adopt
 from sextant.store.snapshot import SnapshotError, restore
 
 

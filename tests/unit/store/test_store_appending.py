@@ -15,14 +15,15 @@ from sextant.foundation.aio import PAGE_BYTES, DurableWriter
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Status
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.appending import ROOM_BYTES, Appender
+from sextant.store.disk.appending import ROOM_BYTES, Appender
+from sextant.store.disk.segment import OpenFile
+from sextant.store.disk.segmentlog import MOST_BEGUN_BYTES
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
 from sextant.store.engine import CompactedError, DeleteRangeRequest, PutRequest, RangeRequest
 from sextant.store.errors import LogFailedError
-from sextant.store.filelog import MOST_BEGUN_BYTES, FileLog
+from sextant.store.local import FileLog
 from sextant.store.log import LogBatch, Row
 from sextant.store.mvcc import HistoryLimits
-from sextant.store.segment import OpenFile
 from sextant.testing.faulty_disk import Fault, FaultKind, FaultyDisk
 
 EVERYTHING = RangeRequest(b"\0", b"\0")

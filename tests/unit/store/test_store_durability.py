@@ -19,7 +19,10 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Status
 from sextant.foundation.files import LockHeldError
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store import filelog
+from sextant.store.disk import segmentlog
+from sextant.store.disk.frame import decode_rows, encode_frame
+from sextant.store.disk.mark import Mark
+from sextant.store.disk.segment import open_segment
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
 from sextant.store.engine import (
     DeleteRangeRequest,
@@ -30,12 +33,8 @@ from sextant.store.engine import (
     WatchRequest,
 )
 from sextant.store.errors import CorruptLogError, LogFailedError
-from sextant.store.filelog import FileLog
-from sextant.store.frame import decode_rows, encode_frame
-from sextant.store.local import local_engine
+from sextant.store.local import FileLog, local_engine
 from sextant.store.log import LogBatch, Row
-from sextant.store.mark import Mark
-from sextant.store.segment import open_segment
 
 CRASH_ROUNDS = int(os.environ.get("SEXTANT_CRASH_ROUNDS", "10"))
 EVERYTHING = RangeRequest(b"\0", b"\0")
@@ -46,12 +45,12 @@ WRITER = textwrap.dedent(
     from pathlib import Path
     from sextant.foundation.clock import SystemClock
     from sextant.foundation.lifecycle import StandaloneHost
-    from sextant.store import filelog
+    from sextant.store.disk import segmentlog
     from sextant.store.engine import DeleteRangeRequest, PutRequest, TxnRequest
     from sextant.store.local import local_engine
 
     # so that files begin and are replaced all the time
-    filelog.SEGMENT_BYTES = 20_000
+    segmentlog.SEGMENT_BYTES = 20_000
 
     async def write(store, name):
         number = 0
@@ -254,7 +253,7 @@ def rewritten(path, change):
     frames = [decode_rows(frame) for frame in segment.frames(segment.size)]
     rows = [rows for rows, _ in frames]
     change(rows)
-    content = path.read_bytes()[: filelog.HEADER_BYTES]
+    content = path.read_bytes()[: segmentlog.HEADER_BYTES]
     for number, (kept, (_, ledger)) in enumerate(zip(rows, frames, strict=True), 1):
         content += encode_frame(segment.header.salt, number, kept, ledger)
     path.write_bytes(content)

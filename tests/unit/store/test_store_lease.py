@@ -8,8 +8,8 @@ from sextant.store import local
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest, WatchRequest
 from sextant.store.errors import Reason, RefusedError
-from sextant.store.filelog import FileLog
 from sextant.store.lease import Lessor
+from sextant.store.local import FileLog
 from sextant.store.mvcc import MAX_SUB
 
 

@@ -16,8 +16,10 @@ from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.component import Status
 from sextant.foundation.crc32c import checksum
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store import filesystems
 from sextant.store.bbolt import DatabaseError
+from sextant.store.disk import filesystems
+from sextant.store.disk.filesystems import NetworkFileSystemError, file_system_of, overwrites_aside, refuse_network
+from sextant.store.disk.segmentlog import Durability, FileOptions
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
 from sextant.store.engine import (
     Alarm,
@@ -31,9 +33,7 @@ from sextant.store.engine import (
     WatchRequest,
 )
 from sextant.store.errors import CorruptLogError, DiskFullError, LogFailedError, RefusedError
-from sextant.store.filelog import Durability, FileLog, FileOptions
-from sextant.store.filesystems import NetworkFileSystemError, file_system_of, overwrites_aside, refuse_network
-from sextant.store.local import local_engine
+from sextant.store.local import FileLog, local_engine
 from sextant.store.snapshot import SnapshotError, make_log, move_on, restore
 from sextant.store.upkeep import AutoCompaction
 from sextant.testing.faulty_disk import FaultyDisk

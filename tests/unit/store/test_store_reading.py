@@ -5,18 +5,18 @@ import threading
 
 import pytest
 
-from sextant.store import filelog
+from sextant.store.disk import segmentlog
+from sextant.store.disk.reading import read_rows
 from sextant.store.errors import CorruptLogError
-from sextant.store.filelog import FileLog
+from sextant.store.local import FileLog
 from sextant.store.log import LogBatch, Row
 from sextant.store.mvcc import row_id
-from sextant.store.reading import read_rows
 from sextant.store.snapshot import Snapshot
 
 
 @pytest.fixture
 def small_files(monkeypatch):
-    monkeypatch.setattr(filelog, "SEGMENT_BYTES", 4000)
+    monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 4000)
 
 
 @pytest.fixture

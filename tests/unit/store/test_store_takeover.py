@@ -13,7 +13,7 @@ import pytest
 from sextant.foundation.files import LockFile, LockHeldError
 from sextant.store.engine import KeyValue, PutRequest, RangeRequest, WatchRequest
 from sextant.store.errors import CorruptLogError
-from sextant.store.filelog import FileLog
+from sextant.store.local import FileLog
 
 TABLES = """
 CREATE TABLE log(id INTEGER PRIMARY KEY, key BLOB NOT NULL, value BLOB NOT NULL, create_rev INTEGER NOT NULL,
@@ -111,8 +111,8 @@ async def test_revisions_and_watches_go_on(tmp_path, open_store):
 CRASHING = """
 import itertools, os, shutil, sys
 from pathlib import Path
-from sextant.store import takeover
-from sextant.store.filelog import FileLog
+from sextant.store.disk import sqlite_upgrade
+from sextant.store.local import FileLog
 
 source, place = Path(sys.argv[1]), Path(sys.argv[2])
 TOUCHES = {"open", "os.rename", "os.remove", "os.truncate", "sqlite3.connect", "fcntl.flock"}

@@ -1,4 +1,8 @@
-"""One call on the server: what handlers hold, and the four ways in which bodies become messages."""
+"""One call on the server: what handlers hold, and the four ways in which bodies become messages.
+
+A call ends in one of two ways. Its handler sends the status (``answer``, ``finish``, ``fail``), or it is cancelled: by the
+client, its deadline or the server's shutdown. Either way ``_close`` counts it once and ``_release`` lets go of its handler.
+"""
 
 import asyncio
 import logging
@@ -15,8 +19,8 @@ from sextant.wire.http.h2.fields import RequestHead
 from sextant.wire.http.h2.stream import LOW_WATER, Stream
 from sextant.wire.http.hpack import Field, encode_plain
 from sextant.wire.http.messages import Headers, Peer
+from sextant.wire.http.observer import Served
 from sextant.wire.http.seam import StreamHost
-from sextant.wire.http.telemetry import Served
 
 HEAD_FIELDS: Final[list[Field]] = [(b":status", b"200"), (b"content-type", b"application/grpc")]
 HEAD_BLOCK: Final = encode_plain(HEAD_FIELDS)
@@ -31,6 +35,14 @@ _logger: Final = logging.getLogger("sextant.wire.grpc")
 
 def headers_of(fields: list[Field]) -> Headers:
     return Headers((name.decode("latin-1"), value.decode("latin-1")) for name, value in fields)
+
+
+def status_of(error: Exception, method: str) -> GrpcError:
+    """Return the status for what a handler raised; anything but a ``GrpcError`` is logged and not shown to the client."""
+    if isinstance(error, GrpcError):
+        return error
+    _logger.error("the handler of %s failed", method, exc_info=error)
+    return GrpcError(Status.UNKNOWN, "the handler failed")
 
 
 class CallCallbacks(Protocol):
@@ -133,14 +145,14 @@ class ServerCall:
 
     def fail(self, error: GrpcError) -> None:
         """End the call with an error."""
-        self._end(error.code, error.message, error.details, framing.encode_metadata(error.metadata))
+        self._send_status(error.code, error.message, error.details, framing.encode_metadata(error.metadata))
 
     # for the transport
 
     def set_deadline(self, seconds: float, deadlines: Deadlines) -> None:
         self.deadline = self._stream.opened_at + seconds
         self._deadlines = deadlines
-        self._deadline_slot = deadlines.add(self.deadline, self._expire)
+        self._deadline_slot = deadlines.add(self.deadline, self._on_deadline)
 
     def set_encoding(self, encoding: bytes) -> None:
         self._reader = MessageReader(self._limit, encoding)
@@ -154,16 +166,19 @@ class ServerCall:
     def was_reset(self, code: int, message: str, *, is_unprocessed: bool) -> None:
         if not self._is_done:
             self._close(Status.CANCELLED)
-            self._stopped(framing.error_of_reset(code, message, is_unprocessed=is_unprocessed))
+            self._release(framing.error_of_reset(code, message, is_unprocessed=is_unprocessed))
 
-    def _expire(self) -> None:
+    def _on_deadline(self) -> None:
+        self._cancel(GrpcError(Status.DEADLINE_EXCEEDED, "deadline exceeded"))
+
+    def _cancel(self, error: GrpcError) -> None:
+        """End the call without its handler: the client gets the error, the handler too."""
         if not self._is_done:
-            error = GrpcError(Status.DEADLINE_EXCEEDED, "deadline exceeded")
-            self.fail(error)
-            self._stopped(error)
+            ServerCall.fail(self, error)
+            self._release(error)
 
-    def _stopped(self, error: GrpcError) -> None:
-        """End what works for a call that has ended from outside."""
+    def _release(self, error: GrpcError | None) -> None:
+        """Let go of the handler of a closed call; ``error`` is why the call was cancelled, if it was."""
         del error
         if self._task is not None:
             self._task.cancel()
@@ -203,7 +218,7 @@ class ServerCall:
             headers = headers_of(self.head.fields)
             self._host.observe(Served("gRPC", "POST", self.method, 200, code, seconds, self._host.peer, headers))
         if self._deadlines is not None:
-            self._deadlines.remove(self._deadline_slot, self._expire)
+            self._deadlines.remove(self._deadline_slot, self._on_deadline)
 
     def _frame(self, message: bytes) -> bytes:
         if self.compression:
@@ -216,7 +231,7 @@ class ServerCall:
         encoding = [(b"grpc-encoding", self.compression)] if self.compression else []
         return encode_plain([*HEAD_FIELDS, *encoding, *self._initial])
 
-    def _succeed(self, message: bytes) -> None:
+    def _send_reply(self, message: bytes) -> None:
         """Send the only reply and OK."""
         if self._is_done:
             return
@@ -224,7 +239,7 @@ class ServerCall:
         trailers = OK_BLOCK if not self._trailing else encode_plain([(b"grpc-status", b"0"), *self._trailing])
         self._stream.respond(self._head_block(), self._frame(message), trailers)
 
-    def _end(self, code: int, message: str, details: bytes, metadata: list[Field]) -> None:
+    def _send_status(self, code: int, message: str, details: bytes, metadata: list[Field]) -> None:
         if self._is_done:
             return
         self._close(code)
@@ -240,17 +255,9 @@ class ServerCall:
         else:
             self._stream.send_headers(encode_plain([*HEAD_FIELDS, *self._initial, *trailers]), end=True)
 
-    def _failed(self, error: BaseException) -> None:
-        """End the call for what its handler raised."""
-        if isinstance(error, GrpcError):
-            self.fail(error)
-            return
-        _logger.error("the handler of %s failed", self.method, exc_info=error)
-        self.fail(GrpcError(Status.UNKNOWN, "the handler failed"))
-
     def _spawn(self, work: Awaitable[bytes | None]) -> None:
         task = self._host.loop.create_task(self._run(work), name=f"grpc {self.method}")
-        task.add_done_callback(lambda _: self._ended(work))
+        task.add_done_callback(lambda _: self._on_task_done(work))
         self._task = task
         self._host.own(task)
 
@@ -261,9 +268,9 @@ class ServerCall:
             self.fail(GrpcError(Status.CANCELLED, "the server cancelled the call"))
             raise
         except Exception as error:  # noqa: BLE001 - logged there, and told to the client
-            self._failed(error)
+            self.fail(status_of(error, self.method))
 
-    def _ended(self, work: Awaitable[bytes | None]) -> None:
+    def _on_task_done(self, work: Awaitable[bytes | None]) -> None:
         self._stream.release()
         if asyncio.iscoroutine(work):
             work.close()  # a task that was cancelled before its first step has not begun it
@@ -322,21 +329,21 @@ class UnaryCall(ServerCall):
         try:
             reply = self._handler(message, self)
         except Exception as error:  # noqa: BLE001 - logged there, and told to the client
-            self._failed(error)
+            self.fail(status_of(error, self.method))
             self._stream.release()
             return
         if isinstance(reply, bytes):
-            self._succeed(reply)
+            self._send_reply(reply)
             self._stream.release()
         elif isinstance(reply, list):
-            self._succeed_in_pieces(reply)
+            self._send_reply_in_pieces(reply)
             self._stream.release()
         elif reply is not None:
             self._spawn(reply)
 
-    def _succeed_in_pieces(self, pieces: list[bytes]) -> None:
+    def _send_reply_in_pieces(self, pieces: list[bytes]) -> None:
         if self._is_done or self.compression or self._trailing:
-            self._succeed(b"".join(pieces))
+            self._send_reply(b"".join(pieces))
             return
         self._close(Status.OK)
         self._stream.send_headers(self._head_block())
@@ -351,13 +358,13 @@ class UnaryCall(ServerCall):
         if isinstance(reply, GrpcError):
             self.fail(reply)
         else:
-            self._succeed(reply)
+            self._send_reply(reply)
 
     async def _run(self, work: Awaitable[bytes | None]) -> None:
         await super()._run(self._answer_with(work))
 
     async def _answer_with(self, work: Awaitable[bytes | None]) -> None:
-        self._succeed(cast("bytes", await work))
+        self._send_reply(cast("bytes", await work))
 
 
 class StreamCall(ServerCall):
@@ -406,13 +413,13 @@ class StreamCall(ServerCall):
         if self._is_done:
             return
         self.send_head()
-        self._end(Status.OK, "", b"", [])
-        self._finished(None)
+        self._send_status(Status.OK, "", b"", [])
+        self._release(None)
 
     def fail(self, error: GrpcError) -> None:
         if not self._is_done:
             super().fail(error)
-            self._finished(None)
+            self._release(None)
 
     def watch_writable(self) -> None:
         """Ask for one ``on_writable``, when at most 64 KiB wait."""
@@ -425,7 +432,7 @@ class StreamCall(ServerCall):
         if self._is_done:
             return
         if self._stream.queued > self._host.most_unsent_bytes:
-            self._interrupt(GrpcError(Status.RESOURCE_EXHAUSTED, "the replies to earlier messages are not read"))
+            self._cancel(GrpcError(Status.RESOURCE_EXHAUSTED, "the replies to earlier messages are not read"))
             return
         try:
             messages = self._messages_of(data)
@@ -439,7 +446,7 @@ class StreamCall(ServerCall):
             if is_end:
                 self._half_closed()
         except Exception as failure:  # noqa: BLE001 - logged there, and told to the client
-            self._failed(failure)
+            self.fail(status_of(failure, self.method))
 
     def trailers_received(self, fields: list[Field]) -> None:
         del fields
@@ -451,17 +458,11 @@ class StreamCall(ServerCall):
         try:
             self.callbacks.on_writable()
         except Exception as error:  # noqa: BLE001 - logged there, and told to the client
-            self._failed(error)
+            self.fail(status_of(error, self.method))
 
     def going_away(self) -> None:
         if self.ends_when_going_away:
-            self._interrupt(GrpcError(Status.UNAVAILABLE, "the server is shutting down"))
-
-    def _interrupt(self, error: GrpcError) -> None:
-        """End the call from outside: the client gets the error, the handler too."""
-        if not self._is_done:
-            ServerCall.fail(self, error)
-            self._finished(error)
+            self._cancel(GrpcError(Status.UNAVAILABLE, "the server is shutting down"))
 
     def _take(self, size: int) -> None:
         self._stream.consumed(size)
@@ -471,13 +472,7 @@ class StreamCall(ServerCall):
             raise GrpcError(Status.INTERNAL, "the last message is incomplete")
         self.callbacks.on_half_close()
 
-    def _expire(self) -> None:
-        self._interrupt(GrpcError(Status.DEADLINE_EXCEEDED, "deadline exceeded"))
-
-    def _stopped(self, error: GrpcError) -> None:
-        self._finished(error)
-
-    def _finished(self, error: GrpcError | None) -> None:
+    def _release(self, error: GrpcError | None) -> None:
         self._stream.release()
         try:
             self.callbacks.on_end(error)
@@ -569,7 +564,7 @@ class AsyncCall(StreamCall):
         else:
             self._owed += size
 
-    def _finished(self, error: GrpcError | None) -> None:
+    def _release(self, error: GrpcError | None) -> None:
         if self._task is None or self._task.done():
             self._stream.release()
         self.on_end(error)

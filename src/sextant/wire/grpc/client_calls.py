@@ -48,14 +48,14 @@ class _Call:
         content_type = values.get(b"content-type", b"")
         if b"grpc-status" in values:
             self._trailers, self._fields = fields, []
-            self._end(framing.error_of(fields))
+            self._close(framing.error_of(fields))
         elif status != 200 or not content_type.startswith(b"application/grpc"):
-            self._end(framing.error_of_http(status, content_type))
+            self._close(framing.error_of_http(status, content_type))
         elif b"grpc-encoding" in values:
             encoding = values[b"grpc-encoding"]
             if not is_known(encoding):
                 text = encoding.decode("latin-1")
-                self._end(GrpcError(Status.INTERNAL, f"the server's grpc-encoding {text!r} is not supported"))
+                self._close(GrpcError(Status.INTERNAL, f"the server's grpc-encoding {text!r} is not supported"))
             elif encoding != b"identity":
                 self._reader = MessageReader(self._limit, encoding)
 
@@ -68,10 +68,10 @@ class _Call:
                     self._take(message)
                 self._credit(len(data))
         except GrpcError as error:
-            self._end(error)
+            self._close(error)
             return
         if is_end:
-            self._end(GrpcError(Status.INTERNAL, "the server ended the call without a status"))
+            self._close(GrpcError(Status.INTERNAL, "the server ended the call without a status"))
 
     def trailers_received(self, fields: list[Field]) -> None:
         if self._is_done:
@@ -80,14 +80,14 @@ class _Call:
         error = framing.error_of(fields)
         if error is None and not self._reader.is_between:
             error = GrpcError(Status.INTERNAL, "the last message is incomplete")
-        self._end(error)
+        self._close(error)
 
     def was_reset(self, code: int, message: str, *, is_unprocessed: bool) -> None:
         if not self._is_done:
             if self._connection.is_lost or self._connection.core.failure is not None:
-                self._end(GrpcError(Status.UNAVAILABLE, message, is_unprocessed=is_unprocessed))
+                self._close(GrpcError(Status.UNAVAILABLE, message, is_unprocessed=is_unprocessed))
             else:
-                self._end(framing.error_of_reset(code, message, is_unprocessed=is_unprocessed))
+                self._close(framing.error_of_reset(code, message, is_unprocessed=is_unprocessed))
 
     def drained(self) -> None:
         """Nobody waits."""
@@ -98,7 +98,7 @@ class _Call:
     def _credit(self, size: int) -> None:
         self._stream.consumed(size)
 
-    def _end(self, error: GrpcError | None) -> None:
+    def _close(self, error: GrpcError | None) -> None:
         self._is_done = True
         self._error = error
         self._connection.done(self._stream)
@@ -129,11 +129,11 @@ class UnaryClientCall(_Call):
         """
         timer = None
         if seconds is not None:
-            timer = self._connection.loop.call_later(max(seconds, 0), self._expire)
+            timer = self._connection.loop.call_later(max(seconds, 0), self._on_deadline)
         try:
             await self._ended
         except asyncio.CancelledError:
-            self._end(GrpcError(Status.CANCELLED, "cancelled by the caller"))
+            self._close(GrpcError(Status.CANCELLED, "cancelled by the caller"))
             raise
         finally:
             if timer is not None:
@@ -143,18 +143,18 @@ class UnaryClientCall(_Call):
         if self._message is None:
             raise GrpcError(Status.INTERNAL, "the server sent no message")
 
-    def _expire(self) -> None:
+    def _on_deadline(self) -> None:
         if not self._is_done:
-            self._end(GrpcError(Status.DEADLINE_EXCEEDED, _DEADLINE_EXCEEDED))
+            self._close(GrpcError(Status.DEADLINE_EXCEEDED, _DEADLINE_EXCEEDED))
 
     def _take(self, message: bytes) -> None:
         if self._message is not None:
             raise GrpcError(Status.INTERNAL, "the server sent more than one message")
         self._message = message
 
-    def _end(self, error: GrpcError | None) -> None:
+    def _close(self, error: GrpcError | None) -> None:
         if not self._is_done:
-            super()._end(error)
+            super()._close(error)
             if not self._ended.done():
                 self._ended.set_result(None)
 
@@ -243,10 +243,10 @@ class ClientCall(_Call):
 
     def cancel(self) -> None:
         """End the call now, if it has not ended."""
-        self._end(GrpcError(Status.CANCELLED, "cancelled by the caller"))
+        self._close(GrpcError(Status.CANCELLED, "cancelled by the caller"))
 
     def set_deadline(self, seconds: float) -> None:
-        self._timer = self._connection.loop.call_later(max(seconds, 0), self._expire)
+        self._timer = self._connection.loop.call_later(max(seconds, 0), self._on_deadline)
 
     # sink
 
@@ -258,8 +258,8 @@ class ClientCall(_Call):
         if self._writable is not None and not self._writable.done():
             self._writable.set_result(None)
 
-    def _expire(self) -> None:
-        self._end(GrpcError(Status.DEADLINE_EXCEEDED, _DEADLINE_EXCEEDED))
+    def _on_deadline(self) -> None:
+        self._close(GrpcError(Status.DEADLINE_EXCEEDED, _DEADLINE_EXCEEDED))
 
     def _take(self, message: bytes) -> None:
         self._messages.append(message)
@@ -272,10 +272,10 @@ class ClientCall(_Call):
         else:
             self._owed += size
 
-    def _end(self, error: GrpcError | None) -> None:
+    def _close(self, error: GrpcError | None) -> None:
         if self._is_done:
             return
-        super()._end(error)
+        super()._close(error)
         if self._timer is not None:
             self._timer.cancel()
         self.drained()

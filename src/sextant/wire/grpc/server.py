@@ -1,7 +1,6 @@
 """gRPC methods by path, and the server that serves them beside ordinary HTTP."""
 
 import asyncio
-import logging
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
@@ -18,10 +17,11 @@ from sextant.wire.grpc.calls import (
     UnaryCall,
     UnaryHandler,
     headers_of,
+    status_of,
 )
 from sextant.wire.grpc.compression import ACCEPTED, chosen, is_known
 from sextant.wire.grpc.deadlines import Deadlines
-from sextant.wire.grpc.framing import MESSAGE_BYTES, GrpcError, Status
+from sextant.wire.grpc.framing import MESSAGE_BYTES, Status
 from sextant.wire.grpc.methods import Method, exposition
 from sextant.wire.grpc.shapes import serve_stream_stream, serve_stream_unary, serve_unary_stream
 from sextant.wire.http.accept import TCPListener, UnixListener
@@ -31,14 +31,12 @@ from sextant.wire.http.h2.stream import NOBODY, Stream
 from sextant.wire.http.handling import plain
 from sextant.wire.http.hpack import Field, encode_plain
 from sextant.wire.http.messages import Handler, Reply, Request
+from sextant.wire.http.observer import Observer, Served
 from sextant.wire.http.seam import StreamHost, StreamSink
 from sextant.wire.http.server import HttpServer
-from sextant.wire.http.telemetry import Observer, Served
 from sextant.wire.limits import H2Limits, Limits
 
 GRPC_LIMITS: Final = Limits(h2=H2Limits(concurrent_streams=1000), idle_seconds=float("inf"))
-
-_logger: Final = logging.getLogger("sextant.wire.grpc")
 
 _Maker = Callable[[Stream, RequestHead, StreamHost, Method], UnaryCall | StreamCall]
 
@@ -153,9 +151,7 @@ class Services:
         self, stream: Stream, head: RequestHead, host: StreamHost, method: Method, error: Exception
     ) -> StreamSink:
         """End a call whose callbacks could not be made; ``GrpcError`` says why, anything else is a mistake of ours."""
-        if not isinstance(error, GrpcError):
-            _logger.error("the handler of %s failed", head.path.decode("latin-1"), exc_info=error)
-            error = GrpcError(Status.UNKNOWN, "the handler failed")
+        error = status_of(error, method.path)
         _observe_refusal(host, head, error.code)
         method.ended(error.code)
         if stream.has_answered:

@@ -13,8 +13,8 @@ from sextant.wire.http.h2.stream import Stream, keep
 from sextant.wire.http.h2_protocol import H2Protocol
 from sextant.wire.http.hpack import Field
 from sextant.wire.http.messages import Headers
+from sextant.wire.http.observer import Traffic
 from sextant.wire.http.sockets import keep_alive
-from sextant.wire.http.telemetry import Traffic
 from sextant.wire.limits import H2Limits
 
 STALL_SECONDS: Final = 60.0

@@ -21,7 +21,7 @@ from sextant.wire.http.h2.events import (
     TrailersReceived,
 )
 from sextant.wire.http.h2.stream import Stream
-from sextant.wire.http.telemetry import Traffic
+from sextant.wire.http.observer import Traffic
 from sextant.wire.limits import H2Limits
 
 SLICE_BYTES: Final = 256 * 1024

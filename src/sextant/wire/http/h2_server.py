@@ -13,9 +13,9 @@ from sextant.wire.http.h2_exchange import H2Exchange
 from sextant.wire.http.h2_protocol import H2Protocol
 from sextant.wire.http.hpack import encode_plain
 from sextant.wire.http.messages import Peer
+from sextant.wire.http.observer import Served
 from sextant.wire.http.sockets import keep_alive, peer_of
 from sextant.wire.http.state import ServerState
-from sextant.wire.http.telemetry import Served
 
 DRAIN_SECONDS: Final = 1.0
 """How long a peer may take to answer the PING that comes with the announcement of the end."""

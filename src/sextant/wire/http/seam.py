@@ -8,7 +8,7 @@ from sextant.wire.http.h2.fields import RequestHead
 from sextant.wire.http.h2.stream import Stream
 from sextant.wire.http.hpack import Field
 from sextant.wire.http.messages import Peer
-from sextant.wire.http.telemetry import Served
+from sextant.wire.http.observer import Served
 
 
 class StreamSink(Protocol):

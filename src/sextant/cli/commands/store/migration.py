@@ -9,8 +9,8 @@ from sextant.cli.commands.store.places import engine_of
 from sextant.cli.commands.store.settings import Command
 from sextant.cli.serve import run_loop
 from sextant.foundation.errors import SextantError
+from sextant.store.disk.segmentlog import holds_store
 from sextant.store.factory import SCHEME
-from sextant.store.filelog import holds_store
 from sextant.store.migration import Migrated, migrate
 
 

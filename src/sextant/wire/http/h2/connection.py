@@ -42,7 +42,7 @@ from sextant.wire.http.h2.frames import (
 )
 from sextant.wire.http.h2.reading import DEPENDS_ON_ITSELF, REQUEST_SHARE, FrameReader, unpadded
 from sextant.wire.http.h2.sending import Sender
-from sextant.wire.http.h2.stream import Stream
+from sextant.wire.http.h2.stream import CLOSED, HALF_CLOSED_REMOTE, OPEN, Stream
 from sextant.wire.limits import H2Limits
 
 DRAIN_PING: Final = b"draining"
@@ -265,7 +265,7 @@ class Connection(FrameReader):
         ):
             raise StreamFailure(number, ErrorCode.PROTOCOL_ERROR, "the body does not have the declared length")
         if is_end:
-            self._ended_there(stream)
+            self._received_end_stream(stream)
         if not stream.is_held:
             stream.consumed(size)  # nobody will take it
             return
@@ -333,7 +333,7 @@ class Connection(FrameReader):
     def _accept(self, number: int, fields: list[hpack.Field], *, is_end: bool) -> None:
         head = None if self._decoder.is_truncated else self._head_of(fields)
         stream = Stream(self, number, self.sender.initial_window, self._limits.stream_window, self._now)
-        stream.is_remote_open = not is_end
+        stream.state = HALF_CLOSED_REMOTE if is_end else OPEN
         if head is not None:
             stream.expected = head.length
             if is_end and head.length:
@@ -368,7 +368,7 @@ class Connection(FrameReader):
         stream.has_answered = True
         stream.expected = None if is_end or status in {204, 304} else length
         if is_end:
-            self._ended_there(stream)
+            self._received_end_stream(stream)
         self._events.append(ResponseReceived(stream, status, fields, is_end))
 
     def _on_trailers(self, stream: Stream, fields: list[hpack.Field], *, is_end: bool) -> None:
@@ -379,7 +379,7 @@ class Connection(FrameReader):
         check_trailers(fields)
         if stream.expected is not None and stream.received != stream.expected:
             raise MalformedError("the body does not have the declared length")
-        self._ended_there(stream)
+        self._received_end_stream(stream)
         self._events.append(TrailersReceived(stream, fields))
 
     def _on_priority(self, flags: int, number: int, payload: bytes) -> None:
@@ -538,9 +538,9 @@ class Connection(FrameReader):
         if number == 0 or number % 2 == 0 or number > opened:
             raise broken("frame on an idle stream")
 
-    def _ended_there(self, stream: Stream) -> None:
-        stream.is_remote_open = False
-        if not stream.is_local_open:
+    def _received_end_stream(self, stream: Stream) -> None:
+        stream.state |= HALF_CLOSED_REMOTE
+        if stream.is_closed:
             self._close(stream)
 
     def _stream_failed(self, failure: StreamFailure) -> None:
@@ -563,7 +563,7 @@ class Connection(FrameReader):
 
     def _close(self, stream: Stream) -> None:
         was_open = stream.is_local_open
-        stream.is_local_open = stream.is_remote_open = False
+        stream.state = CLOSED
         stream.is_ending = True
         stream.drop_queue()
         if was_open and stream.is_watched:

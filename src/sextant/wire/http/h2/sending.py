@@ -2,13 +2,14 @@
 
 from collections import deque
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from sextant.wire.http.h2 import frames
 from sextant.wire.http.h2.frames import DATA, DEFAULT_WINDOW, END_STREAM, FRAME_BYTES, HEAD
-from sextant.wire.http.h2.stream import LOW_WATER, Stream
 from sextant.wire.http.hpack import Encoder
 
+LOW_WATER: Final = 64 * 1024
+"""With no more than this queued, a stream counts as drained."""
 QUANTUM: Final = 2 * FRAME_BYTES
 """Sent of one body before the next one gets its turn."""
 ROOM_BYTES: Final = 64 * 1024
@@ -19,6 +20,42 @@ Chunk = bytes | memoryview
 
 def _nobody_listens() -> None:
     """For a connection without a transport."""
+
+
+class Outflow:
+    """The part of a stream that the sender works on: its flow-control window, and what waits for that window."""
+
+    __slots__ = (
+        "id",
+        "is_ending",
+        "is_ready",
+        "is_watched",
+        "queue",
+        "queued",
+        "send_window",
+        "sent",
+        "sink",
+        "trailers",
+    )
+
+    def __init__(self, stream_id: int, send_window: int) -> None:
+        self.id = stream_id
+        self.sink: Any = None
+        self.send_window = send_window
+        self.queue: deque[bytes | memoryview] | None = None
+        self.queued = 0
+        self.sent = 0
+        """Bytes that left after waiting; tells whether a waiting stream moves."""
+        self.trailers: bytes | None = None
+        self.is_ending = False
+        """Nothing may be added: END_STREAM is queued or sent, or the stream was reset."""
+        self.is_ready = False
+        """It has a place in the sender's ring."""
+        self.is_watched = False
+
+    def finish_queue(self) -> None:
+        """Note that the last byte and END_STREAM have left."""
+        self.queue = None
 
 
 class Sender:
@@ -44,8 +81,8 @@ class Sender:
     def __init__(self) -> None:
         self._out: list[Chunk] = []
         self._out_bytes = 0
-        self._ring: deque[Stream] | None = None
-        self._drained: list[Stream] = []
+        self._ring: deque[Outflow] | None = None
+        self._drained: list[Outflow] = []
         self.encoder = Encoder()
         self.window = DEFAULT_WINDOW
         self.initial_window = DEFAULT_WINDOW
@@ -88,7 +125,7 @@ class Sender:
         """Send a block that ``encoder`` has just made, or one made without a table."""
         self.put(frames.headers(stream_id, self.encoder.take_updates() + block, end=end))
 
-    def ready(self, stream: Stream) -> None:
+    def ready(self, stream: Outflow) -> None:
         """Give ``stream`` turns: it has data and may have window."""
         if stream.is_ready or not stream.queued or stream.send_window <= 0:
             return
@@ -98,11 +135,11 @@ class Sender:
         self._ring.append(stream)
         self.wake()
 
-    def drained(self, stream: Stream) -> None:
+    def drained(self, stream: Outflow) -> None:
         stream.is_watched = False
         self._drained.append(stream)
 
-    def take_drained(self) -> list[Stream]:
+    def take_drained(self) -> list[Outflow]:
         drained, self._drained = self._drained, []
         return drained
 
@@ -130,7 +167,7 @@ class Sender:
         """Drop everything: nobody will take it."""
         self._out, self._out_bytes, self._ring = [], 0, None
 
-    def _cut(self, stream: Stream, chunks: list[Chunk]) -> int:
+    def _cut(self, stream: Outflow, chunks: list[Chunk]) -> int:
         """Move what one turn allows from a stream's queue to ``chunks`` and return its size."""
         queue = stream.queue
         if not queue:
@@ -161,7 +198,7 @@ class Sender:
             self.drained(stream)
         return sent + len(chunks)
 
-    def _emptied(self, stream: Stream, chunks: list[Chunk]) -> None:
+    def _emptied(self, stream: Outflow, chunks: list[Chunk]) -> None:
         stream.queue = None
         if not stream.is_ending:
             return

@@ -1,15 +1,34 @@
 """One stream as its users hold it: sending, giving room back, ending."""
 
 from collections import deque
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import Final, Protocol
 
 from sextant.wire.http.h2.frames import DATA, END_STREAM, FRAME_BYTES, HEAD, HEADERS, ErrorCode, window_update
+from sextant.wire.http.h2.sending import LOW_WATER, Outflow, Sender
 
-if TYPE_CHECKING:
-    from sextant.wire.http.h2.sending import Sender
+__all__ = [
+    "CLOSED",
+    "HALF_CLOSED_LOCAL",
+    "HALF_CLOSED_REMOTE",
+    "LOW_WATER",
+    "NOBODY",
+    "OPEN",
+    "Owner",
+    "Stream",
+    "keep",
+]
 
-LOW_WATER = 64 * 1024
+# The states of RFC 9113 section 5.1. An idle stream has no object, and without push none is reserved.
+# Each END_STREAM sets one bit, so both halves together are closed.
+OPEN: Final = 0
+HALF_CLOSED_LOCAL: Final = 1
+HALF_CLOSED_REMOTE: Final = 2
+CLOSED: Final = 3
+_STATE_NAMES: Final = ("open", "half-closed (local)", "half-closed (remote)", "closed")
+
 JOINED_BYTES: Final = 4 * 1024
+_HEAD_BYTES: Final = FRAME_BYTES - 16
+"""Leaves room in the frame for updates of the table's size."""
 _END_OF_HEADERS: Final = 0x4
 _LAST_HEADERS: Final = 0x5
 
@@ -47,7 +66,7 @@ NOBODY: Final = _Nobody()
 class Owner(Protocol):
     """A connection as its streams see it."""
 
-    sender: "Sender"
+    sender: Sender
     is_client: bool
     half_window: int
 
@@ -62,7 +81,7 @@ class Owner(Protocol):
     def released(self, stream: "Stream") -> None: ...
 
 
-class Stream:
+class Stream(Outflow):
     """Sending on a stream that has ended does nothing, so one dead peer cannot break a loop over many.
 
     ``sink`` belongs to the user. A user who sets ``is_watched`` finds the stream once in ``Sender.take_drained`` when at most
@@ -75,41 +94,20 @@ class Stream:
         "expected",
         "has_answered",
         "held_bytes",
-        "id",
-        "is_ending",
         "is_held",
-        "is_local_open",
-        "is_ready",
-        "is_remote_open",
-        "is_watched",
         "opened_at",
-        "queue",
-        "queued",
         "received",
         "recv_window",
-        "send_window",
-        "sent",
-        "sink",
-        "trailers",
+        "state",
     )
 
     def __init__(self, owner: Owner, stream_id: int, send_window: int, recv_window: int, now: float) -> None:
+        super().__init__(stream_id, send_window)
         self._owner = owner
-        self.id = stream_id
-        self.sink: Any = None
-        self.send_window = send_window
+        self.state = OPEN
         self.recv_window = recv_window
-        self.queue: deque[bytes | memoryview] | None = None
-        self.queued = 0
-        self.sent = 0
-        """Bytes that left after waiting; tells whether a waiting stream moves."""
-        self.trailers: bytes | None = None
-        self.is_ready = False
-        self.is_ending = False
-        self.is_local_open = True
-        self.is_remote_open = True
         self.is_held = True
-        self.is_watched = False
+        """Its user has not called ``release``."""
         self.has_answered = False
         self.expected: int | None = None
         self.received = 0
@@ -119,16 +117,23 @@ class Stream:
         self.opened_at = now
 
     def __repr__(self) -> str:
-        sides = f"{'open' if self.is_local_open else 'ended'}/{'open' if self.is_remote_open else 'ended'}"
-        return f"<Stream {self.id} {sides} window {self.send_window} queued {self.queued}>"
+        return f"<Stream {self.id} {_STATE_NAMES[self.state]} window {self.send_window} queued {self.queued}>"
 
     @property
     def can_send(self) -> bool:
-        return self.is_local_open and not self.is_ending
+        return not self.is_ending
+
+    @property
+    def is_local_open(self) -> bool:
+        return not self.state & HALF_CLOSED_LOCAL
+
+    @property
+    def is_remote_open(self) -> bool:
+        return not self.state & HALF_CLOSED_REMOTE
 
     @property
     def is_closed(self) -> bool:
-        return not self.is_local_open and not self.is_remote_open
+        return self.state == CLOSED
 
     def send_headers(self, block: bytes, *, end: bool = False) -> None:
         """Send an encoded header list: the reply's head, an interim one, or a request's."""
@@ -136,7 +141,7 @@ class Stream:
             self.has_answered = True
             self._owner.sender.headers(self.id, block, end=end)
             if end:
-                self._end()
+                self._sent_end_stream()
 
     def send_data(self, data: bytes, *, end: bool = False) -> None:
         """Send part of the body, now if everything has room for it, else at the peer's pace."""
@@ -155,7 +160,7 @@ class Stream:
                 self.is_ending = True
                 return
         if end:
-            self._end()
+            self._sent_end_stream()
 
     def send_trailers(self, block: bytes) -> None:
         """End the stream with an encoded header list after the body."""
@@ -166,12 +171,12 @@ class Stream:
             self.is_ending = True
         else:
             self._owner.sender.headers(self.id, block, end=True)
-            self._end()
+            self._sent_end_stream()
 
     def respond(self, head: bytes, body: bytes, trailers: bytes) -> None:
         """Send a whole reply: in one piece if everything has room for it."""
         size = len(body)
-        if not (self.can_send and self._fits(size) and len(head) < FRAME_BYTES and len(trailers) < FRAME_BYTES):
+        if not (self.can_send and self._fits(size) and len(head) < _HEAD_BYTES and len(trailers) < FRAME_BYTES):
             self.send_headers(head)
             self.send_data(body)
             self.send_trailers(trailers)
@@ -180,12 +185,12 @@ class Stream:
         self.has_answered = True
         self.send_window -= size
         sender.window -= size
+        head = sender.encoder.take_updates() + head
         number = self.id
         pack = HEAD.pack
         sender.put(
             b"".join(
                 (
-                    sender.encoder.take_updates(),
                     pack(len(head) << 8 | HEADERS, _END_OF_HEADERS, number),
                     head,
                     pack(size << 8 | DATA, 0, number),
@@ -195,7 +200,7 @@ class Stream:
                 )
             )
         )
-        self._end()
+        self._sent_end_stream()
 
     def reset(self, code: int = ErrorCode.CANCEL) -> None:
         """End the stream at once; what waits is dropped."""
@@ -231,9 +236,8 @@ class Stream:
         self.trailers = None
 
     def finish_queue(self) -> None:
-        """Note that the last byte and the end have left; for the sender."""
-        self.queue = None
-        self._end()
+        super().finish_queue()
+        self._sent_end_stream()
 
     def _fits(self, size: int) -> bool:
         sender = self._owner.sender
@@ -255,9 +259,9 @@ class Stream:
         self._owner.sender.waiting += len(data)
         self._owner.sender.ready(self)
 
-    def _end(self) -> None:
+    def _sent_end_stream(self) -> None:
         self.is_ending = True
-        self.is_local_open = False
+        self.state |= HALF_CLOSED_LOCAL
         if self.is_watched:
             self._owner.sender.drained(self)
         self._owner.ended_here(self)

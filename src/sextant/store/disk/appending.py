@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Final
 
 from sextant.foundation.aio import PAGE_BYTES, DurableWriter
-from sextant.store.frame import Frame
-from sextant.store.rewriting import write_all
-from sextant.store.segment import HEADER_BYTES, OpenFile, Segment
+from sextant.store.disk.frame import Frame
+from sextant.store.disk.rewriting import write_all
+from sextant.store.disk.segment import HEADER_BYTES, OpenFile, Segment
 
 ROOM_BYTES: Final = 1 << 20
 """Zeros written at once."""

@@ -21,15 +21,15 @@ from sextant.foundation.files import LockHeldError, fsync_dir
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.bbolt import Database, DatabaseError
 from sextant.store.checks import RequestLimits
+from sextant.store.disk.segment import open_segment
+from sextant.store.disk.segmentlog import Durability, FileOptions, SegmentLog
 from sextant.store.embedded import VERSION, EmbeddedEngine, EngineOptions
 from sextant.store.engine import Alarm
 from sextant.store.etcd_api.messages import SCHEMA
 from sextant.store.etcd_backup import read_backup
-from sextant.store.filelog import Durability, FileLog, FileOptions
 from sextant.store.log import Contents
 from sextant.store.raft_log import RaftLog, read_raft_log
 from sextant.store.replay import replay
-from sextant.store.segment import open_segment
 from sextant.store.snapshot import ETCD_MEMBER, SCRATCH_PREFIX, make_log, remains_of_store
 
 _LOG: Final = "00000001.log"
@@ -139,7 +139,7 @@ def _minor(version: str) -> list[int]:
 async def _replayed(made: Path, log: RaftLog) -> Path:
     """Carry out the requests on the log at ``made``, alone in its directory, and return a sealed one with the outcome."""
     # nothing of this counts before it is in the one file that is synced at the end
-    files = FileLog(made.parent, FileOptions(Durability.RELAXED, allow_network_file_system=True))
+    files = SegmentLog(made.parent, FileOptions(Durability.RELAXED, allow_network_file_system=True))
     options = EngineOptions(_UNLIMITED, limits=RequestLimits(_UNLIMITED, _UNLIMITED))
     engine = EmbeddedEngine(files, VirtualClock(), options, scratch=made.parent)
     outcome = made.with_name("outcome")

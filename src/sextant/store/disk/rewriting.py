@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from sextant.store.frame import decode_rows, encode_frame, size_of
+from sextant.store.disk.frame import decode_rows, encode_frame, size_of
+from sextant.store.disk.segment import HEADER_BYTES, Header, OpenFile, Segment, new_salt, open_segment
 from sextant.store.log import TOMBSTONE, Row
-from sextant.store.segment import HEADER_BYTES, Header, OpenFile, Segment, new_salt, open_segment
 
 BATCH_BYTES = 256 * 1024
 """Copied at once; other threads run in between."""

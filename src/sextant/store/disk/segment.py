@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 
 from isal.isal_zlib import crc32
 
+from sextant.store.disk.frame import HEAD_BYTES, Frame, decode_head, is_whole, size_of
 from sextant.store.errors import CorruptLogError
-from sextant.store.frame import HEAD_BYTES, Frame, decode_head, is_whole, size_of
 from sextant.store.log import Row
 
 VERSION: Final = 1

@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from sextant.store.bbolt import Database
+from sextant.store.disk.frame import Frame, decode_rows
+from sextant.store.disk.segment import HEADER_BYTES, Segment, open_segment
 from sextant.store.errors import CorruptLogError
 from sextant.store.etcd_backup import read_backup
-from sextant.store.frame import Frame, decode_rows
 from sextant.store.hashing import crc32c
 from sextant.store.log import TOMBSTONE, Row
 from sextant.store.mvcc import EMPTY_REVISION
-from sextant.store.segment import HEADER_BYTES, Segment, open_segment
 from sextant.store.snapshot import DIGEST_BYTES, OLDER_STORE, is_etcd_database, verify
 
 

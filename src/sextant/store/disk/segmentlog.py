@@ -6,7 +6,6 @@ is described in ``docs/format/store.md``.
 """
 
 import errno
-import importlib
 import os
 import shutil
 import threading
@@ -20,19 +19,19 @@ from typing import Final, NamedTuple
 
 from sextant.foundation.aio import DurableWriter
 from sextant.foundation.files import LockFile, fsync_dir, make_dir
-from sextant.store.appending import FULL_DISK, Appender, settle_tail
+from sextant.store.disk.appending import FULL_DISK, Appender, settle_tail
+from sextant.store.disk.filesystems import overwrites_aside, refuse_network
+from sextant.store.disk.frame import decode_rows, encode_frame
+from sextant.store.disk.ledger import Ledger, LedgerChange, change_of, decode_change, encode_change, new_identity
+from sextant.store.disk.mark import Mark
+from sextant.store.disk.rewriting import NO_ROW, part_of, rewrite
+from sextant.store.disk.segment import HEADER_BYTES, Header, OpenFile, Segment, new_salt, open_segment
 from sextant.store.engine import KeyValue
 from sextant.store.errors import CorruptLogError, DiskFullError, Reason, RefusedError
-from sextant.store.filesystems import overwrites_aside, refuse_network
-from sextant.store.frame import decode_rows, encode_frame
-from sextant.store.ledger import Ledger, LedgerChange, change_of, decode_change, encode_change, new_identity
 from sextant.store.log import TOMBSTONE, Contents, LogBatch, LogSize, Row
-from sextant.store.mark import Mark
 from sextant.store.mvcc import SUB_BITS
-from sextant.store.rewriting import NO_ROW, part_of, rewrite
-from sextant.store.segment import HEADER_BYTES, Header, OpenFile, Segment, new_salt, open_segment
 from sextant.store.selection import is_in_range
-from sextant.store.snapshot import ETCD_MEMBER, OLDER_STORE, SCRATCH_PREFIX
+from sextant.store.snapshot import OLDER_STORE, SCRATCH_PREFIX
 
 SEGMENT_BYTES: Final = 16 << 20
 """A file that has more is followed by a new one."""
@@ -62,7 +61,7 @@ class Begun(NamedTuple):
     rows: Sequence[Row]
 
 
-class FileLog:
+class SegmentLog:
     """The log in one directory, held by one process at a time."""
 
     def __init__(self, directory: Path, options: FileOptions | None = None) -> None:
@@ -145,12 +144,6 @@ class FileLog:
             shutil.rmtree(path, ignore_errors=True)
 
     def _open_files(self) -> None:
-        if (self._directory / ETCD_MEMBER).exists():
-            importlib.import_module("sextant.store.adoption").adopt(self._directory)
-        older = self._directory / OLDER_STORE
-        if older.exists():
-            # it alone needs SQLite
-            importlib.import_module("sextant.store.takeover").take_over(older)
         for path in sorted(self._directory.glob("*.log")):
             segment = open_segment(path)
             if self._segments and self._segments[-1].header.has_replaced(segment.header):
