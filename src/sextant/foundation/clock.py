@@ -1,10 +1,14 @@
-"""Time as an argument: the system clock for processes, a virtual one for tests."""
+"""Time as an argument: the system clock for processes, a virtual one for tests.
+
+Deadlines follow a component's clock. Only the bounds on stopping and on child processes use the loop's own time, so that a
+halted clock cannot hold a process open.
+"""
 
 import asyncio
 import heapq
 import itertools
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Protocol
 
@@ -75,21 +79,33 @@ class VirtualClock:
             await asyncio.sleep(0)  # noqa: TID251 - a plain yield
 
 
+Timer = asyncio.TimerHandle | asyncio.Task[None]
+"""A pending call; ``cancel`` takes it back."""
+
+
+def call_later(clock: Clock, seconds: float, callback: Callable[[], None]) -> Timer:
+    """``loop.call_later`` by ``clock``."""
+    if isinstance(clock, SystemClock):
+        return asyncio.get_running_loop().call_later(max(seconds, 0), callback)
+    return asyncio.create_task(_call_at(clock, clock.monotonic() + seconds, callback))
+
+
+async def _call_at(clock: Clock, deadline: float, callback: Callable[[], None]) -> None:
+    await clock.sleep(deadline - clock.monotonic())
+    callback()
+
+
 def timeout(clock: Clock, seconds: float | None) -> AbstractAsyncContextManager[asyncio.Timeout]:
     """``asyncio.timeout`` by ``clock``: the block ends with ``TimeoutError`` once that clock has moved ``seconds`` on."""
     if seconds is None or isinstance(clock, SystemClock):
         return asyncio.timeout(seconds)
-    return _timeout_by_sleeping(clock, clock.monotonic() + seconds)
+    return _timeout_by_timer(clock, seconds)
 
 
 @asynccontextmanager
-async def _timeout_by_sleeping(clock: Clock, deadline: float) -> AsyncIterator[asyncio.Timeout]:
-    async def expire(scope: asyncio.Timeout) -> None:
-        await clock.sleep(deadline - clock.monotonic())
-        scope.reschedule(0)
-
+async def _timeout_by_timer(clock: Clock, seconds: float) -> AsyncIterator[asyncio.Timeout]:
     async with asyncio.timeout(None) as scope:
-        timer = asyncio.create_task(expire(scope))
+        timer = call_later(clock, seconds, lambda: scope.reschedule(0))
         try:
             yield scope
         finally:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from json import loads as standard_loads
 from typing import Any
 
@@ -31,8 +32,9 @@ def loads_strict(data: bytes) -> tuple[Any, list[str]]:
         value = orjson.loads(data)
     except orjson.JSONDecodeError as exc:
         raise JSONError(str(exc)) from exc
-    if orjson.dumps(value) == data:
-        return value, []  # nothing was lost: what most programs send
+    with suppress(orjson.JSONEncodeError):  # orjson reads deeper nesting than it writes
+        if orjson.dumps(value) == data:
+            return value, []  # nothing was lost: what most programs send
     # Outside strings a colon stands once per key: no duplicates means as many colons as keys in the result.
     if _STRING.sub(b"", data).count(b":") == _count_keys(value):
         return value, []

@@ -13,6 +13,7 @@ from sextant.store.engine import Alarm, RangeRequest, StoreError
 from sextant.store.errors import Reason, RefusedError
 from sextant.store.selection import TO_THE_END
 from sextant.wire.http.messages import Request, Response
+from sextant.wire.http.pages import text_page
 
 Check = Callable[[], Awaitable[None]]
 
@@ -62,8 +63,7 @@ def _page(checks: Mapping[str, Check]) -> Callable[[Request], Awaitable[Response
         failed, lines = await _run({name: check for name, check in checks.items() if name not in excluded})
         if not failed:
             lines = [*(lines if "verbose" in query else []), "ok"]
-        headers = [("Content-Type", "text/plain; charset=utf-8"), ("X-Content-Type-Options", "nosniff")]
-        return Response(503 if failed else 200, headers, "".join(f"{text}\n" for text in lines).encode())
+        return text_page(503 if failed else 200, "".join(f"{text}\n" for text in lines))
 
     return page
 

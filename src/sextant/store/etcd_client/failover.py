@@ -6,7 +6,7 @@ writes their outcome. So every member is asked at once whether it knows a leader
 
 import asyncio
 
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.store.etcd_api.messages import SCHEMA
 from sextant.store.etcd_client.endpoints import Endpoint, Endpoints
 from sextant.store.etcd_client.errors import is_transient
@@ -53,7 +53,7 @@ class Failover:
 
     async def _find(self, search: asyncio.Event) -> None:
         try:
-            async with asyncio.timeout(SEARCH_SECONDS):
+            async with timeout(self._clock, SEARCH_SECONDS):
                 while not await self._ask_all():
                     await self._clock.sleep(PAUSE_SECONDS)
         except TimeoutError:

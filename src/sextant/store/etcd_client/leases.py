@@ -4,12 +4,13 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from types import TracebackType
 from typing import Self
 from weakref import WeakValueDictionary
 
 from sextant.foundation.backoff import Backoff
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
 from sextant.store.engine import LeaseStatus, StoreError
 from sextant.store.errors import Code, Reason, RefusedError
@@ -58,10 +59,12 @@ class KeepAlives:
             self._spawn(self._run(), name="etcd keep-alive")
         patience = self._calls.patience
         try:
-            async with asyncio.timeout(patience.total_seconds):
+            async with timeout(self._calls.clock, patience.total_seconds):
                 while not future.done():
                     call = self._call
-                    await asyncio.wait([future], timeout=attempt_seconds or patience.attempt_seconds)
+                    with suppress(TimeoutError):
+                        async with timeout(self._calls.clock, attempt_seconds or patience.attempt_seconds):
+                            await asyncio.wait([future])
                     if not future.done() and call is not None and call is self._call:
                         call.cancel()
         except TimeoutError:
@@ -126,7 +129,7 @@ class KeepAlives:
                 await call.send(_REQUEST.encode({"ID": self._unsent.popleft()}))
             self._has_mail.clear()
             try:
-                async with asyncio.timeout(IDLE_SECONDS):
+                async with timeout(self._calls.clock, IDLE_SECONDS):
                     await self._has_mail.wait()
             except TimeoutError:
                 await call.end()
@@ -212,7 +215,7 @@ class Lease:
     async def _revoke(self) -> None:
         """End the lease now. Where no member can be asked it ends by itself, as nobody renews it any more."""
         try:
-            async with asyncio.timeout(max(self._ends_at - self._clock.monotonic(), 0)):
+            async with timeout(self._clock, max(self._ends_at - self._clock.monotonic(), 0)):
                 await self._granter.lease_revoke(self.id)
         except (StoreError, TimeoutError) as error:
             if not _is_gone(error):
@@ -222,7 +225,7 @@ class Lease:
         """Renew until the lease is gone, or could have run out without anybody having told."""
         try:
             while (left := self._ends_at - self._clock.monotonic()) > 0:
-                async with asyncio.timeout(left):
+                async with timeout(self._clock, left):
                     await self._clock.sleep(self._ttl / 3)
                     asked_at = self._clock.monotonic()
                     await self._ask()

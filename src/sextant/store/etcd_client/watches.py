@@ -19,6 +19,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from sextant.foundation.backoff import Backoff
+from sextant.foundation.clock import timeout
 from sextant.store.engine import CompactedError, Event, StoreError, WatchBatch, WatchClosedError, WatchRequest
 from sextant.store.errors import Code, CodedError, Reason
 from sextant.store.etcd_api import convert
@@ -377,7 +378,7 @@ class WatchSession:
                 await call.send(_REQUEST.encode(self._outbox.popleft()))
             self._has_mail.clear()
             try:
-                async with asyncio.timeout(PROGRESS_SECONDS):
+                async with timeout(self._calls.clock, PROGRESS_SECONDS):
                     await self._has_mail.wait()
             except TimeoutError:
                 if not self._tells_early:

@@ -1,11 +1,10 @@
 """Calls to one of several servers of the same services."""
 
-import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Sequence
 from dataclasses import dataclass, replace
 from types import TracebackType
 
-from sextant.foundation.clock import Clock, SystemClock
+from sextant.foundation.clock import Clock, SystemClock, timeout
 from sextant.wire.grpc import framing
 from sextant.wire.grpc.client_calls import ClientCall, UnaryClientCall
 from sextant.wire.grpc.framing import MESSAGE_BYTES, GrpcError, Metadata, Pairs, Status
@@ -187,7 +186,7 @@ class GrpcChannel:
     async def _connect(self, deadline: float | None, *, wait_for_ready: bool) -> H2ClientConnection:
         left = None if deadline is None else deadline - self._clock.monotonic()
         try:
-            async with asyncio.timeout(left):
+            async with timeout(self._clock, left):
                 while True:
                     try:
                         return await self._any_connection()

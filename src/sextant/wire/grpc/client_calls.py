@@ -4,6 +4,7 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable
 
+from sextant.foundation.clock import Timer, call_later
 from sextant.wire.grpc import framing
 from sextant.wire.grpc.compression import is_known
 from sextant.wire.grpc.framing import MESSAGE_OVERHEAD, GrpcError, MessageReader, Metadata, Status
@@ -129,7 +130,7 @@ class UnaryClientCall(_Call):
         """
         timer = None
         if seconds is not None:
-            timer = self._connection.loop.call_later(max(seconds, 0), self._on_deadline)
+            timer = call_later(self._connection.clock, seconds, self._on_deadline)
         try:
             await self._ended
         except asyncio.CancelledError:
@@ -174,7 +175,7 @@ class ClientCall(_Call):
         self._owed = 0
         self._wake: asyncio.Future[None] | None = None
         self._writable: asyncio.Future[None] | None = None
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: Timer | None = None
 
     def __aiter__(self) -> AsyncIterator[bytes]:
         return self
@@ -246,7 +247,7 @@ class ClientCall(_Call):
         self._close(GrpcError(Status.CANCELLED, "cancelled by the caller"))
 
     def set_deadline(self, seconds: float) -> None:
-        self._timer = self._connection.loop.call_later(max(seconds, 0), self._on_deadline)
+        self._timer = call_later(self._connection.clock, seconds, self._on_deadline)
 
     # sink
 

@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, Timer, call_later
 
 RESOLUTION: Final = 0.005
 """How late a deadline may act, in seconds."""
@@ -21,11 +21,11 @@ class Deadlines:
     """Calls back once per entry, unless it is removed before. Adding and removing costs a dictionary operation."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, clock: Clock) -> None:
-        self._loop = loop
+        del loop  # timers are set on the running one
         self._clock = clock
         self._slots: dict[int, dict[Callback, None]] = {}
         self._order: list[int] = []
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: Timer | None = None
         self._armed: float = math.inf
 
     def add(self, when: float, callback: Callback) -> int:
@@ -58,7 +58,7 @@ class Deadlines:
         if self._timer is not None:
             self._timer.cancel()
         self._armed = float(slot)
-        self._timer = self._loop.call_later(max(slot * RESOLUTION - self._clock.monotonic(), 0), self._fire)
+        self._timer = call_later(self._clock, slot * RESOLUTION - self._clock.monotonic(), self._fire)
 
     def _fire(self) -> None:
         self._timer, self._armed = None, math.inf

@@ -1,10 +1,9 @@
 """The HTTP client: ``messages.Transport`` over TCP, TLS and unix sockets."""
 
-import asyncio
 from collections.abc import Awaitable, Iterable
 from typing import Literal
 
-from sextant.foundation.clock import Clock, SystemClock
+from sextant.foundation.clock import Clock, SystemClock, timeout
 from sextant.wire.http import heads
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
 from sextant.wire.http.h1 import ResponseHead
@@ -59,10 +58,11 @@ class HttpClient:
         self._headers = list(headers)
         self._host = host or self._origin.authority
         self._read_idle = read_idle_seconds
-        self._pool = Pool(self._origin, tls, self._limits, clock or SystemClock())
+        self._clock = clock or SystemClock()
+        self._pool = Pool(self._origin, tls, self._limits, self._clock)
         self._h2: H2Requests | None = None
         if http2 is True or (http2 == "auto" and self._origin.is_tls):
-            pool = H2Pool(self._origin, tls, self._limits, clock or SystemClock(), may_be_http1=http2 == "auto")
+            pool = H2Pool(self._origin, tls, self._limits, self._clock, may_be_http1=http2 == "auto")
             self._h2 = H2Requests(pool, self._limits)
 
     async def request(
@@ -74,7 +74,7 @@ class HttpClient:
         body: bytes = b"",
         timeout_seconds: float | None = None,
     ) -> ClientResponse:
-        async with asyncio.timeout(timeout_seconds):
+        async with timeout(self._clock, timeout_seconds):
             reply = await self._exchange(method, target, headers, body)
             try:
                 content = await self._collect(reply)
@@ -92,9 +92,9 @@ class HttpClient:
         timeout_seconds: float | None = None,
         read_idle_seconds: float | None = None,
     ) -> ClientStream:
-        async with asyncio.timeout(timeout_seconds):
+        async with timeout(self._clock, timeout_seconds):
             reply = await self._exchange(method, target, headers, body)
-        return _Stream(reply, read_idle_seconds or self._read_idle)
+        return _Stream(reply, read_idle_seconds or self._read_idle, self._clock)
 
     async def websocket(self, target: str, *, subprotocols: Iterable[str] = (), headers: Pairs = ()) -> WebSocket:
         def upgrade(method: str, fields: Pairs) -> Awaitable[tuple[Headers, RawStream]]:
@@ -110,7 +110,7 @@ class HttpClient:
         connection = await self._pool.connect()
         raw: RawStream | None = None
         try:
-            async with asyncio.timeout(self._limits.connect_seconds):
+            async with timeout(self._clock, self._limits.connect_seconds):
                 connection.send(method, message, b"")
                 head = await connection.head()
                 if head.status == 101:
@@ -214,7 +214,8 @@ class _H1Reply:
 class _Stream:
     """A ``messages.ClientStream`` that holds its reply until it is read to the end or closed."""
 
-    def __init__(self, reply: "_H1Reply | H2ClientReply", read_idle_seconds: float | None) -> None:
+    def __init__(self, reply: "_H1Reply | H2ClientReply", read_idle_seconds: float | None, clock: Clock) -> None:
+        self._clock = clock
         self._reply: _H1Reply | H2ClientReply | None = reply
         self.status = reply.status
         self.headers = reply.headers
@@ -225,7 +226,7 @@ class _Stream:
         if reply is None:
             return b""
         try:
-            async with asyncio.timeout(self._read_idle) as deadline:
+            async with timeout(self._clock, self._read_idle) as deadline:
                 piece = await reply.piece()
         except BrokenConnectionError as error:
             await self.close()

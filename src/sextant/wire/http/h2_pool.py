@@ -4,7 +4,7 @@ import asyncio
 import ssl
 from dataclasses import replace
 
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.wire.http.client_connection import BrokenConnectionError
 from sextant.wire.http.h2.frames import ErrorCode
 from sextant.wire.http.h2_client import H2ClientConnection
@@ -115,7 +115,7 @@ class H2Pool:
 
     async def _connect(self) -> None:
         try:
-            async with asyncio.timeout(self._limits.connect_seconds):
+            async with timeout(self._clock, self._limits.connect_seconds):
                 connection = await dial(self._origin, self._context, self._tls, self._make)
                 if not connection.is_lost:
                     self._all.add(connection)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TypeVar, cast
 from urllib.parse import urlsplit
 
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.wire.http.client_connection import ClientConnection
 from sextant.wire.http.messages import TransportError
 from sextant.wire.http.sockets import peer_of
@@ -134,7 +134,7 @@ class Pool:
         """
         self._check_open()
         try:
-            async with asyncio.timeout(self._limits.connect_seconds):
+            async with timeout(self._clock, self._limits.connect_seconds):
                 connection = await self._open_connection()
         except TimeoutError as error:
             raise TransportError(f"connect to {self._origin}: timed out", sent=False) from error
