@@ -1,14 +1,16 @@
 """The edges of one API server put together: who asks, what they may do, what there is, and everything that is not a plain object."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from sextant.apiserver.admission.certificates import SignerPermission
+from sextant.apiserver.admission.config import AdmissionConfig
 from sextant.apiserver.admission.followed import follow
 from sextant.apiserver.admission.live import LiveObjects
 from sextant.apiserver.admission.matching import Matcher
+from sextant.apiserver.admission.rules import RulePlugin
 from sextant.apiserver.admission.versions import Versions
 from sextant.apiserver.authn.chain import RequestAuthenticator, TokenChain
 from sextant.apiserver.authn.impersonation import Impersonation
@@ -45,6 +47,7 @@ from sextant.apiserver.policies.validating import ValidatingPolicies
 from sextant.apiserver.proxy.kubelets import Kubelets
 from sextant.apiserver.request.served import ServedResources
 from sextant.apiserver.server import ApiServer
+from sextant.apiserver.subresources.connect import admit_connections
 from sextant.apiserver.subresources.pods import PodSubresources
 from sextant.apiserver.subresources.scale import Scales
 from sextant.apiserver.subresources.streams import Streams
@@ -68,6 +71,7 @@ class EdgesConfig:
     issuer: str = ISSUER
     allow_anonymous: bool = True
     authorization: bool = True
+    admission: AdmissionConfig = field(default_factory=AdmissionConfig)
 
 
 class Edges:
@@ -150,10 +154,11 @@ class Edges:
         routes.middlewares.append(Impersonation(server.chain.authorizer))
         Reviews(server.chain.authorizer, self.roles, tokens, accounts.audiences).install(routes)
         issuer = TokenIssuer(key, server.clock, config.issuer)
-        TokenRequests(objects, issuer, accounts.audiences).install(routes)
+        TokenRequests(objects, issuer, accounts.audiences, server.admission).install(routes)
         KeySet(config.issuer, accounts).install(routes)
         self._kubelets = Kubelets(objects, self._kubelet_tls(), server.clock)
         Streams(objects, self._kubelets, server.chain.authorizer).install(routes)
+        admit_connections(routes, server.admission)
         PodSubresources(server.registry, server.environment).install(routes)
 
     async def _add_admission(
@@ -170,10 +175,14 @@ class Edges:
         parameters = Parameters(server.registry, live)
         asking = Asking(configured, matcher, versions, parameters, server.chain.authorizer)
         webhooks = Webhooks(configured, matcher, versions, calls, server.chain.authorizer)
+        config = self.config.admission
+        for factory in config.rules:
+            admission.add(RulePlugin(factory, config.settings.get(factory.type, {}), live, server.clock))
         admission.add(MutatingPolicies(asking))
         admission.add(MutatingWebhooks(webhooks))
         admission.add(ValidatingPolicies(asking))
         admission.add(ValidatingWebhooks(webhooks))
+        admission.plugins = [plugin for plugin in admission.plugins if plugin.name not in config.disabled]
 
     def _add_documents(self, server: ApiServer, custom: CustomResources) -> None:
         served = ServedResources(server.registry, server.routes)

@@ -8,12 +8,14 @@ from typing import Any
 
 import click
 
+from sextant.apiserver.admission.config import AdmissionConfig, installed_rules, read_admission_settings
 from sextant.apiserver.edges import EdgesConfig
 from sextant.apiserver.factory import ServerConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServerConfig
 from sextant.cli.cluster import GATEWAY, ClusterSettings
 from sextant.cli.identity import ensure_identity
+from sextant.cli.installed import installed
 from sextant.cli.layout import Layout
 from sextant.cli.serve import Stage
 from sextant.client.endpoint import RemoteEndpoint
@@ -37,8 +39,15 @@ def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, stor
     advertise = (GATEWAY, settings.port) if settings.node else None
     return {
         "store": cluster_at(store) if store else StoreConfig(layout.store),
-        "apiserver": ServerConfig(ApiServerConfig(listeners), EdgesConfig(pki, advertise)),
+        "apiserver": ServerConfig(ApiServerConfig(listeners), _edges(layout, pki, advertise)),
     }
+
+
+def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -> EdgesConfig:
+    """Take in the configuration files of kube-apiserver that lie in the data directory."""
+    admission = layout.root / "admission.yaml"
+    settings = read_admission_settings(admission) if admission.exists() else {}
+    return EdgesConfig(pki, advertise, admission=AdmissionConfig(installed_rules(installed()), settings))
 
 
 def worker_configs(root_ca: str, signer: ClusterPKI | None = None) -> dict[str, Any]:

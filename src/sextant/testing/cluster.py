@@ -7,12 +7,15 @@ Upstream counterpart: envtest, and kwok for the fake node.
 
 import shutil
 import tempfile
+from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
+from sextant.apimachinery.admission import AdmissionRule
+from sextant.apiserver.admission.config import AdmissionConfig, installed_rules
 from sextant.apiserver.edges import EdgesConfig
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
@@ -22,9 +25,11 @@ from sextant.client.kubeconfig import single_user, write
 from sextant.client.rest import RestClient
 from sextant.controllers.context import ControllersConfig
 from sextant.controllers.factory import manager_on
+from sextant.distribution import BUILTIN_FACTORIES
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Component
 from sextant.foundation.lifecycle import running
+from sextant.foundation.registry import Factory, Registry
 from sextant.node.agent import NodeAgent, NodeConfig
 from sextant.node.net.network import NodeNetworkConfig
 from sextant.scheduler.server import Scheduler
@@ -48,6 +53,9 @@ class ClusterOptions:
     fake_node: bool = False
     listen: bool = False
     node_name: str = "node-1"
+    admission_rules: Sequence[Factory[Any, AdmissionRule]] = field(default=(), kw_only=True)
+    """Rules to run besides the installed ones."""
+    admission_settings: Mapping[str, JSONObject] = field(default_factory=dict, kw_only=True)
 
 
 class Cluster:
@@ -101,11 +109,17 @@ class Cluster:
         pki = ClusterPKI(self._directory / "pki", self._clock)
         engine = local_engine(self._directory / "store", self._clock)
         core = ApiServerConfig([_listener(pki)] if self.options.listen else [])
-        self._api = CompleteApiServer(ServerConfig(core, EdgesConfig(pki)), engine)
+        self._api = CompleteApiServer(ServerConfig(core, EdgesConfig(pki, admission=self._admission())), engine)
         await self._run({"store": engine, "apiserver": self._api}, {"apiserver": ("store",)})
         if self.options.listen:
             self._write_kubeconfig(pki)
         await self._run(self._workers(pki), {})
+
+    def _admission(self) -> AdmissionConfig:
+        registry = Registry(BUILTIN_FACTORIES)
+        registry.load_entry_points()
+        rules = {rule.type: rule for rule in (*installed_rules(registry), *self.options.admission_rules)}
+        return AdmissionConfig(list(rules.values()), self.options.admission_settings)
 
     def _workers(self, pki: ClusterPKI) -> dict[str, Component]:
         workers: dict[str, Component] = {}

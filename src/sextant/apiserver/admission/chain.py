@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
+from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.context import RequestContext
@@ -11,6 +12,14 @@ from sextant.apiserver.request.user import UserInfo
 from sextant.foundation.jsonio import JSONObject
 
 CREATE, UPDATE, DELETE, CONNECT = "CREATE", "UPDATE", "DELETE", "CONNECT"
+_SERVERS_OWN = (
+    "uid",
+    "creationTimestamp",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+    "resourceVersion",
+    "generation",
+)
 
 
 @dataclass(slots=True)
@@ -35,6 +44,36 @@ class AdmissionRequest:
     wants_repetition: bool = False
     is_repeated: bool = False
     memory: dict[str, Any] = field(default_factory=dict)
+    audit_annotations: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def subject(self) -> JSONObject:
+        """The object that is written or deleted; at a subresource it may be of another kind, such as Scale."""
+        return self.new if self.new is not None else self.old or {}
+
+    def put(self, changed: JSONObject) -> None:
+        """Take a third party's version of the new object.
+
+        Raises:
+            StatusError: 400, it is another object than the one that was authorized.
+
+        """
+        assert self.new is not None
+        if not isinstance(changed.get("metadata", {}), dict) or self._identity(changed) != self._identity(self.new):
+            raise status.bad_request("admission may not change the kind, the namespace or the name of the object")
+        if "metadata" in self.new:
+            before, after = self.new["metadata"], changed.setdefault("metadata", {})
+            for key in _SERVERS_OWN:
+                if key in before:
+                    after[key] = before[key]
+                else:
+                    after.pop(key, None)
+        self.new.clear()
+        self.new.update(changed)
+
+    def _identity(self, obj: JSONObject) -> tuple[Any, ...]:
+        name = "" if self.operation == CREATE and not self.subresource else meta.name(obj)
+        return obj.get("apiVersion"), obj.get("kind"), meta.namespace(obj), name
 
     @property
     def group_resource(self) -> GroupResource:
@@ -79,14 +118,15 @@ class PassivePlugin:
 
 
 class AdmissionChain:
-    """Runs plug-ins in order. The last one stays last: it charges quotas, and nothing is charged for what another refuses."""
+    """Runs plug-ins in order. Quota comes last, whenever others are added: nothing is charged for what another refuses."""
 
     def __init__(self, plugins: Sequence[AdmissionPlugin]) -> None:
         self.plugins: list[AdmissionPlugin] = list(plugins)
 
     def add(self, plugin: AdmissionPlugin) -> None:
-        """Ask one more plug-in, after the others but before the last."""
-        self.plugins.insert(max(len(self.plugins) - 1, 0), plugin)
+        """Ask one more plug-in, after the others but before the quota."""
+        self.plugins.append(plugin)
+        self.plugins.sort(key=lambda one: one.name == "ResourceQuota")
 
     async def mutate(self, request: AdmissionRequest) -> None:
         for plugin in self.plugins:
@@ -148,7 +188,17 @@ class RequestHooks:
         await self._chain.mutate(self._request(new, old))
 
     async def validate(self, new: JSONObject | None, old: JSONObject | None) -> None:
-        await self._chain.validate(self._request(new, old))
+        request = self._request(new, old)
+        if new is None:  # a deletion has nothing to change, but the mutating plug-ins may refuse it
+            await self._chain.mutate(request)
+        await self._chain.validate(request)
+
+    async def admit(self, operation: str, new: JSONObject, old: JSONObject | None = None) -> None:
+        """Run both phases on what is not stored itself: a Binding, an Eviction, a Scale, the options of a connection."""
+        request = self._request(new, old)
+        request.operation = operation
+        await self._chain.mutate(request)
+        await self._chain.validate(request)
 
     def _request(self, new: JSONObject | None, old: JSONObject | None) -> AdmissionRequest:
         operation = UPDATE if new is not None else DELETE
@@ -158,7 +208,7 @@ class RequestHooks:
         return AdmissionRequest(
             registered=self._registered,
             operation=operation,
-            namespace=self._ctx.info.namespace,
+            namespace=self._ctx.info.namespace or meta.namespace(subject),
             name=self._name or subject.get("metadata", {}).get("name", ""),
             subresource=self._subresource,
             user=self._ctx.user,
@@ -167,4 +217,5 @@ class RequestHooks:
             old=old,
             warn=self._ctx.warn,
             options=self._options,
+            audit_annotations=self._ctx.audit_annotations,
         )

@@ -8,7 +8,8 @@ from typing import Any, Final
 from sextant.apimachinery.cel import Budget, EvaluationError, Program, compile_expression
 from sextant.apimachinery.cel.library import authorization
 from sextant.apimachinery.cel.types import BOOL, DYN, STRING, Type, list_of, map_of, object_of
-from sextant.apiserver.admission.chain import CREATE, DELETE, AdmissionRequest
+from sextant.apimachinery.gvk import parse_api_version
+from sextant.apiserver.admission.chain import CONNECT, CREATE, DELETE, AdmissionRequest
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.authorization import Attributes, Authorizer, Decision
 from sextant.apiserver.request.user import UserInfo
@@ -90,8 +91,11 @@ class Conditions:
         return True
 
 
-def kind_of(registered: RegisteredResource) -> JSONObject:
+def kind_of(registered: RegisteredResource, subject: JSONObject) -> JSONObject:
     resource = registered.resource
+    if subject.get("kind", resource.kind) != resource.kind:
+        group, version = parse_api_version(subject["apiVersion"])
+        return {"group": group, "version": version, "kind": subject["kind"]}
     return {"group": resource.group, "version": resource.version, "kind": resource.kind}
 
 
@@ -108,16 +112,16 @@ def request_document(request: AdmissionRequest, seen: RegisteredResource) -> JSO
         info["extra"] = {key: list(values) for key, values in user.extra.items()}
     is_namespace = request.registered.key == ("", "v1", "namespaces")
     document = {
-        "kind": kind_of(seen),
+        "kind": kind_of(seen, request.subject),
         "resource": resource_of(seen),
-        "requestKind": kind_of(request.registered),
+        "requestKind": kind_of(request.registered, request.subject),
         "requestResource": resource_of(request.registered),
         "name": request.name,
         "namespace": request.name if is_namespace else request.namespace,
         "operation": request.operation,
         "userInfo": {key: value for key, value in info.items() if value},
         "dryRun": request.dry_run,
-        "options": _options(request),
+        "options": None if request.operation == CONNECT else _options(request),
     }
     if request.subresource:
         document |= {"subResource": request.subresource, "requestSubResource": request.subresource}

@@ -17,7 +17,7 @@ class NamespaceLifecycle(PassivePlugin):
 
     async def mutate(self, request: AdmissionRequest) -> None:
         """Refuse early, before other plug-ins look into the namespace."""
-        if request.operation == CREATE and request.namespace and not request.concerns("", "namespaces"):
+        if request.operation == CREATE and request.namespace and not request.subresource:
             await self._check(request)
 
     async def validate(self, request: AdmissionRequest) -> None:

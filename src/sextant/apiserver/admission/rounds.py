@@ -30,4 +30,4 @@ class Rounds:
         request.wants_repetition = True
 
     def end(self, request: AdmissionRequest) -> None:
-        self._last = None if request.new is None else copy(request.new)
+        self._last = None if request.new is None or not self.asked else copy(request.new)

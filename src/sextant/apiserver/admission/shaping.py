@@ -3,9 +3,8 @@
 from sextant.apimachinery import status
 from sextant.apiserver.admission.chain import AdmissionRequest
 from sextant.apiserver.admission.versions import Versions
-from sextant.apiserver.handlers.write import fill_defaults
 from sextant.apiserver.objects.resources import RegisteredResource
-from sextant.apiserver.request.body import clean
+from sextant.apiserver.request.body import clean, fill_defaults
 from sextant.foundation.jsonio import JSONObject
 
 
@@ -16,6 +15,8 @@ def shaped(obj: JSONObject, registered: RegisteredResource) -> JSONObject:
         StatusError: 500, a value has the wrong type.
 
     """
+    if obj.get("kind") != registered.resource.kind:
+        return obj
     _, errors = clean(obj, registered)
     if errors:
         raise status.internal(errors[0].message)
@@ -29,6 +30,4 @@ async def replaced(
     """Put ``new``, which has the version ``registered``, in the place of the object that is written."""
     found = await versions.convert(new, registered, request.registered)
     assert found is not None
-    assert request.new is not None
-    request.new.clear()
-    request.new.update(found)
+    request.put(found)

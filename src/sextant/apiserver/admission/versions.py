@@ -24,7 +24,7 @@ class Versions:
         self, obj: JSONObject | None, source: RegisteredResource, target: RegisteredResource
     ) -> JSONObject | None:
         """Return the object as ``target`` shows it; the same object where that is its version."""
-        if obj is None or source is target:
+        if obj is None or source is target or obj.get("kind") != source.resource.kind:
             return obj
         value = await source.store.view.dump(obj, source.store.kind.storage_version)
         converted = await target.store.view.load(Stored(b"", 0, value))

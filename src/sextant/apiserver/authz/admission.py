@@ -41,6 +41,9 @@ class NodeRestriction(PassivePlugin):
         resource = request.group_resource
         if (resource.group, resource.resource) == ("", "nodes"):
             _check_node(request, node)
+        elif request.concerns("", "pods", subresource="eviction"):
+            if self._index.node_of_pod(request.namespace, request.name) != node:
+                raise _refused(request, f"node {node} can only evict pods with spec.nodeName set to itself")
         elif (resource.group, resource.resource) == ("", "pods"):
             _check_pod(request, node)
         elif (resource.group, resource.resource) == ("coordination.k8s.io", "leases"):

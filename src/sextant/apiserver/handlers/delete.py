@@ -1,7 +1,5 @@
 """DELETE of one object and of a collection."""
 
-from dataclasses import replace
-
 import orjson
 
 from sextant.apimachinery import meta, status
@@ -54,8 +52,7 @@ async def delete_collection(ctx: RequestContext, registered: RegisteredResource,
     for item in listed.items:
         await turns.next()
         found = orjson.loads(item.json(registered.api_version))
-        hooks = environment.admission.hooks(ctx, registered, dry_run=options.dry_run, name=meta.name(found))
-        written = await _delete_one(registered, found, replace(options, admission=hooks))
+        written = await _delete_one(registered, found, options)
         if written is not None:
             deleted.append(written.object)
     return await transformed_list(ctx, registered, deleted, listed.metadata(), accepted)

@@ -88,10 +88,13 @@ def write_options(
     if errors:
         raise status.invalid(GroupKind("meta.k8s.io", kind), "", errors)
     dry_run = is_dry_run(ctx, kind)
+    told: JSONObject = {name: ctx.param(name) for name in ("fieldManager", "fieldValidation") if ctx.param(name)}
+    if dry_run:
+        told["dryRun"] = ["All"]
     return WriteOptions(
         dry_run=dry_run,
         field_manager=manager_of(ctx),
-        admission=environment.admission.hooks(ctx, registered, dry_run=dry_run),
+        admission=environment.admission.hooks(ctx, registered, dry_run=dry_run, options=told),
         warn=ctx.warn,
     )
 

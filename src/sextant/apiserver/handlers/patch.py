@@ -19,11 +19,11 @@ from sextant.apimachinery.typed import TypedError
 from sextant.apiserver.handlers import patch_errors
 from sextant.apiserver.handlers.options import Environment, write_options
 from sextant.apiserver.handlers.read import transformed
-from sextant.apiserver.handlers.write import check_name, fill_defaults
+from sextant.apiserver.handlers.write import check_name
 from sextant.apiserver.objects.contract import Transform
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
-from sextant.apiserver.request.body import clean, complain, content_type, expect_kind, parse, read_body
+from sextant.apiserver.request.body import clean, complain, content_type, expect_kind, fill_defaults, parse, read_body
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.negotiation import form_of
 from sextant.apiserver.request.path import is_true

@@ -6,7 +6,7 @@ from sextant.apiserver.handlers.read import transformed
 from sextant.apiserver.objects.metadata import check_namespace
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
-from sextant.apiserver.request.body import read_resource
+from sextant.apiserver.request.body import fill_defaults, read_resource
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.negotiation import form_of
 from sextant.foundation.jsonio import JSONObject
@@ -46,14 +46,6 @@ async def update(ctx: RequestContext, registered: RegisteredResource, environmen
         options=options,
     )
     return transformed(ctx, registered, written.object, accepted, 201 if written.created else 200)
-
-
-def fill_defaults(obj: JSONObject, registered: RegisteredResource) -> None:
-    """Set defaults in place: those of code, and those of a custom resource's schema."""
-    registered.defaults(obj)
-    schema = None if registered.typed else registered.schema()
-    if schema is not None:
-        schema.default(obj)
 
 
 def check_name(obj: JSONObject, name: str) -> None:

@@ -124,6 +124,14 @@ def clean(obj: JSONObject, registered: RegisteredResource) -> tuple[list[str], l
         raise status.bad_request(str(exc)) from exc
 
 
+def fill_defaults(obj: JSONObject, registered: RegisteredResource) -> None:
+    """Set defaults in place: those of code, and those of a custom resource's schema."""
+    registered.defaults(obj)
+    schema = None if registered.typed else registered.schema()
+    if schema is not None:
+        schema.default(obj)
+
+
 def _clean_custom(obj: JSONObject, schema: Schema) -> tuple[list[str], list[DecodeError]]:
     metadata = schema.properties.get("metadata")
     errors: list[DecodeError] = []

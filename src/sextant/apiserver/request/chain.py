@@ -17,7 +17,7 @@ from sextant.apiserver.request.context import ApiHandler, RequestContext
 from sextant.apiserver.request.negotiation import compress, status_reply
 from sextant.apiserver.request.path import RequestInfo, resolve
 from sextant.apiserver.request.user import ANONYMOUS, Authenticator, UserInfo
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.store.engine import StoreError
 from sextant.wire.http.messages import BodyReadError, Reply, Request, Response
 
@@ -99,7 +99,7 @@ class HandlerChain:
         if long:
             return await self._authenticated(ctx)
         try:
-            async with asyncio.timeout(REQUEST_TIMEOUT_SECONDS):
+            async with timeout(self._clock, REQUEST_TIMEOUT_SECONDS):
                 return await self._authenticated(ctx)
         except TimeoutError as exc:
             raise status.timeout("request did not complete within the allotted timeout") from exc

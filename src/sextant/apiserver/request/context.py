@@ -26,6 +26,8 @@ class RequestContext:
     clock: Clock
     warnings: list[str] = field(default_factory=list)
 
+    audit_annotations: dict[str, str] = field(default_factory=dict)
+
     def param(self, name: str, default: str = "") -> str:
         """The first value of a query parameter."""
         values = self.query.get(name)

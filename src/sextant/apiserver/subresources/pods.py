@@ -16,6 +16,7 @@ from sextant.apimachinery.status import (
     success,
     too_many_requests,
 )
+from sextant.apiserver.admission.chain import CREATE
 from sextant.apiserver.handlers.options import Environment, is_dry_run
 from sextant.apiserver.objects.contract import DeleteOptions, WriteOptions
 from sextant.apiserver.objects.deletion import check_preconditions
@@ -63,9 +64,13 @@ class PodSubresources:
         return await self._bind(context, context.info.name, binding)
 
     async def _bind(self, context: RequestContext, name: str, binding: JSONObject) -> Reply:
-        _check_binding(binding)
         registered = self._pods
         dry_run = is_dry_run(context, "CreateOptions")
+        hooks = self._environment.admission.hooks(
+            context, registered, dry_run=dry_run, name=name, subresource="binding"
+        )
+        await hooks.admit(CREATE, binding)
+        _check_binding(binding)
 
         async def transform(pod: JSONObject | None) -> JSONObject:
             assert pod is not None
@@ -82,6 +87,7 @@ class PodSubresources:
         preconditions = options.get("preconditions") or {}
         dry_run = is_dry_run(context, "CreateOptions") or bool(options.get("dryRun"))
         namespace, name = context.info.namespace, context.info.name
+        await self._environment.admission.hooks(context, registered, dry_run=dry_run).admit(CREATE, eviction)
         pod = await registered.store.get(namespace, name)
         if not _goes_anyway(pod):
             await self._consume_budget(context, pod, dry_run=dry_run)
@@ -91,7 +97,6 @@ class PodSubresources:
             uid=preconditions.get("uid") or meta.uid(pod),
             resource_version=preconditions.get("resourceVersion"),
             dry_run=dry_run,
-            admission=self._environment.admission.hooks(context, registered, dry_run=dry_run),
         )
         if not dry_run:
             deletion = await self._mark_disrupted(context, registered, deletion)

@@ -18,10 +18,11 @@ from sextant.apimachinery.labels import SelectorError, selector_from_label_selec
 from sextant.apimachinery.schema import Schema, compile_schema
 from sextant.apimachinery.status import StatusError, method_not_supported, page_not_found
 from sextant.apimachinery.status import invalid as invalid_status
+from sextant.apiserver.admission.chain import UPDATE
 from sextant.apiserver.handlers import patch, write
 from sextant.apiserver.handlers.options import Environment
 from sextant.apiserver.handlers.read import transformed
-from sextant.apiserver.objects.contract import Transform, WriteOptions, Written
+from sextant.apiserver.objects.contract import ADMIT_NOTHING, Transform, WriteOptions, Written
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.objects.verbs import GenericStore
 from sextant.apiserver.request.context import RequestContext
@@ -112,19 +113,21 @@ class ScaleStore:
         allow_create: bool = False,  # noqa: ARG002 - a scale never creates its parent
         options: WriteOptions,
     ) -> Written:
+        hooks = self._environment.admission.hooks(self._context, self._parent, dry_run=options.dry_run)
+
         async def scaled(parent: JSONObject | None) -> JSONObject:
             assert parent is not None
             wanted = await transform(scale_of(parent, self._paths))
+            await hooks.admit(UPDATE, wanted, scale_of(parent, self._paths))
             return apply_scale(parent, wanted, self._paths)
 
         manager = options.field_manager or self._context.param("fieldManager")
-        hooks = self._environment.admission.hooks(self._context, self._parent, dry_run=options.dry_run)
         written = await self._parent.store.update(
             namespace,
             name,
             scaled,
             subresource="scale",
-            options=replace(options, admission=hooks, field_manager=manager),
+            options=replace(options, admission=ADMIT_NOTHING, field_manager=manager),
         )
         return Written(scale_of(written.object, self._paths), gone=written.gone)
 

@@ -5,6 +5,7 @@ from sextant.apimachinery.field import FieldError, Path, not_supported, required
 from sextant.apimachinery.field import invalid as invalid_value
 from sextant.apimachinery.gvk import GroupKind, GroupResource
 from sextant.apimachinery.status import bad_request, conflict, forbidden, invalid, method_not_supported, not_found
+from sextant.apiserver.admission.chain import CREATE, AdmissionChain
 from sextant.apiserver.authn.serviceaccount import Reference, TokenIssuer, TokenOrder
 from sextant.apiserver.authz.node import node_name
 from sextant.apiserver.handlers.options import is_dry_run
@@ -27,7 +28,14 @@ _PLURALS = {"Pod": "pods", "Secret": "secrets", "Node": "nodes"}
 class TokenRequests:
     """Issues tokens."""
 
-    def __init__(self, objects: ObjectLookup, issuer: TokenIssuer, audiences: tuple[str, ...]) -> None:
+    def __init__(
+        self,
+        objects: ObjectLookup,
+        issuer: TokenIssuer,
+        audiences: tuple[str, ...],
+        admission: AdmissionChain | None = None,
+    ) -> None:
+        self._admission = admission or AdmissionChain(())
         self._objects = objects
         self._issuer = issuer
         self._audiences = audiences
@@ -39,6 +47,8 @@ class TokenRequests:
         if context.info.verb != "create":
             raise method_not_supported(GroupResource("", "serviceaccounts/token"), context.info.verb)
         asked = await read_object(context, f"{GROUP}/v1", "TokenRequest")
+        dry_run = is_dry_run(context, "CreateOptions")
+        await self._admission.hooks(context, registered, dry_run=dry_run).admit(CREATE, asked)
         spec = asked.setdefault("spec", {})
         spec.setdefault("audiences", list(self._audiences))
         spec["audiences"] = spec["audiences"] or list(self._audiences)
@@ -53,7 +63,7 @@ class TokenRequests:
             int(spec["expirationSeconds"]),
             **await self._bound(context, spec.get("boundObjectRef"), name),
         )
-        token = "" if is_dry_run(context, "CreateOptions") else self._issuer.issue(order)
+        token = "" if dry_run else self._issuer.issue(order)
         expires = meta.rfc3339(context.clock.now() + order.lifetime_seconds)
         asked["metadata"] = {
             "name": name,

@@ -11,7 +11,7 @@ from sextant.apimachinery import meta, status
 from sextant.apimachinery.cel import EvaluationError
 from sextant.apimachinery.patch import PatchError
 from sextant.apimachinery.patch import json as json_patch
-from sextant.apiserver.admission.chain import DELETE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
 from sextant.apiserver.admission.expressions import Conditions, request_document, variables_of
 from sextant.apiserver.admission.followed import Followed
 from sextant.apiserver.admission.matching import Matcher, is_exempt
@@ -96,6 +96,7 @@ class Webhooks:
             return []
         for text in answer.warnings:
             request.warn(text)
+        request.audit_annotations.update({f"{hook.name}/{key}": text for key, text in answer.annotations.items()})
         if not answer.is_allowed:
             raise review.denial(hook.name, answer.result)
         return answer.patch
@@ -132,7 +133,7 @@ class ValidatingWebhooks(PassivePlugin):
         self._webhooks = webhooks
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if is_exempt(request):
+        if not self._webhooks.configured["validatingwebhookconfigurations"].all() or is_exempt(request):
             return
         asked = []
         for hook in self._webhooks.of("validatingwebhookconfigurations"):
@@ -154,7 +155,7 @@ class MutatingWebhooks(PassivePlugin):
         self._webhooks = webhooks
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        if is_exempt(request):
+        if not self._webhooks.configured["mutatingwebhookconfigurations"].all() or is_exempt(request):
             return
         rounds = Rounds.of(self.name, request)
         for hook in self._webhooks.of("mutatingwebhookconfigurations"):
@@ -169,11 +170,6 @@ class MutatingWebhooks(PassivePlugin):
             if hook.settings.get("reinvocationPolicy") == "IfNeeded":
                 rounds.asked.add(key)
         rounds.end(request)
-
-    async def validate(self, request: AdmissionRequest) -> None:
-        """Deletions have nothing to change, but are asked about."""
-        if request.operation == DELETE:
-            await self.mutate(request)
 
     async def _apply(self, hook: Hook, request: AdmissionRequest, seen: Seen) -> bool:
         """Ask, and change the object as the answer says; return whether that made a difference."""

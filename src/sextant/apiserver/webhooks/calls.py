@@ -1,6 +1,5 @@
 """Calls of webhooks: a document is sent as their ``clientConfig`` says, and the answer read."""
 
-import asyncio
 import base64
 import binascii
 from collections import OrderedDict
@@ -10,7 +9,7 @@ from urllib.parse import urlsplit
 import orjson
 
 from sextant.apiserver.webhooks.services import Services, UnreachableServiceError, authority
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.client import HttpClient
@@ -44,7 +43,7 @@ class WebhookCalls:
         """
         shown = _shown_url(config, seconds)
         try:
-            async with asyncio.timeout(seconds):
+            async with timeout(self._clock, seconds):
                 status, body = await self._post(config, orjson.dumps(document), seconds)
         except TimeoutError:
             raise CallError(f'Post "{shown}": context deadline exceeded') from None

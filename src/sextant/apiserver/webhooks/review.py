@@ -1,10 +1,10 @@
 """AdmissionReview: what webhooks are asked, and what their answers may say."""
 
 import base64
-import binascii
 from dataclasses import dataclass
 from typing import Any, Final
 
+import msgspec
 import orjson
 
 from sextant.apimachinery import status
@@ -24,6 +24,24 @@ class Answer:
     patch: list[Any]
     warnings: tuple[str, ...]
     result: JSONObject
+    annotations: dict[str, str]
+
+
+class _Result(msgspec.Struct):
+    code: int | None = None
+    message: str | None = None
+    reason: str | None = None
+    details: JSONObject | None = None
+
+
+class _Response(msgspec.Struct, rename="camel"):
+    """The types that an answer's fields must have."""
+
+    allowed: bool | None = None
+    patch: str | None = None
+    status: _Result | None = None
+    warnings: list[str] | None = None
+    audit_annotations: dict[str, str] | None = None
 
 
 def ask(webhook: JSONObject, uid: str, request: JSONObject) -> JSONObject:
@@ -49,6 +67,10 @@ def read(review: JSONObject, asked: JSONObject, *, may_patch: bool) -> Answer:
     response = review.get("response")
     if not isinstance(response, dict):
         raise CallError("webhook response was absent")
+    try:
+        msgspec.convert(response, _Response)
+    except msgspec.ValidationError as error:
+        raise CallError(str(error)) from error
     if asked["apiVersion"] == f"{_GROUP}/v1":
         _check(review, response, asked, may_patch=may_patch)
     return Answer(
@@ -56,6 +78,7 @@ def read(review: JSONObject, asked: JSONObject, *, may_patch: bool) -> Answer:
         patch=_operations(response["patch"]) if may_patch and response.get("patch") else [],
         warnings=tuple(map(str, response.get("warnings") or ())),
         result=response.get("status") or {},
+        annotations=response.get("auditAnnotations") or {},
     )
 
 
@@ -82,7 +105,7 @@ def _check(review: JSONObject, response: JSONObject, asked: JSONObject, *, may_p
 def _operations(patch: Any) -> list[Any]:
     try:
         found = orjson.loads(base64.b64decode(patch, validate=True))
-    except (TypeError, binascii.Error, orjson.JSONDecodeError) as error:
+    except ValueError as error:
         raise CallError(f"received undecodable patch in webhook response: {error}") from error
     if not isinstance(found, list):
         raise CallError("received undecodable patch in webhook response: it is no list of operations")
@@ -94,7 +117,7 @@ def denial(name: str, result: JSONObject) -> StatusError:
     said = result.get("message") or result.get("reason")
     denied = f'admission webhook "{name}" denied the request'
     found = status.failure(
-        max(int(result.get("code") or 0), 400),
+        min(max(int(result.get("code") or 0), 400), 599),
         str(result.get("reason") or ""),
         f"{denied}: {said}" if said else f"{denied} without explanation",
     )

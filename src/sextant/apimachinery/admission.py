@@ -1,0 +1,94 @@
+"""Admission rules in Python: one decorated function is a plug-in of the API server."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, Generic, Protocol, TypeVar
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.registry import Deps, Factory
+
+KIND = "admission"
+
+Config = TypeVar("Config")
+
+
+class DeniedError(SextantError):
+    """Raised by a rule to refuse a request; the text reaches the sender."""
+
+
+class Objects(Protocol):
+    """The cluster's objects, from the API server's caches. A resource that is not served has none."""
+
+    async def find(self, group: str, plural: str, namespace: str, name: str) -> JSONObject | None: ...
+
+    async def list(self, group: str, plural: str, namespace: str = "", *, fresh: bool = False) -> list[JSONObject]:
+        """Return them sorted by name; with ``fresh``, including everything written before the call."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Review(Generic[Config]):
+    """What a rule is asked about. On DELETE, ``object`` is the object that goes.
+
+    A mutating rule changes ``object`` in place. ``state`` is the rule's own and lasts as long as the server.
+    """
+
+    operation: str
+    resource: str
+    namespace: str
+    name: str
+    object: JSONObject
+    old: JSONObject | None
+    user: str
+    groups: tuple[str, ...]
+    dry_run: bool
+    warn: Callable[[str], None]
+    config: Config
+    state: dict[str, Any]
+    objects: Objects
+    clock: Clock
+
+
+RuleFunction = Callable[[Review[Any]], Awaitable[None] | None]
+
+
+@dataclass(frozen=True, slots=True)
+class AdmissionRule:
+    """What a factory of the kind "admission" makes."""
+
+    function: RuleFunction
+    resources: tuple[str, ...]
+    operations: tuple[str, ...]
+    mutating: bool
+    timeout_seconds: float
+    config: Any
+
+
+def admission_rule(
+    *resources: str,
+    name: str = "",
+    operations: Sequence[str] = ("CREATE", "UPDATE"),
+    mutating: bool = False,
+    config: Callable[[], Any] = dict,
+    timeout_seconds: float = 10.0,
+) -> Callable[[RuleFunction], Factory[Any, AdmissionRule]]:
+    """Turn a function, plain or async, into the factory of a rule; ``name`` defaults to the function's.
+
+    ``resources`` are written ``pods``, ``deployments.apps``, ``pods/exec``, ``*`` or ``*/*``.
+    ``config`` is a dataclass or a ``msgspec.Struct`` whose fields all have defaults.
+    """
+    known = ("CREATE", "UPDATE", "DELETE", "CONNECT")
+    if not resources or not all(isinstance(one, str) for one in resources):
+        raise TypeError('name the resources of the rule: @admission_rule("pods")')
+    if not set(operations) <= set(known):
+        raise ValueError(f"unknown operations in {operations!r} (valid values: {known})")
+
+    def decorate(function: RuleFunction) -> Factory[Any, AdmissionRule]:
+        def create(settings: Any, _requires: Deps) -> AdmissionRule:
+            return AdmissionRule(function, resources, tuple(operations), mutating, timeout_seconds, settings)
+
+        return Factory(KIND, name or function.__name__, config, create)
+
+    return decorate

@@ -1,0 +1,51 @@
+"""Which admission plug-ins run, and their settings."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from sextant.apimachinery.admission import KIND, AdmissionRule
+from sextant.apiserver.configfiles import ConfigFile, read_config_file
+from sextant.foundation.config import read_mapping
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.registry import Factory, Registry
+
+
+@dataclass(frozen=True, slots=True)
+class AdmissionConfig:
+    """``rules`` run unless ``disabled``; ``enabled`` adds built-in plug-ins that are off by default. All by name."""
+
+    rules: Sequence[Factory[Any, AdmissionRule]] = ()
+    settings: Mapping[str, JSONObject] = field(default_factory=dict)
+    enabled: frozenset[str] = frozenset()
+    disabled: frozenset[str] = frozenset()
+
+
+def installed_rules(registry: Registry) -> list[Factory[Any, AdmissionRule]]:
+    return [registry.get(KIND, name) for name in registry.types(KIND)]
+
+
+class _Plugin(msgspec.Struct, forbid_unknown_fields=True):
+    name: str
+    path: str = ""
+    configuration: JSONObject | None = None
+
+
+class _File(ConfigFile):
+    plugins: list[_Plugin] = msgspec.field(default_factory=list)
+
+
+def read_admission_settings(file: Path) -> dict[str, JSONObject]:
+    """Return the settings of an AdmissionConfiguration by plug-in.
+
+    Raises:
+        ConfigError: the file, or one that it names, is wrong.
+
+    """
+    return {
+        one.name: one.configuration or (read_mapping(file.parent / one.path) if one.path else {})
+        for one in read_config_file(file, "AdmissionConfiguration", _File).plugins
+    }

@@ -1,0 +1,98 @@
+"""Runs the rules of other packages (apimachinery.admission) as plug-ins. A rule that fails refuses the request."""
+
+import inspect
+import logging
+from typing import Any
+
+import msgspec
+
+from sextant.apimachinery import status
+from sextant.apimachinery.admission import AdmissionRule, DeniedError, Review
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.admission.chain import AdmissionRequest
+from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.shaping import shaped
+from sextant.apiserver.configfiles import read_section
+from sextant.apiserver.persistence.encoded import copy
+from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.config import ConfigError, is_configuration
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.registry import Factory
+
+_log = logging.getLogger("sextant.apiserver.admission")
+
+
+class RulePlugin:
+    """One rule. It works on a copy, so a validating rule changes nothing."""
+
+    def __init__(
+        self, factory: Factory[Any, AdmissionRule], settings: JSONObject, live: LiveObjects, clock: Clock
+    ) -> None:
+        self.name = factory.type
+        self._rule = factory.create(_configured(factory, settings), {})
+        self._resources = [one.partition("/")[::2] for one in self._rule.resources]
+        self._live = live
+        self._clock = clock
+        self._state: dict[str, Any] = {}
+
+    async def mutate(self, request: AdmissionRequest) -> None:
+        if not self._rule.mutating or not self._matches(request):
+            return
+        changed = await self._ask(request)
+        if request.new is not None and changed != request.new:
+            request.put(shaped(changed, request.registered))
+            request.wants_repetition = True
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        if not self._rule.mutating and self._matches(request):
+            await self._ask(request)
+
+    def _matches(self, request: AdmissionRequest) -> bool:
+        return request.operation in self._rule.operations and any(
+            resource in ("*", request.registered.group_resource) and part in ("*", request.subresource)
+            for resource, part in self._resources
+        )
+
+    async def _ask(self, request: AdmissionRequest) -> JSONObject:
+        review = Review(
+            operation=request.operation,
+            resource=f"{request.registered.group_resource}/{request.subresource}".rstrip("/"),
+            namespace=request.namespace,
+            name=request.name,
+            object=copy(request.subject),
+            old=None if request.old is None else copy(request.old),
+            user=request.user.name,
+            groups=request.user.groups,
+            dry_run=request.dry_run,
+            warn=request.warn,
+            config=self._rule.config,
+            state=self._state,
+            objects=self._live,
+            clock=self._clock,
+        )
+        try:
+            pending = self._rule.function(review)
+            if inspect.isawaitable(pending):
+                async with timeout(self._clock, self._rule.timeout_seconds):
+                    await pending
+        except DeniedError as error:
+            text = f'admission rule "{self.name}" denied the request: {error}'
+            raise status.forbidden(request.group_resource, request.name, text) from error
+        except StatusError:
+            raise
+        except Exception as error:
+            _log.exception("admission rule %s failed", self.name)
+            raise status.internal(f'admission rule "{self.name}" failed: {type(error).__name__}') from error
+        return review.object
+
+
+def _configured(factory: Factory[Any, AdmissionRule], settings: JSONObject) -> Any:
+    default, place = factory.default_config(), f"configuration of admission rule {factory.type!r}"
+    if not settings:
+        return default
+    if not is_configuration(type(default)):
+        return {**default, **settings}
+    known = msgspec.to_builtins(default)
+    if unknown := sorted(settings.keys() - known.keys()):
+        raise ConfigError(f"{place}: unknown keys {unknown} (valid values: {sorted(known)})")
+    return read_section(known | settings, type(default), place)

@@ -1,0 +1,53 @@
+"""Admission of connections: exec, attach, port forwarding and proxies are the operation CONNECT."""
+
+from functools import partial
+
+from sextant.apimachinery import status
+from sextant.apiserver.admission.chain import CONNECT, AdmissionChain
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.path import is_true
+from sextant.apiserver.request.routes import Routes, SubresourceHandler
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import Reply
+
+_OPTION_KINDS = {
+    ("pods", "exec"): "PodExecOptions",
+    ("pods", "attach"): "PodAttachOptions",
+    ("pods", "portforward"): "PodPortForwardOptions",
+    ("pods", "proxy"): "PodProxyOptions",
+    ("services", "proxy"): "ServiceProxyOptions",
+    ("nodes", "proxy"): "NodeProxyOptions",
+}
+
+
+def admit_connections(routes: Routes, admission: AdmissionChain) -> None:
+    """Put admission before the installed handlers."""
+    for (plural, name), kind in _OPTION_KINDS.items():
+        routes.subresources["", plural, name] = partial(
+            _admitted, routes.subresources["", plural, name], kind, admission
+        )
+
+
+async def _admitted(
+    handler: SubresourceHandler,
+    kind: str,
+    admission: AdmissionChain,
+    ctx: RequestContext,
+    registered: RegisteredResource,
+) -> Reply:
+    options = {name: value for name, value in _options(ctx).items() if value}
+    await admission.hooks(ctx, registered).admit(CONNECT, {"apiVersion": "v1", "kind": kind, **options})
+    return await handler(ctx, registered)
+
+
+def _options(ctx: RequestContext) -> JSONObject:
+    if ctx.info.subresource == "proxy":
+        return {"path": "/" + "/".join(ctx.info.parts[3:])}
+    if ctx.info.subresource == "portforward":
+        ports = [port for value in ctx.query.get("ports", []) for port in value.split(",")]
+        if not all(port.isascii() and port.isdecimal() and len(port) <= 5 for port in ports):
+            raise status.bad_request(f"ports must be numbers, not {ports}")
+        return {"ports": [int(port) for port in ports]}
+    streams = {name: is_true(ctx.param(name)) for name in ("stdin", "stdout", "stderr", "tty")}
+    return {**streams, "container": ctx.param("container"), "command": ctx.query.get("command")}
