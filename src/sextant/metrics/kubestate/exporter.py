@@ -1,0 +1,97 @@
+"""Watches a cluster and serves the metrics of its objects."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+from sextant.client import resources
+from sextant.client.cache.factory import InformerFactory
+from sextant.client.cache.informer import SharedInformer
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import load_client_config
+from sextant.client.resources import ResourceType
+from sextant.client.rest import RestClient
+from sextant.foundation.component import Host
+from sextant.foundation.instruments import label_text
+from sextant.foundation.jsonio import JSONObject
+from sextant.metrics.kubestate import infrastructure, pods, workloads
+from sextant.metrics.kubestate.fields import Point, times
+from sextant.wire.http.handling import plain
+from sextant.wire.http.messages import Reply, Request, Response
+
+KINDS: Final[Mapping[ResourceType, Callable[[JSONObject], Iterable[Point]]]] = {
+    resources.PODS: pods.pod,
+    resources.DEPLOYMENTS: workloads.deployment,
+    resources.REPLICASETS: workloads.replica_set,
+    resources.REPLICATIONCONTROLLERS: workloads.replica_set,
+    resources.STATEFULSETS: workloads.stateful_set,
+    resources.DAEMONSETS: workloads.daemon_set,
+    resources.JOBS: workloads.job,
+    resources.CRONJOBS: workloads.cron_job,
+    ResourceType("autoscaling", "v2", "horizontalpodautoscalers", "HorizontalPodAutoscaler"): workloads.autoscaler,
+    resources.PODDISRUPTIONBUDGETS: workloads.disruption_budget,
+    resources.NODES: infrastructure.node,
+    resources.NAMESPACES: infrastructure.namespace,
+    resources.RESOURCEQUOTAS: infrastructure.quota,
+    resources.LIMITRANGES: infrastructure.limit_range,
+    resources.SERVICES: infrastructure.service,
+    resources.INGRESSES: infrastructure.ingress,
+    resources.PERSISTENTVOLUMES: infrastructure.volume,
+    resources.PERSISTENTVOLUMECLAIMS: infrastructure.claim,
+    resources.STORAGECLASSES: infrastructure.storage_class,
+}
+
+
+class StateExporter:
+    """A component and an HTTP handler. It reads neither Secrets nor ConfigMaps."""
+
+    def __init__(self, kubeconfig: Path) -> None:
+        self._kubeconfig = kubeconfig
+        self._informers: dict[ResourceType, SharedInformer] = {}
+
+    async def start(self, host: Host) -> None:
+        client = connect(load_client_config([self._kubeconfig]), user_agent="kube-state-metrics", clock=host.clock)
+        host.spawn(self._watch(client), name="cluster state")
+
+    async def stop(self) -> None:
+        self._informers = {}
+
+    async def _watch(self, client: RestClient) -> None:
+        factory = InformerFactory(client)
+        self._informers = {resource: factory.informer(resource) for resource in KINDS}
+        try:
+            await factory.run()
+        finally:
+            await client.close()
+
+    async def __call__(self, _request: Request) -> Reply:
+        objects = {kind: informer.store.list() for kind, informer in self._informers.items() if informer.has_synced}
+        if not objects:
+            return plain(503, "the API server has not answered yet")
+        text = await asyncio.to_thread(exposition, objects)
+        return Response(200, [("content-type", "text/plain; version=0.0.4; charset=utf-8")], text.encode())
+
+
+def exposition(objects: Mapping[ResourceType, Iterable[JSONObject]]) -> str:
+    """Return the metrics of objects in the text format."""
+    families: dict[str, dict[str, float]] = defaultdict(dict)
+    for resource, members in objects.items():
+        kind = resource.kind.lower()
+        for obj in members:
+            identity = _identity(kind, obj["metadata"])
+            for point in (*times(obj, created="metadata.creationTimestamp"), *KINDS[resource](obj)):
+                labels = label_text((*identity.items(), *point.labels.items()))
+                families[f"kube_{kind}_{point.name}".removesuffix("_")][labels] = point.value
+    lines: list[str] = []
+    for name, samples in sorted(families.items()):
+        lines.append(f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}\n")
+        lines += (f"{name}{labels} {value:.16g}\n" for labels, value in samples.items())
+    return "".join(lines)
+
+
+def _identity(kind: str, metadata: JSONObject) -> dict[str, str]:
+    labels = {"namespace": metadata["namespace"]} if metadata.get("namespace") else {}
+    labels["job_name" if kind == "job" else kind] = metadata["name"]  # "job" is the scrape's own label
+    return labels | ({"uid": metadata["uid"]} if kind in ("pod", "service") else {})

@@ -1,0 +1,84 @@
+"""Ways to turn fields of an object into samples. A path is dotted: ``status.readyReplicas``."""
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import datetime
+from typing import Any, NamedTuple
+
+from sextant.apimachinery.quantity import Quantity
+from sextant.foundation.jsonio import JSONObject
+
+
+class Point(NamedTuple):
+    """A sample; ``name`` is what follows ``kube_<kind>_``, ``labels`` are added to those that identify the object."""
+
+    name: str
+    value: float = 1
+    labels: Mapping[str, str] = {}
+
+
+def at(obj: JSONObject, path: str, default: Any = None) -> Any:
+    found: Any = obj
+    for key in path.split("."):
+        found = found.get(key)
+        if found is None:
+            return default
+    return found
+
+
+def texts(obj: JSONObject, **paths: str) -> dict[str, str]:
+    """Return fields as label values."""
+    found = {label: at(obj, path, "") for label, path in paths.items()}
+    return {label: str(value).lower() if isinstance(value, bool) else str(value) for label, value in found.items()}
+
+
+def counts(obj: JSONObject, **paths: str) -> Iterator[Point]:
+    """Yield numbers and booleans that the API omits when they are zero."""
+    return (Point(name, at(obj, path, 0)) for name, path in paths.items())
+
+
+def optional(obj: JSONObject, **paths: str) -> Iterator[Point]:
+    """Yield those numbers or quantities that are set."""
+    return (Point(name, amount(value)) for name, path in paths.items() if (value := at(obj, path)) is not None)
+
+
+def times(obj: JSONObject, **paths: str) -> Iterator[Point]:
+    """Yield those timestamps that are set, in seconds since 1970."""
+    for name, path in paths.items():
+        if text := at(obj, path):
+            yield Point(name, datetime.fromisoformat(text).timestamp())
+
+
+def one_of(name: str, label: str, current: str, choices: str) -> Iterator[Point]:
+    """Yield a sample for each choice: 1 for the current one, 0 for the others."""
+    return (Point(name, choice == current, {label: choice}) for choice in choices.split())
+
+
+def truth(name: str, label: str, condition: JSONObject) -> Iterator[Point]:
+    return one_of(name, label, condition.get("status", "").lower(), "true false unknown")
+
+
+def conditions(obj: JSONObject, **more: str) -> Iterator[Point]:
+    for condition in at(obj, "status.conditions", ()):
+        yield from labelled(truth("status_condition", "status", condition), texts(condition, condition="type", **more))
+
+
+def labelled(points: Iterable[Point], labels: Mapping[str, str]) -> Iterator[Point]:
+    return (point._replace(labels={**labels, **point.labels}) for point in points)
+
+
+def owners(obj: JSONObject) -> Iterator[Point]:
+    """Yield a sample for each owner, or one with empty labels."""
+    for owner in [{"controller": False, **one} for one in at(obj, "metadata.ownerReferences", ())] or [{}]:
+        yield Point("owner", 1, texts(owner, owner_kind="kind", owner_name="name", owner_is_controller="controller"))
+
+
+def amount(quantity: object) -> float:
+    return Quantity.parse(quantity).as_float()
+
+
+def resources(name: str, amounts: JSONObject) -> Iterator[Point]:
+    for resource, quantity in amounts.items():
+        is_size = resource in ("memory", "storage", "ephemeral-storage") or resource.startswith("hugepages-")
+        unit = "core" if resource == "cpu" else "byte" if is_size else "integer"
+        yield Point(name, amount(quantity), {"resource": re.sub(r"\W", "_", resource), "unit": unit})
