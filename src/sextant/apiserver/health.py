@@ -2,13 +2,18 @@
 
 import platform
 from collections.abc import Callable, Mapping
+from typing import Protocol, runtime_checkable
 
 import orjson
 
 from sextant import __version__
 from sextant.apimachinery import status
-from sextant.apiserver.request.chain import RequestStats
 from sextant.apiserver.request.context import ApiHandler, RequestContext
+from sextant.apiserver.request.stats import RequestStats
+from sextant.foundation.exposition import family, process_lines
+from sextant.foundation.instruments import PROCESS
+from sextant.store.engine import EngineStatus
+from sextant.store.measures import Measures
 from sextant.wire.http.messages import Reply, Response
 from sextant.wire.http.server import Stats
 
@@ -69,26 +74,51 @@ async def version(_ctx: RequestContext) -> Reply:
     return Response(200, [("content-type", "application/json")], orjson.dumps(document, option=orjson.OPT_INDENT_2))
 
 
-def metrics(stats: RequestStats, watchers: Callable[[], Mapping[str, int]], transport: Stats) -> ApiHandler:
-    """/metrics in the Prometheus text format, with upstream's names; the transport's own behind them."""
+def metrics(
+    stats: RequestStats, watchers: Callable[[], Mapping[str, int]], transport: Stats, engine: object = None
+) -> ApiHandler:
+    """/metrics in the Prometheus text format, with upstream's names; it includes what else runs in the process."""
 
     async def serve(_ctx: RequestContext) -> Reply:
-        lines = ["# TYPE apiserver_request_total counter"]
-        lines += [
-            f'apiserver_request_total{{code="{code}",resource="{resource}",verb="{verb.upper()}"}} {count}'
-            for (verb, resource, code), count in sorted(stats.requests.items())
-        ]
+        lines = stats.lines()
         lines.append("# TYPE apiserver_longrunning_requests gauge")
         lines += [
             f'apiserver_longrunning_requests{{resource="{resource}",verb="WATCH"}} {count}'
             for resource, count in sorted(watchers().items())
             if count
         ]
-        lines += transport.exposition()
+        lines += family(
+            "kubernetes_build_info", "gauge", "The API's version.", f'{{git_version="{KUBERNETES_VERSION}"}} 1'
+        )
+        lines += [*transport.exposition(), *PROCESS.lines(), *process_lines()]
+        if isinstance(engine, _Embedded):
+            lines += await _store_lines(engine)
         body = ("\n".join(lines) + "\n").encode()
         return Response(200, [("content-type", "text/plain; version=0.0.4; charset=utf-8")], body)
 
     return serve
+
+
+@runtime_checkable
+class _Embedded(Protocol):
+    """A store in this process, which has no /metrics of its own."""
+
+    measures: Measures
+
+    async def status(self) -> EngineStatus: ...
+
+
+async def _store_lines(store: _Embedded) -> list[str]:
+    found, measures = await store.status(), store.measures
+    return [
+        *family("etcd_mvcc_db_total_size_in_bytes", "gauge", "Size of the store's files.", found.size_bytes),
+        *family("etcd_mvcc_db_total_size_in_use_in_bytes", "gauge", "The part in use.", found.size_in_use_bytes),
+        *family("etcd_server_quota_backend_bytes", "gauge", "The store's quota.", found.quota_bytes),
+        *family("etcd_debugging_mvcc_current_revision", "gauge", "The newest revision.", found.revision),
+        *family("etcd_server_proposals_committed_total", "gauge", "Writes made durable.", measures.committed),
+        *family("etcd_server_proposals_failed_total", "counter", "Writes that failed.", measures.failed),
+        *measures.commit_seconds.lines("etcd_disk_wal_fsync_duration_seconds", "Time of a commit."),
+    ]
 
 
 def _architecture() -> str:

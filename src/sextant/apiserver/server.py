@@ -137,7 +137,7 @@ class ApiServer:
         self.routes.paths |= {"/readyz": ready, "/readyz/": ready}
         self.routes.paths["/version"] = health.version
         self.routes.paths["/version/"] = health.version
-        self.routes.paths["/metrics"] = health.metrics(self.chain.stats, self._watchers, self._http.stats)
+        self.routes.paths["/metrics"] = health.metrics(self.chain.stats, self._watchers, self._http.stats, self.engine)
 
     def _watchers(self) -> dict[str, int]:
         return {

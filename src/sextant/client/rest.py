@@ -11,6 +11,7 @@ from urllib.parse import quote, urlencode
 
 import orjson
 
+from sextant.client.instruments import REQUEST_SECONDS, REQUESTS
 from sextant.client.resources import ResourceType
 from sextant.client.response_status import error_from_response
 from sextant.client.watch import Watch
@@ -286,6 +287,7 @@ class RestClient:
         """
         headers = self._headers(accept, content_type if body else "")
         for attempt in range(MAX_RETRIES + 1):
+            began = self.clock.monotonic()
             response = await self.transport.request(
                 method,
                 _target(path, query),
@@ -293,6 +295,8 @@ class RestClient:
                 body=body,
                 timeout_seconds=timeout_seconds or self.timeout_seconds,
             )
+            REQUESTS.inc(str(response.status), method)
+            REQUEST_SECONDS.observe(self.clock.monotonic() - began, method)
             if response.status < 400:
                 return response
             delay = _retry_after(response)

@@ -12,6 +12,7 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
+from sextant.client.instruments import QueueMetrics
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.tasks import TaskSet
 
@@ -163,8 +164,11 @@ class ShutDownError(Exception):
 class WorkQueue(Generic[K]):
     """The queue as controllers use it. ``run`` must run for delayed keys to come due."""
 
-    def __init__(self, clock: Clock | None = None, rate_limiter: RateLimiter[K] | None = None) -> None:
+    def __init__(
+        self, clock: Clock | None = None, rate_limiter: RateLimiter[K] | None = None, *, name: str = ""
+    ) -> None:
         self._clock = clock or SystemClock()
+        self._metrics = QueueMetrics(name, self._clock)
         self._policy: QueuePolicy[K] = QueuePolicy()
         self._delayed: DelayPolicy[K] = DelayPolicy()
         self._limiter: RateLimiter[K] = rate_limiter or RateLimiter()
@@ -195,6 +199,7 @@ class WorkQueue(Generic[K]):
         if self._is_shut_down:
             return
         self._policy.add(key, priority)
+        self._metrics.added(key)
         self._changed()
 
     def add_after(self, key: K, seconds: float, priority: int = NORMAL_PRIORITY) -> None:
@@ -207,6 +212,7 @@ class WorkQueue(Generic[K]):
         self._earlier.set()
 
     def add_rate_limited(self, key: K, priority: int = NORMAL_PRIORITY) -> None:
+        self._metrics.retried()
         self.add_after(key, self._limiter.when(key, self._clock.monotonic()), priority)
 
     def forget(self, key: K) -> None:
@@ -237,10 +243,13 @@ class WorkQueue(Generic[K]):
             finally:
                 if taker in self._takers:
                     self._takers.remove(taker)
-        return self._policy.get()
+        key = self._policy.get()
+        self._metrics.taken(key)
+        return key
 
     def done(self, key: K) -> None:
         self._policy.done(key)
+        self._metrics.done(key)
         self._changed()
 
     async def run(self) -> None:

@@ -10,6 +10,7 @@ from sextant.foundation.registry import Registry
 from sextant.metrics.config.document import Config, all_scrape_configs, read
 from sextant.metrics.flags import Flags
 from sextant.metrics.promql import Dialect
+from sextant.metrics.promql.functions import Function
 from sextant.metrics.rules.evaluation import Surroundings
 from sextant.metrics.rules.groups import Group
 from sextant.metrics.rules.loading import Defaults, load_groups
@@ -32,15 +33,16 @@ class Loaded:
         return self.config.global_.external_labels
 
 
-def dialect(flags: Flags) -> Dialect:
+def dialect(flags: Flags, functions: tuple[Function, ...] = ()) -> Dialect:
     return Dialect(
         experimental_functions=flags.has_feature("promql-experimental-functions"),
         fill_modifiers=flags.has_feature("promql-binop-fill-modifiers"),
         unquoted_names=flags.has_feature("promql-unquoted-utf8-names"),
+        functions=functions,
     )
 
 
-def load(flags: Flags, external_url: str, registry: Registry) -> Loaded:
+def load(flags: Flags, external_url: str, registry: Registry, functions: tuple[Function, ...] = ()) -> Loaded:
     """Read all files.
 
     Raises:
@@ -57,7 +59,7 @@ def load(flags: Flags, external_url: str, registry: Registry) -> Loaded:
         query_offset=float(found.rule_query_offset),
         surroundings=Surroundings(found.external_labels, external_url),
         names=found.metric_name_validation_scheme,
-        dialect=dialect(flags),
+        dialect=dialect(flags, functions),
     )
     return Loaded(config, jobs, load_groups(rule_files(config), defaults))
 
@@ -99,8 +101,11 @@ def storage_options(flags: Flags, config: Config | None) -> Options:
         options = replace(
             options,
             out_of_order_window=round(float(tsdb.out_of_order_time_window) * 1000),
+            retention_percentage=tsdb.retention.percentage,
             max_exemplars=config.storage.exemplars.max_exemplars,
         )
     if name == "agent":
         time = flags.number("storage.agent.retention.max-time")
-    return replace(options, retention_time=time or (0 if size else 15 * DAY), retention_size=size)
+    return replace(
+        options, retention_time=time or (0 if size or options.retention_percentage else 15 * DAY), retention_size=size
+    )

@@ -1,6 +1,6 @@
 """Stored samples in a notebook or a script: PromQL on the files of a data directory, without a server."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from importlib import import_module
 from os import PathLike
@@ -10,7 +10,8 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.promql import Engine, Limits, Result, parse_selector
+from sextant.metrics.functions import UserFunction
+from sextant.metrics.promql import Dialect, Engine, Limits, Result, parse_selector
 from sextant.metrics.promql.text import parse_duration
 from sextant.metrics.tsdb.errors import Damage
 from sextant.metrics.tsdb.view import View
@@ -91,11 +92,11 @@ class Answer:
 class Database:
     """The samples in a data directory at the moment it is opened, its server running or not. Nothing is written."""
 
-    def __init__(self, path: str | PathLike[str]) -> None:
+    def __init__(self, path: str | PathLike[str], *, functions: Iterable[UserFunction] = ()) -> None:
         self.damages: list[Damage] = []
         """What cannot be read; all else is there."""
         self._view = View(Path(path), self.damages.append)
-        self._engine = Engine()
+        self._engine = Engine(dialect=Dialect(functions=tuple(one.in_process() for one in functions)))
 
     def query(self, query: str, time: Time | None = None, *, max_samples: int = 50_000_000) -> Answer:
         """Evaluate PromQL at one time; without one at that of the newest sample."""

@@ -13,6 +13,7 @@ from sextant.foundation.frontend import Serve
 from sextant.foundation.registry import Deps, Factory, Registry
 from sextant.metrics.configuring import load
 from sextant.metrics.flags import FlagError, Flags, parse, usage
+from sextant.metrics.functions.runner import FunctionRunner
 from sextant.metrics.server import MetricsServer
 from sextant.metrics.web.status import PROMETHEUS_VERSION
 
@@ -66,7 +67,8 @@ class Prometheus:
     def _serve(self, flags: Flags, serve: Serve, form: Literal["text", "json"], level: str) -> int:
         name = flags.text("config.file")
         try:
-            load(flags, flags.text("web.external-url"), self._registry)
+            functions = FunctionRunner(flags.texts("query.functions"), self._registry).functions()
+            load(flags, flags.text("web.external-url"), self._registry, functions)
         except (SextantError, OSError) as error:
             sys.stderr.write(f"Error loading config (--config.file={name}) file={Path(name).absolute()}: {error}\n")
             return 2

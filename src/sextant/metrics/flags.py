@@ -39,13 +39,13 @@ FLAGS: Final = (
     Flag(
         "web.listen-address",
         "list",
-        "0.0.0.0:9090",
+        "127.0.0.1:9090",
         "Address to listen on for UI, API, and telemetry. Can be repeated.",
     ),
     Flag("web.config.file", "text", "", "Path to configuration file that can enable TLS or authentication."),
-    Flag("web.read-timeout", "duration", "5m", "Maximum duration before timing out read of the request."),
+    Flag("web.read-timeout", "duration", "5m", "Maximum duration before closing idle connections."),
     Flag("web.max-connections", "number", "512", "Maximum number of simultaneous connections across all listeners."),
-    _nothing("web.max-notifications-subscribers", "number", "16", "Limits the subscribers of live notifications."),
+    Flag("web.max-notifications-subscribers", "number", "16", "Limits the subscribers of live notifications."),
     Flag("web.external-url", "text", "", "The URL under which Prometheus is externally reachable."),
     Flag("web.route-prefix", "text", "", "Prefix for the routes. Defaults to path of --web.external-url."),
     Flag("web.user-assets", "text", "", "Path to static asset directory, available at /user."),
@@ -63,7 +63,7 @@ FLAGS: Final = (
     _nothing("web.console.libraries", "text", "console_libraries", "Path to the console library directory."),
     Flag("web.page-title", "text", "Prometheus Time Series Collection and Processing Server", "Document title."),
     Flag("web.cors.origin", "text", ".*", "Regex for CORS origin. It is fully anchored."),
-    _nothing("web.search.max-limit", "number", "10000", 'Upper bound of "limit" of the search API.'),
+    Flag("web.search.max-limit", "number", "10000", 'Upper bound of "limit" of the search API.'),
     Flag("storage.tsdb.path", "text", "data/", "Base path for metrics storage."),
     Flag("storage.tsdb.retention.time", "duration", "0s", "How long to retain samples in storage. Defaults to 15d."),
     Flag("storage.tsdb.retention.size", "size", "0B", "Maximum number of bytes that can be stored for blocks."),
@@ -112,6 +112,10 @@ FLAGS: Final = (
     Flag("query.timeout", "duration", "2m", "Maximum time a query may take before being aborted."),
     Flag("query.max-concurrency", "number", "20", "Maximum number of queries executed concurrently."),
     Flag("query.max-samples", "number", "50000000", "Maximum number of samples a single query can load into memory."),
+    Flag(
+        "query.functions", "list", "", "Python file or module with PromQL functions. Can be repeated. (Sextant only.)"
+    ),
+    Flag("kube-state.kubeconfig", "text", "", "Serve this cluster's objects at /metrics/kube-state. (Sextant only.)"),
     Flag("enable-feature", "list", "", "Comma separated feature names to enable."),
     Flag("agent", "bool", "false", "Run Prometheus in 'Agent mode'."),
     Flag(

@@ -4,6 +4,7 @@ import asyncio
 import os
 import signal
 from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
@@ -13,16 +14,22 @@ from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.registry import Registry
 from sextant.metrics.configuring import Loaded, dialect, load, stamps, storage_options
 from sextant.metrics.flags import Flags
+from sextant.metrics.functions.runner import FunctionRunner
+from sextant.metrics.kubestate.exporter import StateExporter
 from sextant.metrics.notifier.manager import Notifier, NotifierOptions
+from sextant.metrics.notifier.storage_alert import StorageAlert
 from sextant.metrics.promql import Engine
 from sextant.metrics.promql import Options as QueryOptions
+from sextant.metrics.querylog import QueryLog
 from sextant.metrics.remote.asking import JointStorage
 from sextant.metrics.remote.subscription import HeardStorage
 from sextant.metrics.remote.writers import RemoteWriters
 from sextant.metrics.rules.manager import ManagerOptions, RuleManager
 from sextant.metrics.rules.restoring import Tolerance
 from sextant.metrics.tsdb.storage import Storage
+from sextant.metrics.web.access import Access
 from sextant.metrics.web.building import Parts, build_site
+from sextant.metrics.web.notifications import Notifications
 from sextant.metrics.web.status import Runtime
 from sextant.scrape.loop import Options as ScrapeOptions
 from sextant.scrape.manager import ScrapeManager
@@ -30,6 +37,7 @@ from sextant.scrape.settings.quantities import Duration
 from sextant.wire.http.accept import TCPListener
 from sextant.wire.http.server import HttpServer
 from sextant.wire.limits import Limits
+from sextant.wire.tls import ServerTLS
 
 _EVERYWHERE: Final = ("", "0.0.0.0", "::")  # noqa: S104 - it is warned of
 
@@ -40,7 +48,16 @@ class MetricsServer:
     def __init__(self, flags: Flags, registry: Registry) -> None:
         self.flags = flags
         self._registry = registry
-        self._external_url = flags.text("web.external-url")
+        web_config, kubeconfig = flags.text("web.config.file"), flags.text("kube-state.kubeconfig")
+        self._access = Access(Path(web_config)) if web_config else None
+        tls = self._access.tls if self._access else None
+        self._listeners = [_listener(address, tls) for address in flags.texts("web.listen-address")]
+        self._external_url = flags.text("web.external-url") or _own_url(self._listeners[0])
+        self._cluster = StateExporter(Path(kubeconfig)) if kubeconfig else None
+        self._runner = FunctionRunner(flags.texts("query.functions"), registry)
+        self._functions = self._runner.functions()
+        self._query_log = QueryLog()
+        self._notifications = Notifications(flags.number("web.max-notifications-subscribers"))
         self._loaded: Loaded | None = None
         self._host: Host | None = None
         self._parts: list[Component] = []
@@ -50,7 +67,7 @@ class MetricsServer:
         name = "agent" if flags.is_on("agent") else "tsdb"
         self.storage = Storage(Path(flags.text(f"storage.{name}.path")), storage_options(flags, None))
         self._heard = HeardStorage(self.storage)
-        self._joint = JointStorage(self.storage, lambda: self.storage.figures().first_time)
+        self._joint = JointStorage(self.storage, lambda: self.storage.figures().oldest_time)
         self.scrapes = ScrapeManager(
             self._heard, registry, ScrapeOptions(start_times=flags.has_feature("created-timestamp-zero-ingestion"))
         )
@@ -58,7 +75,9 @@ class MetricsServer:
         self.writers = RemoteWriters(
             self._heard, self.storage, flush_seconds=flags.number("storage.remote.flush-deadline") / 1000
         )
-        self.rules = RuleManager(self.engine(), self._joint, self._heard, self.notifier, self._rule_options())
+        self.rules = RuleManager(
+            self.engine(), self._joint, self._heard, self.notifier, self._rule_options(), query_log=self._query_log
+        )
 
     @property
     def addresses(self) -> list[tuple[str, int] | str]:
@@ -74,7 +93,7 @@ class MetricsServer:
             has_type_labels=flags.has_feature("type-and-unit-labels"),
             uses_start_times=flags.has_feature("use-start-timestamps"),
         )
-        return Engine(options, dialect(flags))
+        return Engine(options, dialect(flags, self._functions))
 
     def _rule_interval(self) -> int:
         interval = self._loaded.config.global_.evaluation_interval if self._loaded else 60.0
@@ -102,21 +121,17 @@ class MetricsServer:
     async def start(self, host: Host) -> None:
         self._host = host
         self.runtime.started_at = host.clock.now()
-        listeners = [_listener(address) for address in self.flags.texts("web.listen-address")]
-        if not self._external_url:
-            self._external_url = f"http://{listeners[0].host or 'localhost'}:{listeners[0].port}/"
-        for listener in listeners:
+        for listener in self._listeners:
             if listener.host in _EVERYWHERE:
                 host.logger.warning("port %d is open to every machine that can reach this one", listener.port)
-        loaded = await asyncio.to_thread(load, self.flags, self._external_url, self._registry)
+        loaded = await asyncio.to_thread(load, self.flags, self._external_url, self._registry, self._functions)
         self.storage.configure(storage_options(self.flags, loaded.config))
-        limits = Limits(connections=self.flags.number("web.max-connections"))
-        self._http = HttpServer(build_site(self._site_parts(host)), listeners, limits, host.clock)
+        self._http = self._http_server(host)
         async with AsyncExitStack() as stack:
             # a start that fails leaves nothing running
             stack.push_async_callback(self.stop)
             before: tuple[Component, ...] = (self._http, self.storage, self._joint, self.writers, self.notifier)
-            after: tuple[Component, ...] = (self.rules, self.scrapes)
+            after: tuple[Component, ...] = (*filter(None, [self._cluster]), self.rules, self.scrapes)
             for part in before:
                 await self._begin(part, host)
             await self._take(loaded)
@@ -125,16 +140,41 @@ class MetricsServer:
             stack.pop_all()
         if self.flags.is_on("config.auto-reload"):
             host.spawn(self._follow_files(host), name="configuration files")
+        host.spawn(self._report_problems(host), name="notifications")
         self._listen_for_hangups()
         host.report(Status.READY)
+
+    def _http_server(self, host: Host) -> HttpServer:
+        site, access = build_site(self._site_parts(host)), self._access
+        limits = Limits(
+            connections=self.flags.number("web.max-connections"),
+            idle_seconds=self.flags.number("web.read-timeout") / 1000 or float("inf"),
+            http2=access is None or access.config.http_server_config.http2,
+        )
+        return HttpServer(
+            partial(access.guard, site, host.clock) if access else site, self._listeners, limits, host.clock
+        )
+
+    async def _report_problems(self, host: Host) -> None:
+        alert = StorageAlert(self.notifier, urlsplit(self._external_url).netloc)
+        while True:
+            texts = [self.storage.problem, *(f"Damaged: {damage}" for damage in self.storage.damages[:3])]
+            if not self.runtime.is_configured:
+                texts.append("Configuration reload has failed.")
+            self._notifications.update(set(filter(None, texts)), host.clock.now())
+            alert.update(self.storage.problem, host.clock.now())
+            await host.clock.sleep(1)
 
     async def _begin(self, part: Component, host: Host) -> None:
         self._parts.append(part)
         await part.start(host)
 
     async def stop(self) -> None:
+        self._notifications.close()
         while self._parts:
             await self._parts.pop().stop()
+        self._runner.close()
+        self._query_log.close()
 
     # its configuration
 
@@ -148,7 +188,7 @@ class MetricsServer:
         """
         async with self._changing:
             try:
-                loaded = await asyncio.to_thread(load, self.flags, self._external_url, self._registry)
+                loaded = await asyncio.to_thread(load, self.flags, self._external_url, self._registry, self._functions)
                 await self._take(loaded)
             except (SextantError, OSError) as error:
                 self.runtime.is_configured = False
@@ -160,6 +200,7 @@ class MetricsServer:
         assert self._host is not None
         config, labels = loaded.config, loaded.external_labels
         options = storage_options(self.flags, config)
+        self._query_log.open(config.global_.query_log_file)
         self.scrapes.apply(loaded.jobs, labels)
         self.storage.configure(options)
         await self._joint.apply(config.remote_read, labels)
@@ -218,6 +259,9 @@ class MetricsServer:
             external_url=self._external_url,
             reload=self.reload,
             quit=_terminate,
+            query_log=self._query_log,
+            notifications=self._notifications,
+            cluster=self._cluster,
         )
 
 
@@ -225,7 +269,12 @@ def _terminate() -> None:
     os.kill(os.getpid(), signal.SIGTERM)
 
 
-def _listener(address: str) -> TCPListener:
+def _own_url(listener: TCPListener) -> str:
+    host = os.uname().nodename if listener.host in _EVERYWHERE else listener.host
+    return f"{'https' if listener.tls else 'http'}://{f'[{host}]' if ':' in host else host}:{listener.port}"
+
+
+def _listener(address: str, tls: ServerTLS | None) -> TCPListener:
     parts = urlsplit(f"//{address}")
     try:
         port = parts.port
@@ -233,4 +282,4 @@ def _listener(address: str) -> TCPListener:
         port = None
     if port is None:
         raise SextantError(f"--web.listen-address: {address!r} is no HOST:PORT")
-    return TCPListener(parts.hostname or "", port)
+    return TCPListener(parts.hostname or "", port, tls)

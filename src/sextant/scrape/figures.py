@@ -4,6 +4,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 
 from sextant.foundation.exposition import family
+from sextant.foundation.instruments import label_text
 
 
 @dataclass(slots=True)
@@ -58,12 +59,7 @@ class ScrapeFigures:
 
 def labelled(value: float, **labels: str) -> str:
     """Return labels and a value as they stand behind a metric's name."""
-    pairs = (f'{name}="{_escaped(text)}"' for name, text in labels.items())
-    return f"{{{','.join(pairs)}}} {value:.16g}"
-
-
-def _escaped(text: str) -> str:
-    return text.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
+    return f"{label_text(labels.items())} {value:.16g}"
 
 
 def _counter(name: str, text: str, value: int) -> list[str]:

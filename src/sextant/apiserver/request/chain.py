@@ -8,14 +8,14 @@ import contextlib
 import logging
 import uuid
 from collections.abc import Callable
-from dataclasses import dataclass, field
 
 from sextant.apimachinery import status
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.request.authorization import Authorizer, attributes_of, refusal
 from sextant.apiserver.request.context import ApiHandler, RequestContext
 from sextant.apiserver.request.negotiation import compress, status_reply
-from sextant.apiserver.request.path import RequestInfo, resolve
+from sextant.apiserver.request.path import resolve
+from sextant.apiserver.request.stats import RequestStats
 from sextant.apiserver.request.user import ANONYMOUS, Authenticator, UserInfo
 from sextant.foundation.clock import Clock, timeout
 from sextant.store.engine import StoreError
@@ -32,17 +32,6 @@ _WITH_BODIES = frozenset({"POST", "PUT", "PATCH", "DELETE"})
 _HEARING_BYTES, _HEARING_SECONDS = 3 * 1024 * 1024, 1.0
 
 logger = logging.getLogger("sextant.apiserver.request.chain")
-
-
-@dataclass(slots=True)
-class RequestStats:
-    """Counts for /metrics: requests by (verb, resource, code)."""
-
-    requests: dict[tuple[str, str, int], int] = field(default_factory=dict)
-
-    def count(self, info: RequestInfo, code: int) -> None:
-        key = (info.verb, info.group_resource if info.is_resource else "", code)
-        self.requests[key] = self.requests.get(key, 0) + 1
 
 
 class HandlerChain:
@@ -73,6 +62,7 @@ class HandlerChain:
         self._inner = handler
 
     async def __call__(self, request: Request) -> Reply:
+        began = self._clock.monotonic()
         ctx = self._context(request)
         try:
             reply = await self._limited(ctx)
@@ -86,6 +76,8 @@ class HandlerChain:
             logger.exception("request failed method=%s path=%s audit=%s", request.method, request.path, ctx.audit_id)
             reply = status_reply(ctx, status.internal("the server could not complete the request"))
         self._dress(ctx, reply)
+        code = reply.status if isinstance(reply, Response) else 200
+        self.stats.count(ctx.info, code, self._clock.monotonic() - began)
         return reply
 
     def _context(self, request: Request) -> RequestContext:
@@ -139,9 +131,6 @@ class HandlerChain:
         headers.extend(("warning", f'299 - "{_quoted(text)}"') for text in ctx.warnings)
         if isinstance(reply, Response):
             compress(reply, ctx.request.headers)
-            self.stats.count(ctx.info, reply.status)
-        else:
-            self.stats.count(ctx.info, 200)
 
 
 async def _hear_out(request: Request) -> None:

@@ -68,7 +68,7 @@ class Runner:
     def __init__(self, name: str, reconcile: Reconcile, clock: Clock, *, concurrency: int = 1) -> None:
         self.name = name
         self.stats = RunnerStats()
-        self.queue: WorkQueue[str] = WorkQueue(clock)
+        self.queue: WorkQueue[str] = WorkQueue(clock, name=name)
         self._reconcile = reconcile
         self._concurrency = concurrency
         self._registrations: list[Registration] = []

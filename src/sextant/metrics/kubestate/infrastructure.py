@@ -10,7 +10,14 @@ _ROLE: Final = "node-role.kubernetes.io/"
 
 
 def node(obj: JSONObject) -> Iterator[Point]:
-    info = texts(at(obj, "status.nodeInfo", {}), kernel_version="kernelVersion", os_image="osImage", container_runtime_version="containerRuntimeVersion", kubelet_version="kubeletVersion", system_uuid="systemUUID")
+    info = texts(
+        at(obj, "status.nodeInfo", {}),
+        kernel_version="kernelVersion",
+        os_image="osImage",
+        container_runtime_version="containerRuntimeVersion",
+        kubelet_version="kubeletVersion",
+        system_uuid="systemUUID",
+    )
     addresses = {one["type"]: one["address"] for one in at(obj, "status.addresses", ())}
     info["internal_ip"] = addresses.get("InternalIP", "")
     yield Point("info", 1, info | texts(obj, provider_id="spec.providerID", pod_cidr="spec.podCIDR"))
@@ -40,11 +47,19 @@ def limit_range(obj: JSONObject) -> Iterator[Point]:
     for limit in at(obj, "spec.limits", ()):
         for constraint in ("min", "max", "default", "defaultRequest", "maxLimitRequestRatio"):
             for resource, quantity in at(limit, constraint, {}).items():
-                yield Point("", amount(quantity), {"resource": resource, "type": limit["type"], "constraint": constraint})
+                yield Point(
+                    "", amount(quantity), {"resource": resource, "type": limit["type"], "constraint": constraint}
+                )
 
 
 def service(obj: JSONObject) -> Iterator[Point]:
-    yield Point("info", 1, texts(obj, cluster_ip="spec.clusterIP", external_name="spec.externalName", load_balancer_ip="spec.loadBalancerIP"))
+    yield Point(
+        "info",
+        1,
+        texts(
+            obj, cluster_ip="spec.clusterIP", external_name="spec.externalName", load_balancer_ip="spec.loadBalancerIP"
+        ),
+    )
     yield Point("spec_type", 1, texts(obj, type="spec.type"))
     for entry in at(obj, "status.loadBalancer.ingress", ()):
         yield Point("status_load_balancer_ingress", 1, texts(entry, ip="ip", hostname="hostname"))
@@ -54,12 +69,23 @@ def ingress(obj: JSONObject) -> Iterator[Point]:
     yield Point("info", 1, {"ingressclass": at(obj, "spec.ingressClassName", "_default")})
     for rule in at(obj, "spec.rules", ()):
         for path in at(rule, "http.paths", ()):
-            labels = texts(path, path="path", service_name="backend.service.name", service_port="backend.service.port.number")
+            labels = texts(
+                path, path="path", service_name="backend.service.name", service_port="backend.service.port.number"
+            )
             yield Point("path", 1, labels | texts(rule, host="host"))
 
 
 def volume(obj: JSONObject) -> Iterator[Point]:
-    yield Point("info", 1, texts(obj, storageclass="spec.storageClassName", reclaim_policy="spec.persistentVolumeReclaimPolicy", csi_driver="spec.csi.driver"))
+    yield Point(
+        "info",
+        1,
+        texts(
+            obj,
+            storageclass="spec.storageClassName",
+            reclaim_policy="spec.persistentVolumeReclaimPolicy",
+            csi_driver="spec.csi.driver",
+        ),
+    )
     yield from one_of("status_phase", "phase", at(obj, "status.phase"), "Pending Available Bound Released Failed")
     yield from optional(obj, capacity_bytes="spec.capacity.storage")
     if reference := at(obj, "spec.claimRef"):
@@ -67,7 +93,11 @@ def volume(obj: JSONObject) -> Iterator[Point]:
 
 
 def claim(obj: JSONObject) -> Iterator[Point]:
-    yield Point("info", 1, texts(obj, storageclass="spec.storageClassName", volumename="spec.volumeName", volumemode="spec.volumeMode"))
+    yield Point(
+        "info",
+        1,
+        texts(obj, storageclass="spec.storageClassName", volumename="spec.volumeName", volumemode="spec.volumeMode"),
+    )
     yield from one_of("status_phase", "phase", at(obj, "status.phase"), "Pending Bound Lost")
     yield from optional(obj, resource_requests_storage_bytes="spec.resources.requests.storage")
     for mode in at(obj, "spec.accessModes", ()):
@@ -75,4 +105,8 @@ def claim(obj: JSONObject) -> Iterator[Point]:
 
 
 def storage_class(obj: JSONObject) -> Iterator[Point]:
-    yield Point("info", 1, texts(obj, provisioner="provisioner", reclaim_policy="reclaimPolicy", volume_binding_mode="volumeBindingMode"))
+    yield Point(
+        "info",
+        1,
+        texts(obj, provisioner="provisioner", reclaim_policy="reclaimPolicy", volume_binding_mode="volumeBindingMode"),
+    )

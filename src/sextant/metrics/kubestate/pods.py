@@ -4,15 +4,38 @@ from collections.abc import Iterator
 from typing import Final
 
 from sextant.foundation.jsonio import JSONObject
-from sextant.metrics.kubestate.fields import Point, at, counts, labelled, one_of, optional, owners, resources, texts, times, truth
+from sextant.metrics.kubestate.fields import (
+    Point,
+    at,
+    counts,
+    labelled,
+    one_of,
+    optional,
+    owners,
+    resources,
+    texts,
+    times,
+    truth,
+)
 
 _REASONS: Final = "Evicted NodeAffinity NodeLost PreemptionByScheduler SchedulingGated Shutdown TerminationByKubelet UnexpectedAdmissionError"
-_CONDITIONS: Final = {"Ready": "ready", "PodScheduled": "scheduled", "Initialized": "initialized", "ContainersReady": "container_ready"}
+_CONDITIONS: Final = {
+    "Ready": "ready",
+    "PodScheduled": "scheduled",
+    "Initialized": "initialized",
+    "ContainersReady": "container_ready",
+}
 
 
 def pod(obj: JSONObject) -> Iterator[Point]:
     controller: JSONObject = next((one for one in at(obj, "metadata.ownerReferences", ()) if one.get("controller")), {})
-    info = texts(obj, host_ip="status.hostIP", pod_ip="status.podIP", node="spec.nodeName", priority_class="spec.priorityClassName")
+    info = texts(
+        obj,
+        host_ip="status.hostIP",
+        pod_ip="status.podIP",
+        node="spec.nodeName",
+        priority_class="spec.priorityClassName",
+    )
     info["host_network"] = "true" if at(obj, "spec.hostNetwork") else "false"
     yield Point("info", 1, info | texts(controller, created_by_kind="kind", created_by_name="name"))
     yield from owners(obj)

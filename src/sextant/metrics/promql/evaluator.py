@@ -6,7 +6,7 @@ from typing import ClassVar, Final, TypeAlias
 
 import numpy as np
 
-from sextant.metrics.promql import aggregation, instant, labeling, matching, ranges
+from sextant.metrics.promql import aggregation, custom, instant, labeling, matching, ranges
 from sextant.metrics.promql.annotations import Annotations
 from sextant.metrics.promql.ast import (
     SET_OPERATORS,
@@ -192,6 +192,9 @@ class Evaluator:
         name = expr.function.name
         if any(isinstance(argument, MatrixSelector | Subquery) for argument in expr.arguments):
             return self._range_function(expr)
+        if body := expr.function.body:
+            frame, scalars = self.vector(expr.arguments[0]), tuple(map(self.scalar, expr.arguments[1:]))
+            return self._without_name(custom.of_vector(body, frame, scalars, self._reader.guard.check))
         if name in instant.ELEMENTWISE:
             return self._without_name(instant.of_each_float(self.vector(expr.arguments[0]), instant.ELEMENTWISE[name]))
         if name in instant.OF_HISTOGRAMS:
@@ -313,7 +316,10 @@ class Evaluator:
         windows = replace(
             windows, parameters=parameters, parameter_spans=spans, span=spans[0] if position else windows.span
         )
-        frames = [ranges.apply(name, samples, windows, self._notes) for samples in batches]
+        if body := expr.function.body:
+            frames = [custom.of_range(body, samples, windows) for samples in batches]
+        else:
+            frames = [ranges.apply(name, samples, windows, self._notes) for samples in batches]
         frame = stacked(frames, self._grid.count)
         if name == "absent_over_time":
             return self._absent_over_time(argument, frame)

@@ -1,8 +1,12 @@
 """The signatures of PromQL's functions."""
 
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Final
+from typing import Any, Final, TypeAlias
+
+Body: TypeAlias = Callable[[Any, Callable[[], None]], Any]
+"""Evaluates a user's function on an input of ``custom``; the second argument raises when the query has to end."""
 
 
 class ValueType(StrEnum):
@@ -29,6 +33,7 @@ class Function:
     returns: ValueType
     variadic: int = 0
     is_experimental: bool = False
+    body: Body | None = field(default=None, compare=False)
 
 
 _TYPES: Final = {"v": ValueType.VECTOR, "s": ValueType.SCALAR, "m": ValueType.MATRIX, "t": ValueType.STRING}

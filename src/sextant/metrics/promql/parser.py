@@ -64,6 +64,8 @@ class Dialect:
     fill_modifiers: bool = False
     unquoted_names: bool = False
     """Names may have letters of any language, and points, without quotes."""
+    functions: tuple[Function, ...] = ()
+    """Those of the user."""
 
 
 EVERYTHING: Final = Dialect(experimental_functions=True, fill_modifiers=True, unquoted_names=True)
@@ -261,7 +263,8 @@ class _Parser(TokenReader):
     def _call(self) -> Call:
         name = self.take()
         arguments, end = self._arguments()
-        function = FUNCTIONS.get(name.text)
+        own = (one for one in self._dialect.functions if one.name == name.text)
+        function = FUNCTIONS.get(name.text) or next(own, None)
         if function is None:
             self.note(name.span, f"unknown function with name {quote(name.text)}")
             return Call(Function(name.text, (), ValueType.NONE), tuple(arguments), (name.start, end))

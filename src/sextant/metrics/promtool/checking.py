@@ -13,6 +13,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.registry import Registry
 from sextant.metrics.config.document import Config, all_scrape_configs, read
+from sextant.metrics.config.web import read_web_config
 from sextant.metrics.promtool.linting import families, problems
 from sextant.metrics.rules.checking import FAILURE, LINT_FAILURE, SUCCESS, CheckOptions, check_rules
 from sextant.scrape.config import ScrapeConfig
@@ -149,3 +150,17 @@ def _shown(job: ScrapeConfig, group: TargetGroup, target: dict[str, str]) -> dic
     except TargetError as error:
         return {"discoveredLabels": discovered, "labels": {}, "error": str(error)}
     return {"discoveredLabels": discovered, "labels": dict(made.all_labels) if made else {}}
+
+
+def check_web_config(names: Sequence[str], output: TextIO) -> int:
+    """Check files for ``--web.config.file`` and return the exit code."""
+    code = SUCCESS
+    for name in names:
+        try:
+            read_web_config(Path(name))
+        except SettingsError as error:
+            output.write(f"{name} FAILED: {error.__cause__}\n")
+            code = FAILURE
+        else:
+            output.write(f"{name} SUCCESS\n")
+    return code

@@ -7,9 +7,12 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from sextant.foundation.component import Host, Status
+from sextant.foundation.instruments import Meter
 from sextant.foundation.tasks import TaskSet
 from sextant.metrics.model.storage import Appendable, Queryable
 from sextant.metrics.promql import Engine, Expr, Limits, QueryError, ValueType
+from sextant.metrics.promql.plan import Times
+from sextant.metrics.querylog import QueryLog
 from sextant.metrics.rules.alerts import Notify
 from sextant.metrics.rules.evaluation import Query, Vector
 from sextant.metrics.rules.groups import Group, Outlet
@@ -49,7 +52,15 @@ class RuleManager:
         storage: Appendable,
         notify: Notify,
         options: ManagerOptions = ManagerOptions(),
+        *,
+        query_log: QueryLog | None = None,
     ) -> None:
+        self.meter = Meter()
+        count = self.meter.counter
+        self._evaluations = count("prometheus_rule_evaluations_total", "Evaluations of rules.", "rule_group")
+        self._failures = count("prometheus_rule_evaluation_failures_total", "Those that failed.", "rule_group")
+        self._missed = count("prometheus_rule_group_iterations_missed_total", "Evaluations skipped.", "rule_group")
+        self._query_log = query_log or QueryLog()
         self._engine = engine
         self._source = source
         self._outlet = Outlet(storage, notify, options.resend_delay)
@@ -118,6 +129,7 @@ class RuleManager:
             if evaluations == 2:
                 self._restore(group)
             missed = max((clock.now() - slot) // group.interval, 0.0)
+            self._missed.inc(";".join(group.key), by=missed)
             if missed:
                 missing = {"group": group.name, "missed": int(missed)}
                 self._logger.warning("rules take longer than their interval", extra=missing)
@@ -137,6 +149,10 @@ class RuleManager:
                 )
             rule.status.evaluated_at = clock.now()
             rule.status.duration = clock.monotonic() - began
+            self._evaluations.inc(";".join(group.key))
+            self._failures.inc(";".join(group.key), by=rule.status.health == "err")
+            at, origin = round(time * 1000), {"ruleGroup": {"file": group.file, "name": group.name}}
+            self._query_log.record(clock, rule.expr, Times(at, at, 0), rule.status.duration, origin)
         group.evaluated_at, group.duration = time, clock.monotonic() - started
         self._end_series(group, time)
 

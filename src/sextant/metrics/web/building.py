@@ -2,19 +2,22 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, NoReturn
 from urllib.parse import urlsplit
 
 import orjson
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
+from sextant.foundation.exposition import family
 from sextant.metrics.config.document import Config
 from sextant.metrics.config.sections import Otlp
 from sextant.metrics.flags import Flags
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.notifier.manager import Notifier
 from sextant.metrics.promql import Engine
+from sextant.metrics.querylog import QueryLog
 from sextant.metrics.remote.otlp.receiving import OtlpReceiver
 from sextant.metrics.remote.reading import ReadHandler
 from sextant.metrics.remote.receiving import WriteReceiver
@@ -22,13 +25,16 @@ from sextant.metrics.remote.subscription import HeardStorage
 from sextant.metrics.remote.writers import RemoteWriters
 from sextant.metrics.rules.manager import RuleManager
 from sextant.metrics.tsdb.storage import Storage
-from sextant.metrics.web.answers import Answer
+from sextant.metrics.web.answers import Answer, ApiError, Kind
 from sextant.metrics.web.features import features
 from sextant.metrics.web.federation import Federation
 from sextant.metrics.web.form import Form
+from sextant.metrics.web.notifications import Notifications
+from sextant.metrics.web.openapi import openapi
 from sextant.metrics.web.own import as_documents, own_metrics
 from sextant.metrics.web.pages import Pages
 from sextant.metrics.web.queries import Exemplars, Queries
+from sextant.metrics.web.search import SUBJECTS, Search
 from sextant.metrics.web.series import Series
 from sextant.metrics.web.site import API, BOTH, READ, WRITE, Endpoint, Handler, Site
 from sextant.metrics.web.state import Alerting, Targets
@@ -39,6 +45,19 @@ from sextant.wire.http.handling import plain
 from sextant.wire.http.messages import Reply, Request, Response
 
 _LOCAL: Final = frozenset({"localhost", "127.0.0.1", "::1"})
+_NEED_STORAGE: Final = (
+    "query",
+    "explain_",
+    "format_",
+    "parse_",
+    "label",
+    "series",
+    "alert",
+    "rules",
+    "status/tsdb",
+    "admin",
+)
+"""How the paths begin that an agent refuses."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,13 +79,19 @@ class Parts:
     external_url: str
     reload: Callable[[], Awaitable[None]]
     quit: Callable[[], None]
+    query_log: QueryLog
+    notifications: Notifications
+    cluster: Handler | None
 
     def external_labels(self) -> Mapping[str, str]:
         config = self.config()
         return config.global_.external_labels if config else {}
 
     def own_metrics(self) -> str:
-        return own_metrics(self.runtime, self.storage, self.scrapes, self.rules, self.notifier, self.writers)
+        lines = own_metrics(self.runtime, self.storage, self.scrapes, self.rules, self.notifier, self.writers)
+        most = self.flags.number("query.max-concurrency")
+        lines += family("prometheus_engine_queries_concurrent_max", "gauge", "Queries that may run at once.", most)
+        return "\n".join([*lines, *self.query_log.meter.lines(), ""])
 
     def is_ready(self) -> bool:
         return self.runtime.configured_at > 0
@@ -79,7 +104,16 @@ def build_site(parts: Parts) -> Site:
     site = Site(parts.is_ready, series.values, prefix.rstrip("/"), flags.text("web.cors.origin"))
     for path, (methods, endpoint) in _endpoints(parts, series).items():
         site.endpoints[API + path] = (methods, endpoint)
-    site.handlers |= _receivers(parts) | _service(parts)
+    site.handlers |= _receivers(parts) | _service(parts) | _searches(parts, site.endpoints[f"{API}/metadata"][1])
+    site.handlers[f"{API}/notifications/live"] = (("GET",), parts.notifications.live)
+    site.handlers[f"{API}/openapi.yaml"] = (READ, partial(openapi, site))
+    if parts.cluster is not None:
+        site.handlers["/metrics/kube-state"] = (READ, parts.cluster)
+    if flags.is_on("agent"):
+        site.values_of_label = _not_in_agent
+        for path, (methods, _) in site.endpoints.items():
+            if path.removeprefix(f"{API}/").startswith(_NEED_STORAGE):
+                site.endpoints[path] = (methods, _not_in_agent)
     site.always = {"/-/healthy", "/-/ready", "/metrics", f"{API}/status/walreplay"}
     site.fallback = Pages(flags.text("web.page-title"), site.prefix, flags.text("web.user-assets"))
     return site
@@ -91,6 +125,7 @@ def _endpoints(parts: Parts, series: Series) -> dict[str, tuple[tuple[str, ...],
         parts.engine,
         parts.source,
         parts.clock,
+        parts.query_log,
         timeout_seconds=flags.number("query.timeout") / 1000,
         max_samples=flags.number("query.max-samples"),
         most_at_once=flags.number("query.max-concurrency"),
@@ -108,6 +143,7 @@ def _endpoints(parts: Parts, series: Series) -> dict[str, tuple[tuple[str, ...],
         "/query_exemplars": (BOTH, Exemplars(parts.storage)),
         "/format_query": (BOTH, queries.format),
         "/parse_query": (BOTH, queries.tree),
+        "/explain_query": (BOTH, queries.explain),
         "/labels": (BOTH, series.names),
         "/series": (BOTH, series.series),
         "/scrape_pools": (READ, targets.pools),
@@ -127,7 +163,7 @@ def _endpoints(parts: Parts, series: Series) -> dict[str, tuple[tuple[str, ...],
         "/status/tsdb/blocks": (READ, status.blocks),
         "/status/walreplay": (READ, status.replay),
         "/status/self_metrics": (READ, self_metrics),
-        "/notifications": (READ, _no_notifications),
+        "/notifications": (READ, parts.notifications.active),
         "/features": (READ, lambda _form: _features(flags)),
         "/admin/tsdb/delete_series": (WRITE, admin.delete),
         "/admin/tsdb/clean_tombstones": (WRITE, admin.clean),
@@ -135,9 +171,20 @@ def _endpoints(parts: Parts, series: Series) -> dict[str, tuple[tuple[str, ...],
     }
 
 
-async def _no_notifications(_form: Form) -> Answer:
-    """Tell what people should know of the server itself; there is nothing that its status does not show."""
-    return Answer([])
+async def _not_in_agent(*_request: object) -> NoReturn:
+    raise ApiError(Kind.EXECUTION, "unavailable with Prometheus Agent")
+
+
+def _searches(parts: Parts, metadata: Endpoint) -> dict[str, tuple[tuple[str, ...], Handler]]:
+    async def search(subject: str, request: Request) -> Reply:
+        if not parts.flags.has_feature("search-api"):
+            raise ApiError(Kind.UNAVAILABLE, "search API disabled")
+        if parts.flags.is_on("agent"):
+            await _not_in_agent()
+        most = parts.flags.number("web.search.max-limit")
+        return await Search(subject, parts.storage, metadata, parts.clock, most)(request)
+
+    return {f"{API}/search/{subject}": (BOTH, partial(search, subject)) for subject in SUBJECTS}
 
 
 async def _features(flags: Flags) -> Answer:

@@ -29,7 +29,7 @@ def features(flags: Flags) -> dict[str, dict[str, bool]]:
             "otlp_write_receiver": flags.is_on("web.enable-otlp-receiver"),
             "remote_write_receiver": flags.is_on("web.enable-remote-write-receiver"),
             "query_cost": False,
-            "search": False,
+            "search": flags.has_feature("search-api"),
         },
         "prometheus": {"agent_mode": flags.is_on("agent"), "server_mode": not flags.is_on("agent")},
         "promql": dict.fromkeys(_LANGUAGE.split(), True)

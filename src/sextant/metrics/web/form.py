@@ -27,7 +27,9 @@ _NUMBER: Final = re.compile(r"[+-]?(\d[\d_]*\.?\d*|\.\d+)([eE][+-]?\d+)?|[+-]?(i
 class Form:
     """Values by name; those of the body stand before those of the query."""
 
-    def __init__(self, pairs: Sequence[tuple[str, str]]) -> None:
+    def __init__(self, pairs: Sequence[tuple[str, str]], **origin: str) -> None:
+        self.origin = origin
+        """Who asked, as the query log names it."""
         self._values: dict[str, list[str]] = {}
         for name, value in pairs:
             self._values.setdefault(name, []).append(value)
@@ -50,7 +52,7 @@ class Form:
             ]
         except ValueError as error:
             raise ApiError(Kind.BAD_DATA, f"error parsing form values: {error}") from error
-        return cls(pairs)
+        return cls(pairs, clientIP=request.peer.address.rpartition(":")[0], method=request.method, path=request.path)
 
     def text(self, name: str, default: str = "") -> str:
         return self._values.get(name, [default])[0]

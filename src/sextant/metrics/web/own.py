@@ -1,11 +1,12 @@
 """What the server exposes of itself, under the names that Prometheus' dashboards and alerts ask for."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from sextant.foundation.exposition import family, process_lines
 from sextant.foundation.regex import PatternError, Regex
+from sextant.metrics.model.storage import Refusal
 from sextant.metrics.notifier.figures import notification_lines
 from sextant.metrics.notifier.manager import Notifier
 from sextant.metrics.remote.figures import write_lines
@@ -14,6 +15,7 @@ from sextant.metrics.rules.manager import RuleManager
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.answers import ApiError, Kind
 from sextant.metrics.web.status import PROMETHEUS_VERSION, Runtime
+from sextant.scrape.figures import labelled
 from sextant.scrape.manager import ScrapeManager
 
 
@@ -24,49 +26,71 @@ def own_metrics(
     rules: RuleManager,
     notifier: Notifier,
     writers: RemoteWriters,
-) -> str:
-    figures, groups = storage.figures(), rules.groups
-    lines = [
-        *_counter("build_info", "gauge", "What answers.", f'{{version="{PROMETHEUS_VERSION}"}} 1'),
-        *_counter("config_last_reload_successful", "gauge", "Whether it was.", int(runtime.is_configured)),
-        *_counter("config_last_reload_success_timestamp_seconds", "gauge", "When it was last.", runtime.configured_at),
-        *_counter("tsdb_head_series", "gauge", "Series in memory.", figures.series),
-        *_counter("tsdb_head_chunks", "gauge", "Pages in memory.", figures.pages),
-        *_counter("tsdb_head_min_time_seconds", "gauge", "Of samples in memory.", figures.first_time / 1000),
-        *_counter("tsdb_head_max_time_seconds", "gauge", "Of samples in memory.", figures.last_time / 1000),
-        *_counter("tsdb_head_samples_appended_total", "counter", "Samples taken in.", figures.samples),
-        *_counter("tsdb_wal_storage_size_bytes", "gauge", "Size of the log.", figures.log_bytes),
-        *_counter("tsdb_storage_blocks_bytes", "gauge", "Size of the blocks.", figures.block_bytes),
-        *_counter("tsdb_blocks_loaded", "gauge", "Number of blocks.", figures.blocks),
-        *_counter("tsdb_exemplar_exemplars_in_storage", "gauge", "Exemplars kept.", figures.exemplars),
-        *_counter("target_scrape_pools_total", "counter", "Jobs.", len(scrapes.pools)),
-        *_counter(
-            "sd_discovered_targets",
-            "gauge",
-            "Current number of discovered targets.",
-            *(
-                f'{{config="{_escaped(name)}",name="scrape"}} {len(pool.active) + pool.dropped_count}'
-                for name, pool in scrapes.pools.items()
-            ),
-        ),
-        *_counter(
-            "rule_group_last_duration_seconds",
-            "gauge",
-            "The duration of the last rule group evaluation.",
-            *(f'{{rule_group="{_escaped(f"{one.file};{one.name}")}"}} {one.duration:.9g}' for one in groups),
-        ),
-        *_counter(
-            "rule_group_interval_seconds",
-            "gauge",
-            "The interval of a rule group.",
-            *(f'{{rule_group="{_escaped(f"{one.file};{one.name}")}"}} {one.interval:g}' for one in groups),
-        ),
+) -> list[str]:
+    pools = scrapes.pools
+    targets = (
+        labelled(len(pool.active) + pool.dropped_count, config=name, name="scrape") for name, pool in pools.items()
+    )
+    described = (
+        labelled(sum(len(one.state.metadata) for one in pool.active), scrape_job=name) for name, pool in pools.items()
+    )
+    return [
+        *_family("build_info", "The version whose API is served.", labelled(1, version=PROMETHEUS_VERSION)),
+        *_family("config_last_reload_successful", "Whether the last reload succeeded.", runtime.is_configured),
+        *_family("config_last_reload_success_timestamp_seconds", "When one last did.", runtime.configured_at),
+        *_family("target_scrape_pools_total", "Scrape pools.", len(pools)),
+        *_family("sd_discovered_targets", "Discovered targets.", *targets),
+        *_family("target_metadata_cache_entries", "Metrics with metadata.", *described),
+        *_storage_lines(storage),
+        *_rule_lines(rules),
         *scrapes.figures.lines(),
         *notification_lines(notifier),
         *write_lines(writers.writers),
         *process_lines(),
     ]
-    return "".join(f"{line}\n" for line in lines)
+
+
+def _storage_lines(storage: Storage) -> Iterator[str]:
+    figures = storage.figures()
+    for name, text, value in (
+        ("head_series", "Series in memory.", figures.series),
+        ("head_chunks", "Pages in memory.", figures.pages),
+        ("head_min_time_seconds", "The oldest sample in memory.", figures.first_time / 1000),
+        ("head_max_time_seconds", "The newest sample in memory.", figures.last_time / 1000),
+        ("lowest_timestamp_seconds", "The oldest sample.", figures.oldest_time / 1000),
+        ("head_samples_appended_total", "Samples ingested.", figures.samples),
+        (
+            "out_of_order_samples_total",
+            "Samples refused as out of order.",
+            figures.refused.get(Refusal.OUT_OF_ORDER, 0),
+        ),
+        (
+            "out_of_bound_samples_total",
+            "Samples refused as out of bounds.",
+            figures.refused.get(Refusal.OUT_OF_BOUNDS, 0),
+        ),
+        ("too_old_samples_total", "Samples refused as too old.", figures.refused.get(Refusal.TOO_OLD, 0)),
+        ("wal_storage_size_bytes", "Size of the log.", figures.log_bytes),
+        ("wal_corruptions_total", "Damaged places in the log and in blocks.", len(storage.damages)),
+        ("storage_blocks_bytes", "Size of the blocks.", figures.block_bytes),
+        ("storage_failing", "Whether samples cannot be written.", bool(storage.problem)),
+        ("blocks_loaded", "Number of blocks.", figures.blocks),
+        ("exemplar_exemplars_in_storage", "Exemplars kept.", figures.exemplars),
+    ):
+        yield from _family(f"tsdb_{name}", text, value)
+
+
+def _rule_lines(rules: RuleManager) -> Iterator[str]:
+    groups = rules.groups
+    for name, text, values in (
+        ("last_duration_seconds", "Duration of the last evaluation.", [one.duration for one in groups]),
+        ("last_evaluation_timestamp_seconds", "Time of the last evaluation.", [one.evaluated_at for one in groups]),
+        ("interval_seconds", "The interval of a group.", [one.interval for one in groups]),
+        ("rules", "Number of rules.", [float(len(one.rules)) for one in groups]),
+    ):
+        samples = (labelled(value, rule_group=";".join(one.key)) for one, value in zip(groups, values, strict=True))
+        yield from _family(f"rule_group_{name}", text, *samples)
+    yield from rules.meter.lines()
 
 
 _LINE: Final = re.compile(r"([^{ ]+)(?:\{(.*)\})? (.+)")
@@ -90,7 +114,7 @@ def as_documents(text: str, pattern: str) -> list[dict[str, Any]]:
             _, word, name, rest = line.split(" ", 3)
             family_ = found.setdefault(name, {"name": name, "metric": []})
             family_["help" if word == "HELP" else "type"] = rest if word == "HELP" else rest.upper()
-        elif match := _LINE.fullmatch(line):
+        elif (match := _LINE.fullmatch(line)) and match[1] in found:
             family_ = found[match[1]]
             sample: dict[str, Any] = {family_["type"].lower(): {"value": float(match[3])}}
             if match[2]:
@@ -99,9 +123,5 @@ def as_documents(text: str, pattern: str) -> list[dict[str, Any]]:
     return [one for name, one in found.items() if one["metric"] and wanted.fullmatch(name)]
 
 
-def _counter(name: str, kind: str, text: str, *values: float | str) -> Sequence[str]:
-    return family(f"prometheus_{name}", "counter" if kind == "counter" else "gauge", text, *values)
-
-
-def _escaped(text: str) -> str:
-    return text.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
+def _family(name: str, text: str, *values: float | str) -> Sequence[str]:
+    return family(f"prometheus_{name}", "counter" if name.endswith("_total") else "gauge", text, *values)

@@ -2,13 +2,15 @@
 
 import asyncio
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from threading import Event
 from typing import Any, Final, TypeVar
 
 import orjson
 
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.jsonio import JSONObject
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.promql import (
     Engine,
@@ -26,12 +28,17 @@ from sextant.metrics.promql import (
     value_type,
 )
 from sextant.metrics.promql.ast import VectorSelector, walk
+from sextant.metrics.promql.plan import Times
+from sextant.metrics.querylog import QueryLog
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.answers import TRUNCATED, Answer, ApiError, Kind, invalid
+from sextant.metrics.web.explain import MAX_NODES, explain
 from sextant.metrics.web.form import FIRST, LAST, Form
 from sextant.metrics.web.values import render, seconds, value_text
 
 MOST_POINTS: Final = 11_000
+_SHORT_QUERY: Final = 2000
+"""Longer queries are parsed beside the event loop."""
 _T = TypeVar("_T")
 
 
@@ -43,6 +50,7 @@ class Queries:
         engine: Callable[[], Engine],
         source: Queryable,
         clock: Clock,
+        log: QueryLog,
         *,
         timeout_seconds: float = 120.0,
         max_samples: int = 50_000_000,
@@ -51,15 +59,20 @@ class Queries:
         self._engine = engine
         self._source = source
         self._clock = clock
+        self._log = log
         self._timeout = timeout_seconds
         self._max_samples = max_samples
         self._gate = asyncio.Semaphore(most_at_once)
+        # Not the loop's own pool: slow queries must not hold up the syncs of the log, or rules.
+        self._threads = ThreadPoolExecutor(most_at_once, "query")
 
     async def instant(self, form: Form) -> Answer:
         limit, time = form.limit(), form.time("time", round(self._clock.now() * 1000))
-        self._parsed(form)
+        await self._parsed(form)
         text, engine = form.text("query"), self._engine_for(form)
-        return await self._run(form, limit, lambda limits: engine.instant(text, self._source, time, limits))
+        return await self._answer(
+            form, limit, Times(time, time, 0), lambda limits: engine.instant(text, self._source, time, limits)
+        )
 
     async def range(self, form: Form) -> Answer:
         limit, start, end = form.limit(), form.time("start"), form.time("end")
@@ -72,47 +85,77 @@ class Queries:
         if (end - start) // step > MOST_POINTS:
             text = "exceeded maximum resolution of 11,000 points per timeseries. Try decreasing the query resolution (?step=XX)"
             raise ApiError(Kind.BAD_DATA, text)
-        kind = value_type(self._parsed(form))
+        kind = value_type(await self._parsed(form))
         if kind not in (ValueType.VECTOR, ValueType.SCALAR):
             text = f'invalid expression type "{kind.documented}" for range query, must be Scalar or instant Vector'
             raise invalid("query", text)
         text, engine = form.text("query"), self._engine_for(form)
-        return await self._run(form, limit, lambda limits: engine.range(text, self._source, start, end, step, limits))
+        return await self._answer(
+            form,
+            limit,
+            Times(start, end, step),
+            lambda limits: engine.range(text, self._source, start, end, step, limits),
+        )
 
     async def format(self, form: Form) -> Answer:
-        return Answer(format_query(self._parsed(form)))
+        return Answer(format_query(await self._parsed(form)))
 
     async def tree(self, form: Form) -> Answer:
-        return Answer(parse_tree(self._parsed(form)))
+        return Answer(parse_tree(await self._parsed(form)))
 
-    async def _run(self, form: Form, limit: int, evaluate: Callable[[Limits], Result]) -> Answer:
-        timeout = self._timeout
+    async def explain(self, form: Form) -> Answer:
+        expr, time, engine = (
+            await self._parsed(form),
+            form.time("time", round(self._clock.now() * 1000)),
+            self._engine(),
+        )
+        if sum(1 for _ in walk(expr)) > MAX_NODES:
+            raise invalid("query", f"cannot explain more than {MAX_NODES} nodes")
+
+        def work(limits: Limits) -> Answer:
+            return Answer(explain(expr, lambda node: engine.instant(node, self._source, time, limits), self._clock))
+
+        return await self._run(form, work)
+
+    async def _answer(self, form: Form, limit: int, times: Times, evaluate: Callable[[Limits], Result]) -> Answer:
+        began = self._clock.monotonic()
+        details: JSONObject = {"httpRequest": form.origin}
+
+        def work(limits: Limits) -> Answer:
+            result = evaluate(limits)
+            stats = details["stats"] = _statistics(result, self._clock.monotonic() - began)
+            data, is_cut = render(result, limit)
+            if form.text("stats"):
+                data = b'%s,"stats":%s}' % (data[:-1], orjson.dumps(stats))
+            warnings = (*result.warnings, TRUNCATED) if is_cut else result.warnings
+            return Answer(orjson.Fragment(data), warnings, result.infos)
+
+        self._log.running.add(1)
+        try:
+            return await self._run(form, work)
+        except ApiError as error:
+            details["error"] = str(error)
+            raise
+        finally:
+            self._log.running.add(-1)
+            self._log.record(self._clock, form.text("query"), times, self._clock.monotonic() - began, details)
+
+    async def _run(self, form: Form, work: Callable[[Limits], Answer]) -> Answer:
+        allowed = self._timeout
         if form.text("timeout"):
             wished = form.duration("timeout")
             if wished <= 0:
                 raise invalid("timeout", f"timeout must be positive, got {form.text('timeout')}")
-            timeout = min(timeout, wished / 1000)
-        deadline = self._clock.monotonic() + timeout
-        stats = form.text("stats")
-
-        def work(canceled: Event) -> Answer:
-            limits = Limits(self._max_samples, lambda: self._clock.monotonic() > deadline, canceled.is_set)
-            began = self._clock.monotonic()
-            result = evaluate(limits)
-            data, is_cut = render(result, limit)
-            if stats:
-                told = orjson.dumps(_statistics(result, self._clock.monotonic() - began))
-                data = b'%s,"stats":%s}' % (data[:-1], told)
-            warnings = (*result.warnings, TRUNCATED) if is_cut else result.warnings
-            return Answer(orjson.Fragment(data), warnings, result.infos)
-
+            allowed = min(allowed, wished / 1000)
+        deadline = self._clock.monotonic() + allowed
+        limits = Limits(self._max_samples, lambda: self._clock.monotonic() > deadline)
         try:
-            async with asyncio.timeout(timeout):
+            async with timeout(self._clock, allowed):
                 await self._gate.acquire()
         except TimeoutError as error:
             raise ApiError(Kind.TIMEOUT, "query timed out in query queue") from error
         try:
-            return await _beside(work)
+            return await _beside(self._threads, lambda canceled: work(replace(limits, is_canceled=canceled.is_set)))
         except QueryTimeoutError as error:
             raise ApiError(Kind.TIMEOUT, str(error)) from error
         except QueryCanceledError as error:
@@ -122,9 +165,10 @@ class Queries:
         finally:
             self._gate.release()
 
-    def _parsed(self, form: Form) -> Expr:
+    async def _parsed(self, form: Form) -> Expr:
+        text, dialect = form.text("query"), self._engine().dialect
         try:
-            return parse(form.text("query"), self._engine().dialect)
+            return parse(text, dialect) if len(text) < _SHORT_QUERY else await asyncio.to_thread(parse, text, dialect)
         except ParseError as error:
             raise invalid("query", error) from error
 
@@ -136,11 +180,11 @@ class Queries:
         return Engine(replace(engine.options, lookback=form.duration("lookback_delta")), engine.dialect)
 
 
-async def _beside(work: Callable[[Event], _T]) -> _T:
+async def _beside(threads: ThreadPoolExecutor, work: Callable[[Event], _T]) -> _T:
     """Run ``work`` in a thread; it is told when nobody waits any more."""
     canceled = Event()
     try:
-        return await asyncio.to_thread(work, canceled)
+        return await asyncio.get_running_loop().run_in_executor(threads, work, canceled)
     finally:
         canceled.set()
 

@@ -1,11 +1,12 @@
 """Which request goes where: the table of paths, and what every reply has in common."""
 
 import asyncio
-import gzip
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 from urllib.parse import unquote
+
+from isal import igzip as gzip
 
 from sextant.foundation.regex import Regex
 from sextant.metrics.web.answers import Answer, ApiError, Kind, refusal, reply
@@ -46,7 +47,6 @@ class Site:
     always: set[str] = field(default_factory=set)
     fallback: Handler | None = None
     """Answers every other path."""
-    headers: Mapping[str, str] = field(default_factory=dict)
     _origin: Regex = field(init=False)
 
     def __post_init__(self) -> None:
@@ -60,10 +60,14 @@ class Site:
             if not path.startswith(f"{self.prefix}/") and path != self.prefix:
                 return plain(404, "404 page not found")
             path = path.removeprefix(self.prefix) or "/"
-        found = await self._answer(request, path)
+        try:
+            found = await self._answer(request, path)
+        except ApiError as error:
+            found = refusal(error)
+        except OSError as error:
+            found = refusal(ApiError(Kind.INTERNAL, str(error)))
         if not isinstance(found, Response):
             return found
-        found.headers.extend(self.headers.items())
         if path.startswith(API) and (origin := request.headers.get("origin")) and self._origin.fullmatch(origin):
             found.headers += [*_CORS, ("access-control-allow-origin", origin), ("vary", "Origin")]
         return await _compressed(request, found)
@@ -86,12 +90,7 @@ class Site:
             return plain(404, "404 page not found")
         if request.method not in methods:
             return _not_allowed(methods)
-        try:
-            return reply(await endpoint(await Form.of(request)))
-        except ApiError as error:
-            return refusal(error)
-        except OSError as error:
-            return refusal(ApiError(Kind.INTERNAL, str(error)))
+        return reply(await endpoint(await Form.of(request)))
 
 
 def _not_allowed(methods: tuple[str, ...]) -> Response:

@@ -1,5 +1,6 @@
 """How the server is set up and what it holds, and the endpoints that change the storage."""
 
+import asyncio
 import os
 import platform
 import resource
@@ -62,7 +63,7 @@ class Status:
         return Answer(build_info())
 
     async def runtime(self, _form: Form) -> Answer:
-        runtime, figures = self._runtime, self._storage.figures()
+        runtime = self._runtime
         return Answer(
             {
                 "startTime": moment(runtime.started_at),
@@ -72,7 +73,7 @@ class Status:
                 "reloadConfigSuccess": runtime.is_configured,
                 "lastConfigTime": moment(runtime.configured_at),
                 "corruptionCount": len(self._storage.damages),
-                "goroutineCount": figures.blocks,
+                "goroutineCount": len(asyncio.all_tasks()),
                 "GOMAXPROCS": len(os.sched_getaffinity(0)),
                 "GOMEMLIMIT": resource.getrlimit(resource.RLIMIT_AS)[0],
                 "GOGC": "",

@@ -1,11 +1,14 @@
 """Results of queries as API v1 writes them: values are texts, times numbers of seconds."""
 
 from collections.abc import Iterable
+from itertools import compress
 from typing import Any, Final
 
+import numpy as np
 import orjson
 
 from sextant.metrics.promql import Result, ValueType
+from sextant.metrics.promql.frames import Floats
 from sextant.metrics.promql.histograms.buckets import Bucket, is_custom, negative_buckets, positive_buckets
 from sextant.metrics.promql.text import format_sample
 from sextant.scrape.histogram import Histogram
@@ -76,19 +79,36 @@ def _vector(result: Result, rows: range, times: list[str]) -> Iterable[str]:
         yield f'{{"metric":{_metric(result, row)},{sample}}}'
 
 
+def value_texts(values: Floats) -> list[str]:
+    """Return ``value_text`` of each. orjson writes the same shortest digits; only where it has an exponent it differs."""
+    written = orjson.dumps(values, option=orjson.OPT_SERIALIZE_NUMPY).decode()
+    texts = f"{written[1:-1]},".replace(".0,", ",").split(",")
+    texts.pop()
+    if "e" in written or "n" in written:
+        sizes = np.abs(values)
+        for place in np.flatnonzero(~((sizes >= 1e-4) & (sizes < 1e15)) & (sizes != 0)).tolist():
+            texts[place] = value_text(float(values[place]))
+    return texts
+
+
+def _points(openings: list[str], values: Floats) -> str:
+    """Return points as a JSON list; each of ``openings`` closes the point before it and has the time of the next."""
+    pieces = openings * 2
+    pieces[::2], pieces[1::2] = openings, value_texts(values)
+    pieces[0] = pieces[0].removeprefix('"],')
+    return f'[{"".join(pieces)}"]]'
+
+
 def _matrix(result: Result, rows: range, times: list[str]) -> Iterable[str]:
+    openings = [f'"],[{time},"' for time in times]
     for row in rows:
         histograms = result.histograms.get(row, {})
         parts = [f'"metric":{_metric(result, row)}']
-        values = result.values[row].tolist()
-        present = result.present[row].tolist()
-        samples = [
-            f'[{time},"{value_text(value)}"]'
-            for place, (time, value, is_there) in enumerate(zip(times, values, present, strict=True))
-            if is_there and place not in histograms
-        ]
-        if samples:
-            parts.append(f'"values":[{",".join(samples)}]')
+        is_float = result.present[row].copy()
+        is_float[list(histograms)] = False
+        if len(values := result.values[row][is_float]):
+            own = openings if len(values) == len(openings) else list(compress(openings, is_float.tolist()))
+            parts.append(f'"values":{_points(own, values)}')
         if histograms:
             found = [
                 f"[{times[place]},{orjson.dumps(histogram_document(one)).decode()}]"

@@ -17,7 +17,7 @@ def main(arguments: Sequence[str]) -> int:
     is_broken = False
     for name in arguments:
         try:
-            outcome = run_script(Path(name).read_text(encoding="utf-8"))
+            outcome = run_script(Path(name).read_text(encoding="utf-8-sig"))
         except (OSError, UnicodeDecodeError, ScriptError) as error:
             sys.stdout.write(f"{name}: {error}\n")
             failed += 1

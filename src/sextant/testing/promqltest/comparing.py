@@ -50,6 +50,7 @@ def is_same_histogram(expected: Value, found: Histogram) -> bool:
 
 
 def _is_same_side(expected: Mapping[int, float], found: Mapping[int, float]) -> bool:
+    expected, found = ({index: count for index, count in side.items() if count} for side in (expected, found))
     return expected.keys() == found.keys() and all(is_close(count, found[index]) for index, count in expected.items())
 
 

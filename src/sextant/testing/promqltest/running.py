@@ -171,14 +171,14 @@ def _check_texts(kind: str, query: str, wanted: list[Text], found: tuple[str, ..
 
 def _asks(command: Evaluation, dialect: Dialect) -> Iterator[_Ask]:
     """Yield the query as it is, then with its time written into it, at times that must not matter."""
-    yield _Ask(command.query, command.start)
+    at = command.matrix[1] if command.matrix else command.start
+    yield _Ask(command.query, at)
     try:
         expr = parse(command.query, dialect)
     except ParseError:
         return
     if any(isinstance(node, Call) and node.function.name in TIME_DEPENDENT for node in walk(expr)):
         return
-    at = command.matrix[1] if command.matrix else command.start
     fixed = str(pinned(expr, at))
     for time in (-10 * at, 0, at // 5, at, 10 * at) if at else (-1000, 0, 1000):
         yield _Ask(fixed, time)

@@ -199,6 +199,8 @@ def _expectation(line: int, text: str, evaluation: Evaluation) -> bool:
         return True
     else:
         labels, values = parse_series(text)
+        if len(values) > 1 and not evaluation.step and evaluation.matrix is None:
+            raise ScriptError(line, "expecting multiple values in instant evaluation not allowed")
         evaluation.series[labels] = values
     return False
 
@@ -215,6 +217,8 @@ def _expected_note(line: int, text: str, evaluation: Evaluation) -> None:
     if match["form"]:
         content = match["text"].strip()
         wanted.append(Text(content, Regex(content) if match["form"] == "regex" else None))
+    else:
+        wanted.append(Text(pattern=Regex(".*")))
 
 
 def _number(text: str) -> float | None:

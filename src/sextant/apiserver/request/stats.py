@@ -1,0 +1,53 @@
+"""Requests counted and timed, under kube-apiserver's names and labels."""
+
+from typing import Final
+
+from sextant.apiserver.request.path import RequestInfo
+from sextant.foundation.instruments import Meter
+
+_VERBS: Final = {"create": "POST", "update": "PUT", "deletecollection": "DELETE"} | {
+    verb: verb.upper()
+    for verb in ("get", "list", "watch", "post", "put", "patch", "delete", "head", "options", "proxy")
+}
+_BOUNDS: Final = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 1, 2, 5, 10, 30, 60)
+_LABELS: Final = ("group", "version", "resource", "subresource", "scope", "verb")
+_DURATION: Final = "apiserver_request_duration_seconds"
+
+
+class RequestStats:
+    """A resource becomes a label once it has answered with success, so that made-up paths add no series."""
+
+    def __init__(self) -> None:
+        self.requests: dict[tuple[str, str, int], int] = {}
+        """By verb, resource and code."""
+        self._served: set[tuple[str, ...]] = set()
+        self._meter = Meter()
+        self._total = self._meter.counter("apiserver_request_total", "Requests answered.", "code", *_LABELS)
+        self._seconds = self._meter.histogram(_DURATION, "Time until the reply began.", _BOUNDS, *_LABELS)
+
+    def count(self, info: RequestInfo, code: int, seconds: float = 0.0) -> None:
+        resource = (info.group, info.version, info.resource, info.subresource)
+        if code < 300:
+            self._served.add(resource)
+        elif resource not in self._served:
+            resource = ("", "", "", "")
+        verb = info.verb if info.verb in _VERBS else "other"
+        key = (verb, info.group_resource if resource[2] else "", code)
+        self.requests[key] = self.requests.get(key, 0) + 1
+        labels = (*resource, _scope(info), _VERBS.get(verb, verb))
+        self._total.inc(str(code), *labels)
+        if verb != "watch":
+            self._seconds.observe(seconds, *labels)
+
+    def lines(self) -> list[str]:
+        """Return the text format. The SLI is the whole duration here; upstream subtracts the time in webhooks."""
+        sli = (line.replace(_DURATION, "apiserver_request_sli_duration_seconds", 1) for line in self._seconds.lines())
+        return [*self._meter.lines(), *sli]
+
+
+def _scope(info: RequestInfo) -> str:
+    if not info.is_resource:
+        return ""
+    if info.name or info.verb == "create":
+        return "resource"
+    return "namespace" if info.namespace else "cluster"

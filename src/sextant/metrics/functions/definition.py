@@ -1,0 +1,79 @@
+"""The decorators that make a Python function a PromQL function, and how it is called."""
+
+import inspect
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+import numpy as np
+
+from sextant.metrics.promql import ParseError, QueryError, parse
+from sextant.metrics.promql.custom import RangeInput, VectorInput
+from sextant.metrics.promql.frames import Floats
+from sextant.metrics.promql.functions import AGGREGATORS, FUNCTIONS, Function, ValueType
+from sextant.metrics.promql.parser import Dialect
+
+KIND: Final = "promql_function"
+
+
+@dataclass(frozen=True, slots=True)
+class UserFunction:
+    """A Python function with its signature in PromQL."""
+
+    signature: Function
+    function: Callable[..., Any]
+
+    def in_process(self) -> Function:
+        """Return the function for a ``Dialect``, evaluated by the thread that runs the query."""
+        return replace(self.signature, body=lambda given, _check: self.evaluate(given))
+
+    def evaluate(self, given: RangeInput | VectorInput) -> Floats:
+        """Return a value for each series and step, NaN where there is none.
+
+        Raises:
+            QueryError: the function raised, or returned something else.
+
+        """
+        try:
+            return self._over_windows(given) if isinstance(given, RangeInput) else self._over_steps(given)
+        except Exception as error:
+            raise QueryError(f"function {self.signature.name}: {type(error).__name__}: {error}") from error
+
+    def _over_windows(self, given: RangeInput) -> Floats:
+        found = np.full((len(given.series), len(given.ends)), np.nan)
+        for row, (times, values) in enumerate(given.series):
+            starts, ends = np.searchsorted(times, [given.ends - given.length, given.ends], side="right")
+            for step in np.flatnonzero(ends > starts):
+                window, scalars = slice(starts[step], ends[step]), (one[step] for one in given.scalars)
+                found[row, step] = self.function(times[window] / 1000, values[window].copy(), *scalars)
+        return found
+
+    def _over_steps(self, given: VectorInput) -> Floats:
+        labels = [dict(labels) for labels in given.labels]
+        found = np.asarray(self.function(labels, given.values, *given.scalars), dtype=np.float64)
+        if found.shape != given.values.shape:
+            raise ValueError(f"got an array of shape {found.shape}, want {given.values.shape}")
+        return found
+
+
+def range_function(function: Callable[..., float | None]) -> UserFunction:
+    """Make ``f(times, values, *scalars)`` callable as ``f(metric[5m], ...)``: once for each window of each series."""
+    return _defined(function, ValueType.MATRIX)
+
+
+def vector_function(function: Callable[..., Floats]) -> UserFunction:
+    """Make ``f(labels, values, *scalars)`` callable as ``f(metric, ...)``: once, with an array of series by steps."""
+    return _defined(function, ValueType.VECTOR)
+
+
+def _defined(function: Callable[..., Any], first: ValueType) -> UserFunction:
+    name, scalars = function.__name__, len(inspect.signature(function).parameters) - 2
+    if name in FUNCTIONS or name.lower() in AGGREGATORS:
+        raise ValueError(f"{name} is built into PromQL: choose another name")
+    try:
+        parse(f"{name}()", Dialect(functions=(Function(name, (), ValueType.VECTOR),)))
+    except ParseError as error:
+        raise ValueError(f"{name} cannot be the name of a PromQL function") from error
+    if scalars < 0:
+        raise ValueError(f"{name} must take at least two arguments")
+    return UserFunction(Function(name, (first, *[ValueType.SCALAR] * scalars), ValueType.VECTOR), function)

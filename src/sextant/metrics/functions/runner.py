@@ -1,0 +1,97 @@
+"""The server's side of the worker: a function that crashes, leaks or never returns fails its query and nothing else."""
+
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+from multiprocessing.connection import Connection, Pipe
+from typing import Any, Final
+
+from sextant.foundation.registry import Registry
+from sextant.metrics.functions.definition import KIND
+from sextant.metrics.promql import QueryError
+from sextant.metrics.promql.frames import Floats
+from sextant.metrics.promql.functions import Function
+
+_POLL_SECONDS: Final = 0.05
+
+
+class FunctionRunner:
+    """Runs the functions of ``sources`` (files or module names) and of the registry's plug-ins, one call at a time."""
+
+    def __init__(self, sources: Sequence[str], registry: Registry) -> None:
+        factories = [registry.get(KIND, name) for name in registry.types(KIND)]
+        modules = [one.create(one.default_config(), {}).function.__module__ for one in factories]
+        self._sources = list(dict.fromkeys([*modules, *sources]))
+        self._turn = threading.Lock()
+        self._worker: tuple[subprocess.Popen[bytes], Connection] | None = None
+
+    def functions(self) -> tuple[Function, ...]:
+        """Return the functions for a ``Dialect``. No process is left running until one of them is called.
+
+        Raises:
+            QueryError: a source cannot be loaded.
+
+        """
+        if not self._sources:
+            return ()
+        try:
+            signatures = _checked(self._exchange(self._spawn(), None, lambda: None))
+        finally:
+            self.close()
+        return tuple(replace(one, body=partial(self._call, one.name)) for one in signatures)
+
+    def close(self) -> None:
+        worker, self._worker = self._worker, None
+        if worker is not None:
+            process, connection = worker
+            process.kill()
+            process.wait()
+            connection.close()
+
+    def _spawn(self) -> Connection:
+        ours, theirs = Pipe()
+        with theirs:
+            command = [sys.executable, "-P", "-m", f"{__package__}.worker", str(theirs.fileno()), *self._sources]
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, pass_fds=[theirs.fileno()], process_group=0)  # noqa: S603 - our own module
+        self._worker = process, ours
+        return ours
+
+    def _call(self, name: str, given: object, check: Callable[[], None]) -> Floats:
+        while not self._turn.acquire(timeout=_POLL_SECONDS):
+            check()
+        try:
+            if self._worker is None:
+                connection = self._spawn()
+                _checked(self._exchange(connection, None, check))
+            else:
+                connection = self._worker[1]
+            found: Floats = _checked(self._exchange(connection, (name, given), check))
+            return found
+        finally:
+            self._turn.release()
+
+    def _exchange(self, connection: Connection, request: object, check: Callable[[], None]) -> Any:
+        """Send a request, if any, and wait for the next message. The worker is killed when the query gives up."""
+        try:
+            if request is not None:
+                connection.send(request)
+            while not connection.poll(_POLL_SECONDS):
+                check()
+            return connection.recv()
+        except (EOFError, OSError) as error:
+            self.close()
+            raise QueryError(
+                "the worker process of PromQL functions exited; the next query starts a new one"
+            ) from error
+        except QueryError:
+            self.close()
+            raise
+
+
+def _checked(message: Any) -> Any:
+    if isinstance(message, str):
+        raise QueryError(message)
+    return message

@@ -1,0 +1,67 @@
+"""The record of queries: the engine's metrics, and the file that ``query_log_file`` names."""
+
+import logging
+import os
+from datetime import UTC, datetime
+from typing import BinaryIO, Final
+
+import orjson
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.instruments import Meter
+from sextant.foundation.jsonio import JSONObject
+from sextant.metrics.promql.plan import Times
+
+_BOUNDS: Final = (0.001, 0.01, 0.1, 1, 10, 60)
+
+
+class QueryLog:
+    """One JSON object a query. The file is opened anew at every reload, so that it can be rotated."""
+
+    def __init__(self) -> None:
+        self.meter = Meter()
+        self.running = self.meter.gauge("prometheus_engine_queries", "Queries that run or wait.")
+        self._seconds = self.meter.histogram(
+            "prometheus_engine_query_duration_seconds", "Time of a query.", _BOUNDS, "slice"
+        )
+        self._file: BinaryIO | None = None
+
+    def open(self, name: str) -> None:
+        """Write to this file from now on; to none for an empty name."""
+        file = os.fdopen(os.open(name, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "ab", 0) if name else None
+        self.close()
+        self._file = file
+
+    def close(self) -> None:
+        if self._file is not None:
+            self._file.close()
+            self._file = None
+
+    def record(self, clock: Clock, query: object, times: Times, seconds: float, details: JSONObject) -> None:
+        self._seconds.observe(seconds, "inner_eval")
+        if self._file is None:
+            return
+        params = {
+            "query": str(query),
+            "start": _stamp(times.start / 1000),
+            "end": _stamp(times.end / 1000),
+            "step": times.step // 1000,
+        }
+        entry = {
+            "time": _stamp(clock.now()),
+            "level": "INFO",
+            "msg": "promql query logged",
+            "params": params,
+            "stats": {"timings": {"execTotalTime": seconds}},
+        }
+        try:
+            self._file.write(orjson.dumps(entry | details) + b"\n")
+        except OSError as error:
+            logging.getLogger(__name__).warning("cannot write the query log: %s", error)
+
+
+def _stamp(seconds: float) -> str:
+    try:
+        return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    except (ValueError, OverflowError, OSError):
+        return str(seconds)  # beyond the calendar

@@ -1,0 +1,31 @@
+"""``explain_query``, which Prometheus does not have: the tree of a query with what each part of it returns."""
+
+from collections import Counter
+from collections.abc import Callable
+from typing import Final
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
+from sextant.metrics.promql import Expr, QueryCanceledError, QueryError, QueryTimeoutError, Result, value_type
+from sextant.metrics.promql.ast import MatrixSelector, children, unwrap
+
+MAX_NODES: Final = 100
+"""Every node is a query of its own."""
+
+
+def explain(expr: Expr, evaluate: Callable[[Expr], Result], clock: Clock) -> JSONObject:
+    """Return a node and those below it. One that fails has the error in place of its figures."""
+    expr, began = unwrap(expr), clock.monotonic()
+    node: JSONObject = {"expr": str(expr), "type": value_type(expr).documented}
+    try:
+        result = evaluate(expr)
+    except (QueryTimeoutError, QueryCanceledError):
+        raise
+    except QueryError as error:
+        node["error"] = str(error)
+    else:
+        node |= {"series": len(result.labels), "samples": result.samples, "seconds": clock.monotonic() - began}
+        pairs = {pair for labels in result.labels for pair in labels}
+        node["labels"] = dict(Counter(sorted(name for name, _ in pairs)))
+    below = () if isinstance(expr, MatrixSelector) else children(expr)
+    return node | {"children": [explain(child, evaluate, clock) for child in below]}
