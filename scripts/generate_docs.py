@@ -1,18 +1,20 @@
 #!/usr/bin/env python3
-"""Write the reference pages that are made from the code: docs/reference/cli.md.
+"""Write what the docs take from the code: the command line, the table of systems, the picture of the layers.
 
 Usage: scripts/generate_docs.py [--check]; with --check nothing is written, and an outdated page is an error.
 """
 
 import sys
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
 import click
 
 from sextant.cli.main import EPILOG, GROUPS, cli
+from sextant.cli.systems import SYSTEMS
 
-PAGE = Path(__file__).resolve().parents[1] / "docs" / "reference" / "cli.md"
+ROOT = Path(__file__).resolve().parents[1]
 
 HEAD = """# The command line
 
@@ -23,8 +25,7 @@ else to standard error. What the exit codes mean: [exit codes](exit-codes.md).
 """
 
 
-def render() -> str:
-    """The whole page."""
+def command_line() -> str:
     context = click.Context(cli, info_name="sextant")
     parts = [HEAD, "## Options of every resource command\n", EPILOG + "\n", _options(cli, context)]
     for title, commands in GROUPS.items():
@@ -71,14 +72,61 @@ def _options(command: click.Command, context: click.Context) -> str:
     return "\n".join(["| Option | Meaning |", "| --- | --- |", *rows, ""])
 
 
+SYSTEMS_HEAD = """# Systems
+
+<!-- Made by scripts/generate_docs.py from cli/systems.py; `make docs` writes it anew. -->
+
+`sextant up` starts these, one process each; `--only` and `--without` choose. `sextant run NAME` runs one in the foreground.
+Each logs to `logs/NAME.log` in the data directory. Other packages can [add systems](extension-points.md#systems).
+
+| Name | What it does | Stands in for | Ports on loopback | Needs |
+| --- | --- | --- | --- | --- |
+"""
+
+
+def systems() -> str:
+    rows = [
+        (
+            f"`{one.name}`",
+            one.summary,
+            *(", ".join(map(str, cell)) for cell in (one.stands_for, one.ports, one.after + one.needs)),
+        )
+        for one in SYSTEMS
+    ]
+    return SYSTEMS_HEAD + "".join(f"| {' | '.join(row)} |\n" for row in rows)
+
+
+def layers_picture() -> str:
+    contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
+    layers = next(one["layers"] for one in contracts if one["name"] == "Layers")
+    lines = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 968 {len(layers) * 44 + 8}" role="img" font-family="sans-serif">',
+        "<title>The layers of Sextant: a package imports only from layers below its own</title>",
+    ]
+    for row, layer in enumerate(layers):
+        names = layer.split(" | ")
+        width = 960 // len(names)
+        for column, name in enumerate(names):
+            x, y = 8 + column * width, 8 + row * 44
+            lines += [
+                f'<rect x="{x}" y="{y}" width="{width - 8}" height="36" rx="6" fill="#e8f0fb" stroke="#4a6fa5"/>',
+                f'<text x="{x + width // 2 - 4}" y="{y + 23}" text-anchor="middle" font-size="14" font-weight="bold" fill="#1d2f4a">{name}</text>',
+            ]
+    return "\n".join([*lines, "</svg>\n"])
+
+
 def main() -> None:
-    text = render()
-    if "--check" in sys.argv[1:]:
-        if PAGE.read_text() != text:
-            sys.exit(f"{PAGE} is outdated: run 'make docs'")
-        return
-    PAGE.write_text(text)
-    print(f"wrote {PAGE}")
+    pages = {
+        "reference/cli.md": command_line(),
+        "reference/systems.md": systems(),
+        "explanation/layers.svg": layers_picture(),
+    }
+    for name, text in pages.items():
+        page = ROOT / "docs" / name
+        if "--check" not in sys.argv[1:]:
+            page.write_text(text)
+        elif page.read_text() != text:
+            sys.exit(f"{page} is outdated: run 'make docs'")
 
 
 if __name__ == "__main__":

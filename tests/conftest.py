@@ -16,8 +16,9 @@ from xdist.scheduler.loadscope import LoadScopeScheduling
 sys.path.insert(0, str(Path(__file__).parent))
 from browsers import page
 from clusters import api_cluster, kubectl, node_cluster, pods
+from releases import release
 
-__all__ = ["api_cluster", "kubectl", "node_cluster", "page", "pods"]
+__all__ = ["api_cluster", "kubectl", "node_cluster", "page", "pods", "release"]
 
 SLOW_MACHINES = [HealthCheck.too_slow]
 

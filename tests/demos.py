@@ -8,6 +8,7 @@ the folder of the shell.
 
 import os
 import re
+import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -55,8 +56,8 @@ class Demo:
         return self.page
 
 
-def demos() -> list[Demo]:
-    pages = [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md")), *sorted(ROOT.glob("examples/*/README.md"))]
+def demos(tree: Path = ROOT) -> list[Demo]:
+    pages = [tree / "README.md", *sorted(tree.glob("docs/**/*.md")), *sorted(tree.glob("examples/*/README.md"))]
     found = []
     for page in pages:
         text = page.read_text()
@@ -64,7 +65,7 @@ def demos() -> list[Demo]:
         steps = tuple(step for _, block in blocks for step in _steps(block))
         if steps:
             kinds = frozenset(kind for kind, _ in blocks)
-            found.append(Demo(str(page.relative_to(ROOT)), kinds, steps, tuple(_FILE.findall(text))))
+            found.append(Demo(str(page.relative_to(tree)), kinds, steps, tuple(_FILE.findall(text))))
     return found
 
 
@@ -91,3 +92,15 @@ def matches(expected: list[str], actual: list[str]) -> bool:
     """Whether the outputs are equal; ``...`` in what is expected stands for any lines."""
     pattern = "\n".join("(?:.*\n)*?.*" if line == "..." else re.escape(line) for line in normal(expected))
     return re.fullmatch(pattern, "\n".join(normal(actual))) is not None
+
+
+def missing_for(demo: Demo) -> str:
+    """Why the demonstration cannot run here; empty if it can."""
+    if not demo.needs_node:
+        return ""
+    if os.geteuid() != 0:
+        return "a node needs root"
+    programs = [name for name in ("runc", "nft", "ip", "unshare", "curl") if shutil.which(name) is None]
+    if not any(Path(one).exists() for one in ("/bin/busybox", "/usr/bin/busybox")):
+        programs.append("busybox (static)")
+    return f"not installed: {', '.join(programs)}" if programs else ""

@@ -1,7 +1,6 @@
 """Running what the pages show, and comparing it with what they say."""
 
 import os
-import shutil
 import socket
 import subprocess
 import sys
@@ -9,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from demos import ROOT, Demo, demos, matches
+from demos import ROOT, Demo, demos, matches, missing_for
 
 
 class DemoShell:
@@ -18,11 +17,11 @@ class DemoShell:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.data = directory / "data"
-        (directory / "examples").symlink_to(ROOT / "examples")
         (directory / ".venv").symlink_to(sys.prefix)
 
-    def run(self, demo: Demo) -> list[list[str]]:
-        """The output of each step."""
+    def run(self, demo: Demo, tree: Path = ROOT) -> list[list[str]]:
+        """The output of each step, with the examples of ``tree``."""
+        (self.directory / "examples").symlink_to(tree / "examples")
         marker = "@@@ next step @@@"
         node = f"--only {'node' if demo.needs_node else 'control-plane'}"
         node += "" if os.geteuid() == 0 else f" --port {_free_port()}"  # root has a network of its own
@@ -77,18 +76,6 @@ def _free_port() -> int:
 @pytest.fixture
 def demo_shell(tmp_path: Path) -> DemoShell:
     return DemoShell(tmp_path)
-
-
-def missing_for(demo: Demo) -> str:
-    """Why the demonstration cannot run here; empty if it can."""
-    if not demo.needs_node:
-        return ""
-    if os.geteuid() != 0:
-        return "a node needs root"
-    programs = [name for name in ("runc", "nft", "ip", "unshare", "curl") if shutil.which(name) is None]
-    if not any(Path(one).exists() for one in ("/bin/busybox", "/usr/bin/busybox")):
-        programs.append("busybox (static)")
-    return f"not installed: {', '.join(programs)}" if programs else ""
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:

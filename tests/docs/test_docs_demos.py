@@ -2,6 +2,8 @@
 
 import pytest
 
+from demos import demos, missing_for, normal
+
 
 @pytest.mark.slow
 @pytest.mark.timeout(180)
@@ -32,3 +34,30 @@ def test_the_page_shows_what_happens(runnable, demo_shell, compare):
 )
 def test_how_outputs_are_compared(compare, shown, seen, same):
     assert compare(shown, seen) is same
+
+
+RELEASED_PAGES = [
+    "README.md",
+    "docs/how-to/back-up-and-restore.md",
+    "docs/how-to/keep-data.md",
+    "docs/how-to/run-an-application.md",
+    "docs/how-to/run-beside-the-originals.md",
+    "docs/how-to/use-etcd-from-python.md",
+    "docs/how-to/use-your-kubectl.md",
+    "docs/tutorials/first-cluster.md",
+    "examples/01-hello/README.md",
+]
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("name", RELEASED_PAGES)
+def test_what_the_last_release_showed_still_happens(name, release, demo_shell):
+    (demo,) = (one for one in demos(release) if one.page == name)
+    if demo in demos():
+        pytest.skip("today's page shows the same, and is run")
+    if reason := missing_for(demo):
+        pytest.skip(reason)
+    for step, seen in zip(demo.steps, demo_shell.run(demo, release), strict=False):
+        # a command may say more than it did
+        assert set(normal(step.expected)) - {"...", *normal(seen)} == set(), f"$ {step.command}\n{seen}"
