@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bench._machine import CLOCK, cpu_of, scratch
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.testing.ports import free_port
 from sextant.wire.grpc import GrpcChannel, frame
 

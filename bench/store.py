@@ -13,7 +13,7 @@ from bench._machine import CLOCK, scratch
 from bench._store_servers import LOADED_BY, MAX_CONNECTIONS, Load, Server, both, ours
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.engine import PutRequest
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.local import local_engine
 from sextant.wire.grpc import GrpcChannel
 

@@ -1,6 +1,6 @@
 """Write-ahead logs as an etcd writes them, for tests."""
 
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.raft_log import read_raft_log
 from sextant.store.raft_log.records import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE, crc32c
 from sextant.wire.proto.codec import encode_varint

@@ -118,6 +118,10 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.runtime.state": "sextant.runtime.pods.state",
     "sextant.runtime.transfer": "sextant.runtime.image.transfer",
     # store, wire
+    "sextant.store.etcd_api.messages": "sextant.store.etcd_proto.messages",
+    "sextant.store.etcd_api.convert": "sextant.store.etcd_proto.convert",
+    "sextant.store.etcd_api.decode": "sextant.store.etcd_proto.decode",
+    "sextant.store.etcd_api.encode": "sextant.store.etcd_proto.encode",
     "sextant.store.adoption": "sextant.store.etcd_directory",
     "sextant.store.appending": "sextant.store.disk.appending",
     "sextant.store.filelog": ("sextant.store.disk.segmentlog", "sextant.store.local"),
@@ -125,7 +129,6 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.store.frame": "sextant.store.disk.frame",
     "sextant.store.ledger": "sextant.store.disk.ledger",
     "sextant.store.mark": "sextant.store.disk.mark",
-    "sextant.store.reading": "sextant.store.disk.reading",
     "sextant.store.rewriting": "sextant.store.disk.rewriting",
     "sextant.store.segment": "sextant.store.disk.segment",
     "sextant.store.takeover": "sextant.store.disk.sqlite_upgrade",

@@ -16,10 +16,10 @@ from sextant.store.engine import (
     StoreError,
     TxnResponse,
 )
-from sextant.store.etcd_api import convert
-from sextant.store.etcd_api.decode import decode_put
-from sextant.store.etcd_api.encode import Headers, event_field, long_reply, reply
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto import convert
+from sextant.store.etcd_proto.decode import decode_put
+from sextant.store.etcd_proto.encode import Headers, event_field, long_reply, reply
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.proto.codec import MAX_DEPTH, Kind, ProtoError, Schema, encode_varint, length_delimited
 from sextant.wire.proto.jsonform import from_json, to_json
 

@@ -1,29 +1,47 @@
 """How the controllers are made: they require somewhere to reach the API."""
 
+from typing import Any
+
 from sextant.client.endpoint import ApiEndpoint, client_for
 from sextant.client.rest import RestClient
-from sextant.controllers.context import ControllersConfig
-from sextant.controllers.manager import ControllerManager
-from sextant.foundation.registry import Deps, Factory
+from sextant.controllers.builtin import CONTROLLERS, SERVICE_ACCOUNTS
+from sextant.controllers.context import Controller, ControllersConfig
+from sextant.controllers.manager import Constructor, ControllerManager
+from sextant.foundation.registry import Deps, Factory, Registry, RegistryError
 
+KIND = "controller"
 USER = "system:kube-controller-manager"
 NAMESPACE = "kube-system"
 GROUPS = ("system:serviceaccounts", f"system:serviceaccounts:{NAMESPACE}")
 
 
 def create(config: ControllersConfig, deps: Deps) -> ControllerManager:
-    return manager_on(deps["apiserver"], config)
+    return manager_on(deps["apiserver"], config, deps.get("registry"))
 
 
-def manager_on(endpoint: ApiEndpoint, config: ControllersConfig) -> ControllerManager:
-    """Controllers that act as their own service accounts where the endpoint lets them."""
+def manager_on(endpoint: ApiEndpoint, config: ControllersConfig, registry: Registry | None = None) -> ControllerManager:
+    """Controllers that act as their own service accounts where the endpoint lets them.
+
+    Those in ``registry`` run beside the built-in ones. No role is made for them: as code of this process they have all rights.
+    """
+    added = {name: _constructor(registry.get(KIND, name)) for name in registry.types(KIND)} if registry else {}
+    if taken := sorted(added.keys() & {*CONTROLLERS, *SERVICE_ACCOUNTS.values()}):
+        raise RegistryError(f"controller {taken[0]!r} is built in: choose another name")
 
     def client_as(account: str) -> RestClient:
+        if account in added:
+            return client_for(endpoint, f"system:controller:{account}", ("system:masters",))
         return client_for(endpoint, f"system:serviceaccount:{NAMESPACE}:{account}", GROUPS)
 
-    return ControllerManager(client_for(endpoint, USER), config, client_as=client_as)
+    return ControllerManager(
+        client_for(endpoint, USER), config, client_as=client_as, constructors={**CONTROLLERS, **added}
+    )
+
+
+def _constructor(factory: Factory[Any, Controller]) -> Constructor:
+    return lambda context: factory.create(factory.default_config(), {"context": context})
 
 
 FACTORY: Factory[ControllersConfig, ControllerManager] = Factory(
-    "system", "controllers", ControllersConfig, create, ("apiserver",)
+    "system", "controllers", ControllersConfig, create, ("apiserver", "registry")
 )

@@ -28,12 +28,13 @@ def assemble(
     """Make one component per entry of ``configs`` (None means the factory's default config).
 
     ``provided`` are things that exist already and stand in for a required component: a remote API server, a real etcd.
+    The registry itself is provided as ``"registry"``.
 
     Raises:
         AssemblyError: a requirement is met by neither.
 
     """
-    outside = dict(provided or {})
+    outside = {"registry": registry, **(provided or {})}
     factories = {name: registry.get(kind, name) for name in configs}
     for name, factory in factories.items():
         for needed in factory.requires:

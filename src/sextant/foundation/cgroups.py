@@ -99,7 +99,14 @@ class CgroupTree:
         return sorted(found)
 
     def kill(self, path: str) -> None:
-        """SIGKILL every process of the group; the group itself stays."""
+        """SIGKILL every process of the group; the group itself stays.
+
+        Raises:
+            ValueError: ``path`` leads to the root group, which holds every process of the machine.
+
+        """
+        if not os.path.normpath(f"/{path}").strip("/"):
+            raise ValueError(f"cgroup {path!r} is the root group: its processes are not killed")
         self._driver.freeze(path, frozen=True)
         try:
             if self._driver.kill_at_once(path):

@@ -1,13 +1,28 @@
 """From the rows of a log to the state in memory."""
 
 import gc
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import groupby
 
 from sextant.store.engine import Event, EventType, KeyValue
 from sextant.store.errors import CorruptLogError
-from sextant.store.log import TOMBSTONE, Row
+from sextant.store.log import TOMBSTONE, Log, Row
 from sextant.store.mvcc import EMPTY_REVISION, MAX_SUB, SUB_BITS, Commit, HistoryLimits, State
+
+Booted = tuple[State, list[tuple[int, int]], Mapping[str, int], dict[str, bytes]]
+"""What a log holds: state, leases, meta values and documents."""
+
+
+def boot(log: Log, limits: HistoryLimits) -> Booted:
+    """Open and read a log; one that cannot be read is closed again."""
+    log.open()
+    try:
+        meta = log.meta()
+        state = load_state(log.rows(), meta.get("compact_revision", 0), limits)
+        return state, log.leases(), meta, dict(log.documents())
+    except BaseException:
+        log.close()
+        raise
 
 
 def load_state(rows: Iterable[Row], compact_revision: int, limits: HistoryLimits) -> State:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host, Status
-from sextant.store.boot import load_state
+from sextant.store.boot import Booted, boot
 from sextant.store.checks import RequestLimits, check_put, check_range, check_txn, check_watch, request_size
 from sextant.store.commit import Changes, Entry, GroupCommit, Settle, settling
 from sextant.store.disk.appending import FULL_DISK
@@ -43,7 +43,7 @@ from sextant.store.hashing import KeysHash, hash_keys
 from sextant.store.lease import MIN_TTL, Lessor
 from sextant.store.log import Log, Row
 from sextant.store.measures import Measures
-from sextant.store.mvcc import Commit, HistoryInLogError, HistoryLimits, State
+from sextant.store.mvcc import Commit, HistoryInLogError, HistoryLimits
 from sextant.store.puts import ENTRY_BYTES, Puts
 from sextant.store.room import disarm_when_there_is_room
 from sextant.store.selection import finish
@@ -104,7 +104,7 @@ class EmbeddedEngine:
         self._host = host
         self._reader = ThreadPoolExecutor(1, thread_name_prefix="store-reader")
         try:
-            booted = await self._in_reader(self._boot)
+            booted = await self._in_reader(boot, self._log, self._options.history)
         except BaseException:
             self._reader.shutdown()
             # who was cancelled has opened it all the same
@@ -118,7 +118,7 @@ class EmbeddedEngine:
         Upkeep(self, host).start()
         host.report(Status.READY)
 
-    def _adopt(self, booted: "Booted") -> None:
+    def _adopt(self, booted: Booted) -> None:
         """Serve from what was read."""
         self._state, leases, meta, self._documents = booted
         self.identity = Identity(meta.get("cluster_id", 0), meta.get("member_id", 0))
@@ -562,19 +562,9 @@ class EmbeddedEngine:
 
     # reading the log
 
-    def _boot_again(self) -> "Booted":
+    def _boot_again(self) -> Booted:
         self._log.close()
-        return self._boot()
-
-    def _boot(self) -> "Booted":
-        self._log.open()
-        try:
-            meta = self._log.meta()
-            state = load_state(self._log.rows(), meta.get("compact_revision", 0), self._options.history)
-            return state, self._log.leases(), meta, dict(self._log.documents())
-        except BaseException:
-            self._log.close()
-            raise
+        return boot(self._log, self._options.history)
 
     async def _in_reader(self, work: Callable[..., T], *arguments: Any) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._reader, work, *arguments)
@@ -593,9 +583,6 @@ class EmbeddedEngine:
             return rows, {}
         before = await self._in_reader(self._log.read_at, key, range_end, first - 1)
         return rows, {kv.key: kv for kv in before}
-
-
-Booted = tuple[State, list[tuple[int, int]], Mapping[str, int], dict[str, bytes]]
 
 
 def _alarm_key(alarm: Alarm) -> str:

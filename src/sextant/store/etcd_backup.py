@@ -17,7 +17,7 @@ from sextant.store.auth.directory import Directory, User
 from sextant.store.auth.permissions import Permission, PermissionType
 from sextant.store.bbolt import Database, DatabaseError, write_database
 from sextant.store.disk.ledger import new_identity
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.hashing import etcd_change
 from sextant.store.log import FILLER_KEY, PUT, TOMBSTONE, Contents, Row
 from sextant.store.mvcc import EMPTY_REVISION, MAX_SUB, row_id

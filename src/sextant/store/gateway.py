@@ -15,10 +15,10 @@ from sextant.store.auth.access import Caller
 from sextant.store.checks import MAX_REQUEST_BYTES
 from sextant.store.engine import StoreError
 from sextant.store.errors import Code, Reason, code_of
-from sextant.store.etcd_api import convert
-from sextant.store.etcd_api.messages import SCHEMA, messages_of
 from sextant.store.etcd_api.methods import Methods
 from sextant.store.etcd_api.metrics import metrics
+from sextant.store.etcd_proto import convert
+from sextant.store.etcd_proto.messages import SCHEMA, messages_of
 from sextant.store.health import Health
 from sextant.store.watchstream import JsonWatchStream
 from sextant.wire.http.messages import BodyTooLargeError, Reply, Request, Response, StreamingResponse

@@ -10,7 +10,7 @@ from struct import Struct
 from typing import NamedTuple
 
 from sextant.store.engine import KeyValue
-from sextant.store.etcd_api.encode import kv_body
+from sextant.store.etcd_proto.encode import kv_body
 from sextant.store.log import TOMBSTONE, Row
 from sextant.store.mvcc import MAX_SUB
 

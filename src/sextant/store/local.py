@@ -4,9 +4,10 @@ from importlib import import_module
 from pathlib import Path
 
 from sextant.foundation.clock import Clock
+from sextant.store.disk.segment import OLDER_STORE
 from sextant.store.disk.segmentlog import FileOptions, SegmentLog
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
-from sextant.store.snapshot import ETCD_MEMBER, OLDER_STORE
+from sextant.store.snapshot import ETCD_MEMBER
 
 
 class FileLog(SegmentLog):

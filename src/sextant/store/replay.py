@@ -18,7 +18,7 @@ from sextant.store.engine import (
     TxnRequest,
 )
 from sextant.store.errors import CodedError, Reason, RefusedError
-from sextant.store.etcd_api import convert
+from sextant.store.etcd_proto import convert
 from sextant.store.mvcc import MAX_SUB
 from sextant.wire.proto.codec import Fields
 

@@ -18,16 +18,12 @@ from sextant.foundation.files import fsync_dir, make_dir
 from sextant.store.boot import load_state
 from sextant.store.disk.ledger import LedgerChange, encode_change
 from sextant.store.disk.rewriting import SealedFile
-from sextant.store.disk.segment import Header, new_salt
+from sextant.store.disk.segment import OLDER_STORE, SCRATCH_PREFIX, Header, new_salt
 from sextant.store.log import FILLER_KEY, TOMBSTONE, Contents, Log, LogBatch, Row
 from sextant.store.mvcc import EMPTY_REVISION, HistoryLimits, row_id
 
 CHUNK_BYTES = 256 * 1024
 DIGEST_BYTES = 32
-# of directories in which a snapshot is taken
-SCRATCH_PREFIX = ".snapshot."
-OLDER_STORE = "state.db"
-"""The whole log of a store from before there were files of its own for it; taken over when the store is opened."""
 ETCD_MEMBER = "member"
 """The folder in which an etcd has its data; gone on from when the store is opened."""
 # what a snapshot is restored as, by its first bytes

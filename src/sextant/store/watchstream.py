@@ -4,10 +4,10 @@ import orjson
 
 from sextant.store.auth.access import Caller
 from sextant.store.engine import CompactedError, StoreError, Watch, WatchBatch, WatchClosedError
-from sextant.store.etcd_api import convert
 from sextant.store.etcd_api.context import Api
-from sextant.store.etcd_api.messages import SCHEMA
 from sextant.store.etcd_api.watches import refusal
+from sextant.store.etcd_proto import convert
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.http.messages import BodyStream
 from sextant.wire.proto.codec import Fields, ProtoError
 from sextant.wire.proto.jsonform import to_json

@@ -6,8 +6,8 @@ One request, one attempt: an answer, a refusal (``RequestRefusedError``: nothing
 import orjson
 
 from sextant.store.engine import DeleteRangeRequest, Operation, PutRequest, RangeRequest, StoreError, TxnRequest
-from sextant.store.etcd_api import convert
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto import convert
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.testing.store_model import Response
 from sextant.wire.http.messages import Transport, TransportError
 from sextant.wire.proto.jsonform import from_json, to_json

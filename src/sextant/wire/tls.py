@@ -14,7 +14,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from sextant.wire.http.messages import TLSIdentity
+from sextant.wire.identity import TLSIdentity
 
 ALPN = ["http/1.1"]
 H2_ALPN = ["h2", "http/1.1"]

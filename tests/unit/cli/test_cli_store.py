@@ -23,7 +23,7 @@ from sextant.store.engine import (
     SortOrder,
     SortTarget,
 )
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.factory import StoreServerConfig, create_server
 
 

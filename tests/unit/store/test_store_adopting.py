@@ -11,8 +11,8 @@ from sextant.foundation.files import LockHeldError
 from sextant.store.bbolt import DatabaseError, write_database
 from sextant.store.engine import Alarm, RangeRequest
 from sextant.store.errors import CorruptLogError
-from sextant.store.etcd_api.messages import SCHEMA
 from sextant.store.etcd_directory import AdoptionError, adopt
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.snapshot import SnapshotError, restore
 
 

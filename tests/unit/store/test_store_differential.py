@@ -17,7 +17,7 @@ from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.store.embedded import EngineOptions
 from sextant.store.etcd_api.context import Api
-from sextant.store.etcd_api.messages import SCHEMA, messages_of
+from sextant.store.etcd_proto.messages import SCHEMA, messages_of
 from sextant.store.factory import StoreServerConfig, create_server
 from sextant.store.gateway import _PATHS
 from sextant.store.local import local_engine

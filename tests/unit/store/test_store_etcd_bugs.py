@@ -21,8 +21,8 @@ from sextant.store.engine import (
     WatchRequest,
 )
 from sextant.store.errors import RefusedError
-from sextant.store.etcd_api.messages import SCHEMA
 from sextant.store.etcd_client import Credentials, EtcdClient, EtcdOptions
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.factory import StoreServerConfig, create_server
 from sextant.store.local import local_engine
 from sextant.store.mvcc import HistoryLimits

@@ -8,8 +8,8 @@ import pytest
 
 from sextant.foundation.lifecycle import running
 from sextant.store.engine import PutRequest, WatchRequest
-from sextant.store.etcd_api.messages import SCHEMA
 from sextant.store.etcd_client import EtcdEngine, EtcdOptions
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.factory import SERVER, StoreServerConfig
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from sextant.wire.http.client import HttpClient

@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.store.etcd_api import convert
-from sextant.store.etcd_api.decode import decode_txn
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto import convert
+from sextant.store.etcd_proto.decode import decode_txn
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.proto.codec import ProtoError
 
 TXN = SCHEMA["TxnRequest"]

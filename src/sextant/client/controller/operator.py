@@ -29,6 +29,7 @@ from sextant.client.rest import RestClient
 from sextant.foundation import logs
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError
+from sextant.foundation.registry import Factory
 
 JSONObject = dict[str, Any]
 C = TypeVar("C", bound=CustomResource[Any, Any])
@@ -114,6 +115,11 @@ class Operator:
         """Return the CustomResourceDefinitions of the registered kinds."""
         return [registered.definition.manifest() for registered in self._registered]
 
+    @property
+    def factory(self) -> Factory[Any, Any]:
+        """What the entry point ``controller/NAME`` leads to, for the operator to run among the cluster's own controllers."""
+        return Factory("controller", self.name, dict, lambda _, deps: _Managed(self, deps["context"].client))
+
     async def start(self, host: Host) -> None:
         if self._client is None:
             raise ValueError(f"operator {self.name!r} runs as a component: give it a client")
@@ -189,6 +195,17 @@ class Operator:
         for resource, mapper in one.watches:
             runner.watch(informers.informer(resource, self._namespace), mapper, when=resource_version_changed)
         return runner
+
+
+@dataclass(frozen=True, slots=True)
+class _Managed:
+    """An operator as the controller manager runs it."""
+
+    operator: Operator
+    client: RestClient
+
+    async def run(self) -> None:
+        await self.operator.run(self.client)
 
 
 class _Work:

@@ -23,6 +23,10 @@ VERSION: Final = 1
 HEADER_BYTES: Final = 128
 BLOCK_BYTES: Final = 256 * 1024
 """Read at once. Reading lets other threads run, so none waits for longer than this much takes."""
+SCRATCH_PREFIX: Final = ".snapshot."
+"""Of the directories beside the log in which a snapshot is taken."""
+OLDER_STORE: Final = "state.db"
+"""The whole log of a store from before there were files of its own for it; taken over when the store is opened."""
 _MAGIC: Final = b"sextant\0"
 _HEADER: Final = struct.Struct("<8sIIIIQQQQQ")
 

@@ -25,13 +25,21 @@ from sextant.store.disk.frame import decode_rows, encode_frame
 from sextant.store.disk.ledger import Ledger, LedgerChange, change_of, decode_change, encode_change, new_identity
 from sextant.store.disk.mark import Mark
 from sextant.store.disk.rewriting import NO_ROW, part_of, rewrite
-from sextant.store.disk.segment import HEADER_BYTES, Header, OpenFile, Segment, new_salt, open_segment
+from sextant.store.disk.segment import (
+    HEADER_BYTES,
+    OLDER_STORE,
+    SCRATCH_PREFIX,
+    Header,
+    OpenFile,
+    Segment,
+    new_salt,
+    open_segment,
+)
 from sextant.store.engine import KeyValue
 from sextant.store.errors import CorruptLogError, DiskFullError, Reason, RefusedError
 from sextant.store.log import TOMBSTONE, Contents, LogBatch, LogSize, Row
 from sextant.store.mvcc import SUB_BITS
 from sextant.store.selection import is_in_range
-from sextant.store.snapshot import OLDER_STORE, SCRATCH_PREFIX
 
 SEGMENT_BYTES: Final = 16 << 20
 """A file that has more is followed by a new one."""

@@ -7,8 +7,9 @@ from typing import Any
 from sextant.store.auth.access import Caller
 from sextant.store.engine import EventType, KeyValue, PutRequest, RangeRequest, TxnRequest, WatchRequest, prefix_end
 from sextant.store.errors import Code, CodedError
-from sextant.store.etcd_api import convert, waiting
+from sextant.store.etcd_api import waiting
 from sextant.store.etcd_api.context import Answer, Api, Unary
+from sextant.store.etcd_proto import convert
 from sextant.wire.proto.codec import Fields
 
 SESSION_TTL = 60

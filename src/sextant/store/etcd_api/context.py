@@ -9,8 +9,8 @@ from sextant.store.auth.access import DOCUMENT, TOKEN_SECONDS, Access, Caller
 from sextant.store.auth.directory import Directory
 from sextant.store.embedded import EmbeddedEngine
 from sextant.store.engine import Operation
-from sextant.store.etcd_api.convert import Reply
-from sextant.store.etcd_api.encode import Headers
+from sextant.store.etcd_proto.convert import Reply
+from sextant.store.etcd_proto.encode import Headers
 from sextant.wire.proto.codec import Fields
 
 RAFT_TERM = 1

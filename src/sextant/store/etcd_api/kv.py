@@ -1,8 +1,8 @@
 """The KV service."""
 
 from sextant.store.auth.access import Caller
-from sextant.store.etcd_api import convert
 from sextant.store.etcd_api.context import Answer, Api, Unary
+from sextant.store.etcd_proto import convert
 from sextant.wire.proto.codec import Fields
 
 

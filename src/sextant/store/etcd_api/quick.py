@@ -5,12 +5,12 @@ from typing import Final
 
 from sextant.store.engine import StoreError
 from sextant.store.errors import RefusedError
-from sextant.store.etcd_api import convert
 from sextant.store.etcd_api.context import Api
-from sextant.store.etcd_api.decode import decode_put, decode_txn
-from sextant.store.etcd_api.encode import long_reply, reply
-from sextant.store.etcd_api.messages import SCHEMA
 from sextant.store.etcd_api.status import status_of
+from sextant.store.etcd_proto import convert
+from sextant.store.etcd_proto.decode import decode_put, decode_txn
+from sextant.store.etcd_proto.encode import long_reply, reply
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.mvcc import HistoryInLogError
 from sextant.wire.grpc import UnaryCall
 from sextant.wire.grpc.calls import UnaryHandler

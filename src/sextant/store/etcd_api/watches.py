@@ -13,10 +13,10 @@ from typing import Any, Final
 from sextant.store.auth.access import Caller
 from sextant.store.engine import CompactedError, StoreError, WatchBatch, WatchClosedError
 from sextant.store.errors import Reason, RefusedError, code_of
-from sextant.store.etcd_api import convert
 from sextant.store.etcd_api.context import Api
-from sextant.store.etcd_api.encode import Headers, event_field
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto import convert
+from sextant.store.etcd_proto.encode import Headers, event_field
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.selection import TO_THE_END
 from sextant.store.watch import StoreWatch
 from sextant.wire.grpc import GrpcError, Status, StreamCall, frame

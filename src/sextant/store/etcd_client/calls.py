@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock
 from sextant.store.errors import Reason
-from sextant.store.etcd_api.messages import SCHEMA
 from sextant.store.etcd_client.endpoints import Endpoint, Endpoints
 from sextant.store.etcd_client.errors import (
     ClientClosedError,
@@ -21,6 +20,7 @@ from sextant.store.etcd_client.errors import (
 )
 from sextant.store.etcd_client.failover import Failover
 from sextant.store.etcd_client.tasks import Spawn
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.grpc import ClientCall, GrpcError
 from sextant.wire.proto.codec import Fields, Message
 

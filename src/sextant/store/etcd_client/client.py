@@ -20,7 +20,6 @@ from sextant.store.engine import (
     prefix_end,
 )
 from sextant.store.etcd_api import waiting
-from sextant.store.etcd_api.messages import SCHEMA, messages_of
 from sextant.store.etcd_client.administration import Administration
 from sextant.store.etcd_client.calls import Calls, Credentials, Patience
 from sextant.store.etcd_client.concurrency import TTL, Leadership, Lock, observe
@@ -30,6 +29,7 @@ from sextant.store.etcd_client.keys import Keys
 from sextant.store.etcd_client.leases import Granter, KeepAlives, Lease
 from sextant.store.etcd_client.mirror import Mirror
 from sextant.store.etcd_client.watches import WATCHES_PER_STREAM, ClientWatch, Opening, WatchSession
+from sextant.store.etcd_proto.messages import SCHEMA, messages_of
 from sextant.wire.grpc import GrpcError
 from sextant.wire.proto.codec import Fields
 from sextant.wire.tls import ClientTLS

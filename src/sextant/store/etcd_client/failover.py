@@ -7,10 +7,10 @@ writes their outcome. So every member is asked at once whether it knows a leader
 import asyncio
 
 from sextant.foundation.clock import Clock, timeout
-from sextant.store.etcd_api.messages import SCHEMA
 from sextant.store.etcd_client.endpoints import Endpoint, Endpoints
 from sextant.store.etcd_client.errors import is_transient
 from sextant.store.etcd_client.tasks import Spawn
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.grpc import GrpcError
 
 SEARCH_SECONDS = 2.0

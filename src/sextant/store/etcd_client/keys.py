@@ -17,9 +17,9 @@ from sextant.store.engine import (
     TxnResponse,
     prefix_end,
 )
-from sextant.store.etcd_api import convert
 from sextant.store.etcd_client.leases import Lease
 from sextant.store.etcd_client.mirror import read_all
+from sextant.store.etcd_proto import convert
 from sextant.wire.proto.codec import Fields
 
 

@@ -14,10 +14,10 @@ from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
 from sextant.store.engine import LeaseStatus, StoreError
 from sextant.store.errors import Code, Reason, RefusedError
-from sextant.store.etcd_api.messages import SCHEMA
 from sextant.store.etcd_client.calls import Calls
 from sextant.store.etcd_client.errors import ClientClosedError, LeaseLostError, UnavailableError, store_error
 from sextant.store.etcd_client.tasks import Spawn, finish
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.grpc import ClientCall, GrpcError, Status
 
 _METHOD = "/etcdserverpb.Lease/LeaseKeepAlive"

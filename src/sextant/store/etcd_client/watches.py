@@ -22,11 +22,11 @@ from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import timeout
 from sextant.store.engine import CompactedError, Event, StoreError, WatchBatch, WatchClosedError, WatchRequest
 from sextant.store.errors import Code, CodedError, Reason
-from sextant.store.etcd_api import convert
-from sextant.store.etcd_api.messages import SCHEMA, messages_of
 from sextant.store.etcd_client.calls import Calls
 from sextant.store.etcd_client.errors import UnavailableError, is_transient, store_error
 from sextant.store.etcd_client.tasks import Spawn
+from sextant.store.etcd_proto import convert
+from sextant.store.etcd_proto.messages import SCHEMA, messages_of
 from sextant.store.mvcc import EMPTY_REVISION, Commit
 from sextant.store.selection import TO_THE_END
 from sextant.store.watch import select

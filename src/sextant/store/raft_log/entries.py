@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from sextant.store.errors import CorruptLogError
-from sextant.store.etcd_api.messages import SCHEMA as API
+from sextant.store.etcd_proto.messages import SCHEMA as API
 from sextant.store.raft_log.records import ENTRY, METADATA, SNAPSHOT, STATE, Record, crc32c, read_records
 from sextant.wire.proto.codec import Fields, Message, ProtoError, Schema
 

@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 from urllib.parse import parse_qsl
 
+from sextant.wire.identity import TLSIdentity as TLSIdentity  # noqa: PLC0414 - handlers find all of a request here
+
 
 class Headers:
     """An ordered multi-map of header fields; names compare without case, values are latin-1 text."""
@@ -59,17 +61,6 @@ class Headers:
 
     def __repr__(self) -> str:
         return f"Headers({self._items!r})"
-
-
-@dataclass(frozen=True, slots=True)
-class TLSIdentity:
-    """What a verified client certificate says of its owner."""
-
-    common_name: str = ""
-    organizations: tuple[str, ...] = ()
-    dns_names: tuple[str, ...] = ()
-    uris: tuple[str, ...] = ()
-    der: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)

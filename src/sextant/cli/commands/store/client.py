@@ -1,8 +1,8 @@
 """The client of the commands."""
 
 from sextant.cli.commands.store.forms import Reply
-from sextant.store.etcd_api.messages import messages_of
 from sextant.store.etcd_client import EtcdClient
+from sextant.store.etcd_proto.messages import messages_of
 from sextant.wire.proto.codec import Fields
 
 

@@ -15,7 +15,7 @@ from sextant.cli.commands.store.settings import Command, Group, Settings, rememb
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import RangeRequest, StoreError
 from sextant.store.errors import Reason, RefusedError
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.proto.codec import Fields
 
 _CLOCK = SystemClock()

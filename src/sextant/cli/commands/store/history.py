@@ -12,11 +12,11 @@ from sextant.cli.commands.store.forms import json_of, print_json
 from sextant.cli.commands.store.settings import Command, Settings
 from sextant.cli.layout import Layout, default_data_dir
 from sextant.cli.tables import Columns
-from sextant.store.disk.reading import read_rows
-from sextant.store.etcd_api.convert import kv_fields
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto.convert import kv_fields
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.log import TOMBSTONE, Row
 from sextant.store.mvcc import MAX_SUB
+from sextant.store.reading import read_rows
 
 HEADER = ["REVISION", "PLACE", "KIND", "VERSION", "LEASE", "SIZE", "KEY"]
 # aligned with one another

@@ -13,7 +13,7 @@ from sextant.cli.commands.store.settings import Group, Settings
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import LeaseStatus, StoreError
 from sextant.store.errors import Reason, RefusedError
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.proto.codec import Fields
 
 

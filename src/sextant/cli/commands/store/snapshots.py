@@ -15,9 +15,9 @@ from sextant.cli.commands.store.refusals import INTERRUPTED, CommandError
 from sextant.cli.commands.store.settings import Group, Settings
 from sextant.cli.serve import run_loop
 from sextant.foundation.errors import SextantError
-from sextant.store.disk.reading import summarize
 from sextant.store.engine import StoreError
 from sextant.store.local import FileLog
+from sextant.store.reading import summarize
 from sextant.store.snapshot import DIGEST_BYTES, move_on, restore
 
 

@@ -18,9 +18,9 @@ from sextant.cli.commands.store.refusals import INTERRUPTED, INVALID_INPUT, Comm
 from sextant.cli.commands.store.settings import Command, Settings
 from sextant.foundation.errors import flatten
 from sextant.store.engine import CompactedError, Event, WatchBatch, WatchRequest, prefix_end
-from sextant.store.etcd_api import convert
-from sextant.store.etcd_api.messages import SCHEMA
 from sextant.store.etcd_client import ClientWatch
+from sextant.store.etcd_proto import convert
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.selection import TO_THE_END
 from sextant.wire.proto.codec import Fields
 

@@ -11,13 +11,13 @@ from typing import NamedTuple
 
 from sextant.store.bbolt import Database
 from sextant.store.disk.frame import Frame, decode_rows
-from sextant.store.disk.segment import HEADER_BYTES, Segment, open_segment
+from sextant.store.disk.segment import HEADER_BYTES, OLDER_STORE, Segment, open_segment
 from sextant.store.errors import CorruptLogError
 from sextant.store.etcd_backup import read_backup
 from sextant.store.hashing import crc32c
 from sextant.store.log import TOMBSTONE, Row
 from sextant.store.mvcc import EMPTY_REVISION
-from sextant.store.snapshot import DIGEST_BYTES, OLDER_STORE, is_etcd_database, verify
+from sextant.store.snapshot import DIGEST_BYTES, is_etcd_database, verify
 
 
 def read_rows(path: Path) -> Iterator[Row]:

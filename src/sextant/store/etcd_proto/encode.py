@@ -14,7 +14,7 @@ from sextant.store.engine import (
     RangeResponse,
     TxnResponse,
 )
-from sextant.store.etcd_api.convert import Reply
+from sextant.store.etcd_proto.convert import Reply
 from sextant.wire.proto.codec import encode_varint, length_delimited
 
 _FIELD: Final = {number: encode_varint(number << 3 | 2) for number in range(1, 12)}

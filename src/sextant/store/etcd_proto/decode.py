@@ -4,8 +4,8 @@ from typing import Final
 
 from sextant.foundation.tuples import maker
 from sextant.store.engine import PutRequest, TxnRequest
-from sextant.store.etcd_api import convert
-from sextant.store.etcd_api.messages import SCHEMA
+from sextant.store.etcd_proto import convert
+from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.proto.codec import decode_varint
 
 _KEY: Final = 0x0A
