@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from sextant.apimachinery.labels import selector_from_label_selector
-from sextant.apimachinery.meta import controller_of, generation, key_of, labels, parse_rfc3339
+from sextant.apimachinery.meta import controller_of, generation, parse_rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.discovery import Discovery, UnknownResourceError
@@ -16,6 +16,7 @@ from sextant.controllers import conditions
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.deployment.scaling import resolve
 from sextant.controllers.pods import Pods, is_ready, is_terminating
+from sextant.controllers.selectors import SelectorIndex
 from sextant.foundation.errors import SextantError
 
 JSONObject = dict[str, Any]
@@ -99,16 +100,10 @@ class DisruptionController:
         self._scales = Scales(context)
         self.runner = Runner("disruption", self.sync, context.clock)
         self.runner.watch(budgets)
-        self.runner.watch(pods, self._budgets_of)
+        self.runner.watch(pods, SelectorIndex(self._budgets).keys_selecting)
 
     async def run(self) -> None:
         await self.runner.run()
-
-    def _budgets_of(self, pod: JSONObject) -> Iterable[str]:
-        found = labels(pod)
-        for budget in self._budgets.by_index("namespace", pod["metadata"]["namespace"]):
-            if selector_from_label_selector(budget["spec"].get("selector")).matches(found):
-                yield key_of(budget)
 
     async def sync(self, key: str) -> Result | None:
         budget = self._budgets.get(key)
@@ -116,6 +111,7 @@ class DisruptionController:
             return None
         selector = selector_from_label_selector(budget["spec"].get("selector"))
         pods = self._pods.list(budget["metadata"]["namespace"], selector)
+        self.runner.pace(key, len(pods))
         try:
             expected, wanted = await self._demand(budget, pods)
         except UncountableError as exc:

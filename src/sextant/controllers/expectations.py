@@ -35,10 +35,10 @@ class Expectations:
         return self._clock.monotonic() - expected.set_at > EXPIRY_SECONDS
 
     def expect_creations(self, key: str, count: int) -> None:
-        self._fresh(key).creations = count
+        self._renewed(key).creations = count
 
     def expect_deletions(self, key: str, uids: Iterable[str]) -> None:
-        self._fresh(key).deletions = set(uids)
+        self._renewed(key).deletions = set(uids)
 
     def creation_observed(self, key: str, count: int = 1) -> None:
         """Count creations seen, or known to have failed."""
@@ -53,6 +53,8 @@ class Expectations:
     def forget(self, key: str) -> None:
         self._expected.pop(key, None)
 
-    def _fresh(self, key: str) -> _Expected:
-        self._expected[key] = expected = _Expected(self._clock.monotonic())
-        return expected
+    def _renewed(self, key: str) -> _Expected:
+        """One sync may expect both creations and deletions: the second does not replace the first."""
+        if self.satisfied(key):
+            self._expected[key] = _Expected(self._clock.monotonic())
+        return self._expected[key]

@@ -7,10 +7,11 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from sextant.apimachinery.labels import Selector
+from sextant.apimachinery.labels import EVERYTHING, Selector
 from sextant.apimachinery.meta import controller_of, labels
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.indexer import Indexer
+from sextant.client.cache.lister import Lister
 from sextant.client.resources import ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import STRATEGIC_PATCH, RestClient
@@ -43,13 +44,13 @@ def by_controller(obj: JSONObject) -> Iterable[str]:
     return (reference["uid"], f"{reference['kind']}/{namespace}/{reference['name']}")
 
 
-def candidates(store: Indexer, owner: JSONObject) -> Objects:
+def candidates(store: Indexer, owner: JSONObject, selector: Selector = EVERYTHING) -> Objects:
     """Return what ``owner`` controls or might adopt, from a store that has the controller index."""
-    metadata = owner["metadata"]
-    return [
-        *store.by_index(CONTROLLER_INDEX, metadata["uid"]),
-        *store.by_index(CONTROLLER_INDEX, f"orphan/{metadata.get('namespace', '')}"),
-    ]
+    namespace = owner["metadata"].get("namespace", "")
+    controlled = store.by_index(CONTROLLER_INDEX, owner["metadata"]["uid"])
+    if not store.count(CONTROLLER_INDEX, f"orphan/{namespace}"):
+        return controlled
+    return controlled + [obj for obj in Lister(store).list(namespace, selector) if controller_of(obj) is None]
 
 
 class OwnerGoneError(SextantError):

@@ -12,6 +12,7 @@ from sextant.client.response_status import is_not_found
 from sextant.client.rest import STRATEGIC_PATCH, DeleteOptions
 from sextant.controllers import conditions, pods
 from sextant.controllers.context import ControllerContext
+from sextant.controllers.nodes.lifecycle import NODE_INDEX, by_node
 
 JSONObject = dict[str, Any]
 Pods = list[JSONObject]
@@ -19,10 +20,11 @@ Pods = list[JSONObject]
 CHECK_SECONDS = 20.0
 QUARANTINE_SECONDS = 40.0
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
+_STATE_INDEX = "ending"
 
 
 class PodGarbageCollector:
-    """Looks at all pods every few seconds."""
+    """Looks every few seconds at the pods that have ended, are ending, or have lost their node."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -31,6 +33,8 @@ class PodGarbageCollector:
         pod_informer, nodes = context.informers.informer(PODS), context.informers.informer(NODES)
         self._informers = (pod_informer, nodes)
         self._pods, self._nodes = pod_informer.store, nodes.store
+        self._pods.add_index(NODE_INDEX, by_node)
+        self._pods.add_index(_STATE_INDEX, _by_state)
         self._missing_since: dict[str, float] = {}
 
     async def run(self) -> None:
@@ -41,29 +45,25 @@ class PodGarbageCollector:
             await self._clock.sleep(CHECK_SECONDS)
 
     async def collect(self) -> None:
-        """One round over all pods."""
-        found = self._pods.list()
-        for pod in terminated_beyond(found, self._kept):
-            await self._delete(pod, fail=False)
-        for pod in unscheduled_terminating(found):
+        """One round."""
+        if self._pods.count(_STATE_INDEX, "finished") > self._kept:
+            for pod in terminated_beyond(self._pods.by_index(_STATE_INDEX, "finished"), self._kept):
+                await self._delete(pod, fail=False)
+        terminating = self._pods.by_index(_STATE_INDEX, "terminating")
+        for pod in [*unscheduled_terminating(terminating), *filter(self._is_out_of_service, terminating)]:
             await self._delete(pod)
-        for pod in found:
-            if pods.is_terminating(pod) and self._is_out_of_service(pod):
-                await self._delete(pod)
-        await self._collect_orphans(found)
+        await self._collect_orphans()
 
-    async def _collect_orphans(self, found: Pods) -> None:
+    async def _collect_orphans(self) -> None:
         """Delete pods of nodes that are gone: after a quarantine, and after asking the server."""
         now = self._clock.monotonic()
-        bound = {node for pod in found if (node := pod["spec"].get("nodeName"))}
-        missing = {node for node in bound if node not in self._nodes}
+        missing = [node for node in self._pods.index_values(NODE_INDEX) if node not in self._nodes]
         self._missing_since = {node: self._missing_since.get(node, now) for node in missing}
         for node, since in self._missing_since.items():
             if now - since < QUARANTINE_SECONDS or await self._node_exists(node):
                 continue
-            for pod in found:
-                if pod["spec"].get("nodeName") == node:
-                    await self._delete(pod, "PodGC: node no longer exists")
+            for pod in self._pods.by_index(NODE_INDEX, node):
+                await self._delete(pod, "PodGC: node no longer exists")
 
     async def _node_exists(self, name: str) -> bool:
         try:
@@ -120,6 +120,11 @@ def terminated_beyond(found: Pods, kept: int) -> Pods:
 def unscheduled_terminating(found: Pods) -> Pods:
     """Return the pods that are to go and are on no node: no agent will end them. Pure."""
     return [pod for pod in found if pods.is_terminating(pod) and not pod["spec"].get("nodeName")]
+
+
+def _by_state(pod: JSONObject) -> list[str]:
+    states = {"finished": pods.is_finished(pod), "terminating": pods.is_terminating(pod)}
+    return [state for state, holds in states.items() if holds]
 
 
 def _end_order(pod: JSONObject) -> tuple[bool, float, str]:

@@ -70,7 +70,9 @@ class ResourceQuotaController:
         if kind not in self._listers:
             return await self._counted(kind, namespace)
         total: ResourceList = {}
-        for obj in self._listers[kind].list(namespace):
+        found = self._listers[kind].list(namespace)
+        self.runner.pace(key_of(quota), len(found))
+        for obj in found:
             if kind == ("", "pods") and not in_scope(quota["spec"], obj):
                 continue
             for name, amount in usage_of(*kind, obj).items():

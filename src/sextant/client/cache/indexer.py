@@ -51,6 +51,10 @@ class Indexer:
         """Return the objects that ``index`` files under ``value``, oldest filing first."""
         return [self._objects[key] for key in self._indices[index].get(value, ())]
 
+    def count(self, index: str, value: str) -> int:
+        """Return how many objects ``by_index`` would return, in constant time."""
+        return len(self._indices[index].get(value, ()))
+
     def index_values(self, index: str) -> Keys:
         return list(self._indices[index])
 
@@ -78,7 +82,9 @@ class Indexer:
         old = self._objects.get(key)
         self._objects[key] = obj
         for name, function in self._functions.items():
-            self._file(self._indices[name], key, set(function(old)) if old else set(), function(obj))
+            before, after = function(old) if old else (), function(obj)
+            if before != after:
+                self._file(self._indices[name], key, set(before), after)
         return old
 
     def remove(self, key: str) -> JSONObject | None:

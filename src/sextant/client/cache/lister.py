@@ -1,5 +1,6 @@
 """Reading from a cache with the words of the API: by name, by namespace, by selector."""
 
+from collections.abc import Iterable
 from typing import Any
 
 from sextant.apimachinery.labels import Selector
@@ -7,6 +8,14 @@ from sextant.client.cache.indexer import NAMESPACE_INDEX, Indexer
 
 JSONObject = dict[str, Any]
 Objects = list[JSONObject]
+
+LABEL_INDEX = "namespace-and-label"
+
+
+def by_label(obj: JSONObject) -> Iterable[str]:
+    metadata = obj["metadata"]
+    namespace = metadata.get("namespace", "")
+    return [f"{namespace} {key}={value}" for key, value in (metadata.get("labels") or {}).items()]
 
 
 class Lister:
@@ -20,10 +29,23 @@ class Lister:
 
     def list(self, namespace: str = "", selector: Selector | None = None) -> Objects:
         """All objects, those of one namespace if given, that match the selector if given."""
-        objects = self._indexer.by_index(NAMESPACE_INDEX, namespace) if namespace else self._indexer.list()
         if selector is None or selector.empty:
-            return objects
+            return self._indexer.by_index(NAMESPACE_INDEX, namespace) if namespace else self._indexer.list()
+        objects = self._with_rarest_label(namespace, selector) if namespace else self._indexer.list()
         return [obj for obj in objects if selector.matches(obj["metadata"].get("labels") or {})]
 
     def by_index(self, index: str, value: str) -> Objects:
         return self._indexer.by_index(index, value)
+
+    def _with_rarest_label(self, namespace: str, selector: Selector) -> Objects:
+        """Return a superset of what matches. Labels are indexed from the first such question on."""
+        choices = [
+            [f"{namespace} {requirement.key}={value}" for value in requirement.values]
+            for requirement in selector.requirements
+            if requirement.operator in {"=", "==", "in"}
+        ]
+        if not choices:
+            return self._indexer.by_index(NAMESPACE_INDEX, namespace)
+        self._indexer.add_index(LABEL_INDEX, by_label)
+        rarest = min(choices, key=lambda entries: sum(self._indexer.count(LABEL_INDEX, entry) for entry in entries))
+        return [obj for entry in dict.fromkeys(rarest) for obj in self._indexer.by_index(LABEL_INDEX, entry)]

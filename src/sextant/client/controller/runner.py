@@ -1,6 +1,7 @@
 """One controller at run time: watches feed a work queue, workers feed keys to a reconcile function."""
 
 import asyncio
+import itertools
 import logging
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
@@ -19,6 +20,12 @@ from sextant.wire.http.messages import TransportError
 JSONObject = dict[str, Any]
 Keys = Iterable[str]
 Mapper = Callable[[JSONObject], Keys]
+
+# A worker whose reconciles never wait still lets the event loop run after so many keys.
+_KEYS_PER_TURN = 16
+# ``Runner.pace``: from what size on changes are batched, and how many objects a second one key may then read.
+_PACED_FROM_OBJECTS = 200
+_PACED_OBJECTS_PER_SECOND = 2_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +76,8 @@ class Runner:
         self.name = name
         self.stats = RunnerStats()
         self.queue: WorkQueue[str] = WorkQueue(clock, name=name)
+        self._clock = clock
+        self._resting_until: dict[str, float] = {}
         self._reconcile = reconcile
         self._concurrency = concurrency
         self._registrations: list[Registration] = []
@@ -110,6 +119,14 @@ class Runner:
         for key in keys:
             self.queue.add(key, priority)
 
+    def pace(self, key: str, objects: int) -> None:
+        """Say that reconciling ``key`` reads so many objects: if they are many, its next changes are handled as one batch.
+
+        The pause grows with the size, so a key's work per second is bounded however large it is and however often it changes.
+        """
+        if objects >= _PACED_FROM_OBJECTS:
+            self._resting_until[key] = self._clock.monotonic() + objects / _PACED_OBJECTS_PER_SECOND
+
     async def run(self) -> None:
         for registration in self._registrations:
             await registration.wait_synced()
@@ -119,7 +136,7 @@ class Runner:
                 group.create_task(self._work(), name=f"{self.name}.worker-{number}")
 
     async def _work(self) -> None:
-        while True:
+        for handled in itertools.count(1):
             try:
                 key = await self.queue.get()
             except ShutDownError:
@@ -128,8 +145,15 @@ class Runner:
                 await self._handle(key)
             finally:
                 self.queue.done(key)
+            if handled % _KEYS_PER_TURN == 0:
+                await self._clock.sleep(0)
 
     async def _handle(self, key: str) -> None:
+        if key in self._resting_until:
+            if (left := self._resting_until[key] - self._clock.monotonic()) > 0:
+                self.queue.add_after(key, left)
+                return
+            del self._resting_until[key]
         self.stats.reconciled += 1
         try:
             result = await self._reconcile(key)

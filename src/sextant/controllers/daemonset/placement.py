@@ -34,12 +34,11 @@ def placement(daemon_set: JSONObject, node: JSONObject) -> tuple[bool, bool]:
     spec = daemon_set["spec"]["template"]["spec"]
     if spec.get("nodeName") not in {None, "", node["metadata"]["name"]} or not fits_node(spec, node):
         return False, False
+    taints = (node.get("spec") or {}).get("taints")
+    if not taints:
+        return True, True
     tolerations = daemon_tolerations(spec)
-    untolerated = {
-        taint["effect"]
-        for taint in (node.get("spec") or {}).get("taints") or ()
-        if not any(tolerates(one, taint) for one in tolerations)
-    }
+    untolerated = {taint["effect"] for taint in taints if not any(tolerates(one, taint) for one in tolerations)}
     return not untolerated & {"NoSchedule", "NoExecute"}, "NoExecute" not in untolerated
 
 

@@ -32,58 +32,91 @@ def plan(daemon_set: JSONObject, nodes: list[JSONObject], owned: Pods, digest: s
     """Plan one step: first every node gets its one pod, then old pods make way as availability allows."""
     result = DaemonPlan()
     placed = by_target(owned)
-    names = {node["metadata"]["name"] for node in nodes}
+    rolling = _rolling_update(daemon_set)
+    is_surging = rolling is not None and resolve(rolling.get("maxSurge", 0), 1, round_up=True) > 0
+    wanted: dict[str, Pods] = {}
     for node in nodes:
         name = node["metadata"]["name"]
         should_run, may_continue = placement(daemon_set, node)
-        _plan_node(result, placed.get(name, []), name, should_run=should_run, may_continue=may_continue)
-    for name, there in placed.items():
-        if name not in names:
-            result.delete += [pod for pod in there if not pods.is_terminating(pod)]
-    if not result.create and not result.delete:
-        result.delete = _outdated(daemon_set, nodes, placed, digest, now)
-    return result
+        if not may_continue:
+            continue
+        there = placed.pop(name, [])
+        result.delete += _surplus(there, digest if is_surging and should_run else None)
+        if should_run:
+            wanted[name] = [pod for pod in there if pods.is_active(pod)]
+            if not there:
+                result.create.append(name)
+    result.delete += [pod for there in placed.values() for pod in there if not pods.is_terminating(pod)]
+    if result.create or result.delete or rolling is None:
+        return result
+    update = _Update(wanted, digest, daemon_set["spec"].get("minReadySeconds") or 0, now)
+    if is_surging:
+        return update.surge(resolve(rolling["maxSurge"], len(wanted), round_up=True))
+    return update.replace(max(1, resolve(rolling.get("maxUnavailable", 1), len(wanted), round_up=True)))
 
 
-def _plan_node(result: DaemonPlan, there: Pods, name: str, *, should_run: bool, may_continue: bool) -> None:
-    alive = [pod for pod in there if not pods.is_terminating(pod)]
-    ended = [pod for pod in alive if pods.is_finished(pod)]
-    running = sorted(
-        (pod for pod in alive if not pods.is_finished(pod)),
-        key=lambda pod: (not pods.is_ready(pod), pod["metadata"]["creationTimestamp"]),
-    )
-    if not may_continue:
-        result.delete += alive
-        return
-    # An ended daemon is no daemon: it goes, and its deletion brings the next one.
-    result.delete += ended + running[1:]
-    if should_run and not there:
-        result.create.append(name)
-
-
-def _outdated(
-    daemon_set: JSONObject, nodes: list[JSONObject], placed: dict[str, Pods], digest: str, now: float
-) -> Pods:
-    """Return the old pods that may go now: those that serve nobody at once, others within maxUnavailable."""
+def _rolling_update(daemon_set: JSONObject) -> JSONObject | None:
     strategy = daemon_set["spec"].get("updateStrategy") or {}
-    if strategy.get("type", "RollingUpdate") != "RollingUpdate":
-        return []
-    wanted = [node["metadata"]["name"] for node in nodes if placement(daemon_set, node)[0]]
-    rolling = strategy.get("rollingUpdate") or {}
-    allowed = max(1, resolve(rolling.get("maxUnavailable", 1), len(wanted), round_up=True))
-    min_ready = daemon_set["spec"].get("minReadySeconds") or 0
-    unavailable = 0
+    return (strategy.get("rollingUpdate") or {}) if strategy.get("type", "RollingUpdate") == "RollingUpdate" else None
+
+
+def _surplus(there: Pods, surging_to: str | None) -> Pods:
+    """Return all of a node's pods but one; during a surge, all but an old and a new one.
+
+    An ended daemon is no daemon: it goes, and its deletion brings the next one.
+    """
+    alive = [pod for pod in there if not pods.is_terminating(pod)]
+    kept: set[bool] = set()
     doomed: Pods = []
-    candidates: Pods = []
-    for name in wanted:
-        running = [pod for pod in placed.get(name, []) if pods.is_active(pod)]
-        available = [pod for pod in running if pods.is_available(pod, min_ready, now)]
-        if not available:
-            unavailable += 1
-        for pod in running:
-            if labels(pod).get(HASH_LABEL) != digest:
-                (candidates if pod in available else doomed).append(pod)
-    return doomed + candidates[: max(0, allowed - unavailable)]
+    for pod in sorted(alive, key=lambda pod: (not pods.is_ready(pod), pod["metadata"]["creationTimestamp"])):
+        is_new = labels(pod).get(HASH_LABEL, "") == surging_to
+        if pods.is_finished(pod) or is_new in kept:
+            doomed.append(pod)
+        else:
+            kept.add(is_new)
+    return doomed
+
+
+@dataclass(frozen=True, slots=True)
+class _Update:
+    """A rolling update to the revision ``digest``. ``active`` has the pods of each node that should run one."""
+
+    active: dict[str, Pods]
+    digest: str
+    min_ready_seconds: int
+    now: float
+
+    def replace(self, max_unavailable: int) -> DaemonPlan:
+        """Delete old pods: those that serve nobody at once, others within ``max_unavailable``."""
+        unavailable = sum(not self._serves(there) for there in self.active.values())
+        old = [pod for there in self.active.values() for pod in there if not self._is_new(pod)]
+        idle = [pod for pod in old if not self._serves([pod])]
+        serving = [pod for pod in old if self._serves([pod])]
+        return DaemonPlan(delete=idle + serving[: max(0, max_unavailable - unavailable)])
+
+    def surge(self, max_surge: int) -> DaemonPlan:
+        """Start new pods beside old ones on ``max_surge`` nodes at a time; an old pod stays for as long as it is needed."""
+        result = DaemonPlan()
+        waiting: list[str] = []
+        surged = 0
+        for name, there in self.active.items():
+            old, new = [pod for pod in there if not self._is_new(pod)], [pod for pod in there if self._is_new(pod)]
+            if not old:
+                continue
+            if not new:
+                (waiting if self._serves(old) else result.create).append(name)
+            elif self._serves(new) or not self._serves(old):
+                result.delete += old
+            else:
+                surged += 1
+        result.create += waiting[: max(0, max_surge - surged)]
+        return result
+
+    def _is_new(self, pod: JSONObject) -> bool:
+        return labels(pod).get(HASH_LABEL) == self.digest
+
+    def _serves(self, some: Pods) -> bool:
+        return any(pods.is_available(pod, self.min_ready_seconds, self.now) for pod in some)
 
 
 def next_status(daemon_set: JSONObject, nodes: list[JSONObject], owned: Pods, digest: str, now: float) -> JSONObject:

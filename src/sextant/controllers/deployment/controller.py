@@ -72,7 +72,7 @@ class DeploymentController:
         if deployment is None:
             return None
         selector = selector_from_label_selector(deployment["spec"].get("selector"))
-        owned = await self._claimer.claim(deployment, selector, candidates(self._sets, deployment))
+        owned = await self._claimer.claim(deployment, selector, candidates(self._sets, deployment, selector))
         new = revisions.new_replica_set(deployment, owned)
         rollout = _Rollout(deployment, revisions.old_replica_sets(owned, new), new)
         if deployment["metadata"].get("deletionTimestamp"):

@@ -55,6 +55,7 @@ class EndpointsController:
         if not has_pods(service) or service["metadata"].get("deletionTimestamp"):
             return None
         found = self._pods.list(service["metadata"]["namespace"], selector_from_set(service["spec"]["selector"]))
+        self.runner.pace(key, len(found))
         groups = group_by_ports(service, found, address_types(service)[0], lambda _node: "")
         wanted = make_endpoints(service, list(groups.values()))
         if existing is None:

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from sextant.apimachinery.labels import Selector, selector_from_set
-from sextant.apimachinery.meta import controller_of, key_of, labels
+from sextant.apimachinery.meta import controller_of, labels
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.indexer import Indexer
 from sextant.client.controller.runner import Result, Runner
@@ -20,6 +20,7 @@ from sextant.controllers.endpoints.desired import (
 from sextant.controllers.endpoints.packing import MANAGED_BY_LABEL, MANAGER, SERVICE_LABEL, plan_slices, slice_labels
 from sextant.controllers.own_writes import RETRY_SECONDS, OwnWrites
 from sextant.controllers.ownership import controller_reference
+from sextant.controllers.selectors import SelectorIndex
 
 JSONObject = dict[str, Any]
 Objects = list[JSONObject]
@@ -34,11 +35,7 @@ def by_service(endpoint_slice: JSONObject) -> Iterable[str]:
 
 def services_of_pod(services: Indexer, pod: JSONObject) -> Iterable[str]:
     """Return the keys of the services that select a pod."""
-    found = labels(pod)
-    for service in services.by_index("namespace", pod["metadata"]["namespace"]):
-        selector = service["spec"].get("selector")
-        if selector and selector.items() <= found.items():
-            yield key_of(service)
+    return SelectorIndex(services).keys_selecting(pod)
 
 
 class EndpointSliceController:
@@ -90,6 +87,7 @@ class EndpointSliceController:
         self, key: str, service: JSONObject, selector: Selector, family: str, existing: Objects
     ) -> None:
         found = self._pods.list(service["metadata"]["namespace"], selector)
+        self.runner.pace(key, len(found))
         groups = group_by_ports(service, found, family, self._zone)
         wanted_labels = slice_labels(service)
 

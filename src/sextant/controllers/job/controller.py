@@ -1,29 +1,25 @@
 """The shell of the job controller."""
 
 import asyncio
-from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Any
 
-from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import controller_of
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.indexer import split_key
-from sextant.client.cache.informer import Deleted, EventHandler, last_state
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import JOBS, PODS
-from sextant.client.response_status import is_namespace_terminating, is_not_found
-from sextant.client.rest import DeleteOptions
+from sextant.client.response_status import is_not_found
+from sextant.client.rest import STRATEGIC_PATCH
 from sextant.controllers import pods
-from sextant.controllers.batches import slow_start
 from sextant.controllers.context import ControllerContext
-from sextant.controllers.expectations import Expectations
 from sextant.controllers.job import perindex, planning, success
 from sextant.controllers.job.accounting import FINALIZER, Ledger, has_finalizer, take_stock
 from sextant.controllers.job.failures import Ending, apply_policy, backoff_left, ending_of, seconds_to_deadline
 from sextant.controllers.job.perindex import IndexFailures
 from sextant.controllers.own_writes import RETRY_SECONDS, OwnWrites
-from sextant.controllers.ownership import CONTROLLER_INDEX, Claimer, by_controller, candidates
+from sextant.controllers.ownership import CONTROLLER_INDEX
+from sextant.controllers.podcontrol import PodControl
 
 JSONObject = dict[str, Any]
 Pods = list[JSONObject]
@@ -46,6 +42,11 @@ class _Look:
     ending: Ending | None
     now: float
 
+    def pod_for(self, index: int | None) -> JSONObject:
+        if index is None or not perindex.is_per_index(self.job):
+            return planning.make_pod(self.job, index, None)
+        return planning.make_pod(self.job, index, perindex.counts_for(self.job, self.failures.held.get(index)))
+
 
 class JobController:
     """See the package."""
@@ -54,16 +55,11 @@ class JobController:
         self._client = context.client
         self._clock = context.clock
         self._recorder = context.recorder
-        self._expectations = Expectations(context.clock)
-        self._claimer = Claimer(context.client, JOBS, PODS)
         jobs, pod_informer = context.informers.informer(JOBS), context.informers.informer(PODS)
         self._jobs, self._pods = jobs.store, pod_informer.store
         self._writes = OwnWrites(self._jobs)
-        self._pods.add_index(CONTROLLER_INDEX, by_controller)
         self.runner = Runner("job", self.sync, context.clock, concurrency=context.concurrency("job"))
-        self.runner.watch(jobs)
-        self.runner.add_handler(pod_informer, EventHandler(self._pod_added, self._pod_updated, self._pod_deleted))
-        self.runner.watch(pod_informer, _keys_of_pod)
+        self._control = PodControl(context, JOBS, self.runner)
         self._orphans = Runner("job-orphans", self._sync_orphan, context.clock)
         self._orphans.watch(pod_informer, when=lambda _old, new: new is not None and _is_tracked_orphan(new))
 
@@ -76,23 +72,20 @@ class JobController:
         job = self._jobs.get(key)
         await self._free_orphans(key, job)
         if job is None:
-            self._expectations.forget(key)
             return None
         if planning.is_finished(job) or job["metadata"].get("deletionTimestamp") or _is_managed_elsewhere(job):
             return None
         if self._writes.is_behind(key):
             return Result(after=RETRY_SECONDS)
-        look = await self._look(job)
-        wait = 0.0
-        if self._expectations.satisfied(key):
-            wait = await self._manage(key, look)
+        owned, is_current = await self._control.claim(job)
+        self.runner.pace(key, len(owned))
+        look = self._look(job, owned)
+        wait = await self._manage(look) if is_current else 0.0
         job = await self._write_status(key, look)
         await self._free_counted(job, look)
         return Result(after=_earliest(wait, seconds_to_deadline(job, look.now)))
 
-    async def _look(self, job: JSONObject) -> _Look:
-        selector = selector_from_label_selector(job["spec"].get("selector"))
-        owned = await self._claimer.claim(job, selector, candidates(self._pods, job))
+    def _look(self, job: JSONObject, owned: Pods) -> _Look:
         active = [pod for pod in owned if pods.is_active(pod)]
         policy = apply_policy(job, owned)
         done = planning.completed_indexes(job, [pod for pod in owned if pods.phase(pod) == "Succeeded"])
@@ -115,15 +108,17 @@ class JobController:
             ledger = take_stock(job, owned, policy.ignored | failures.held_uids)
         return _Look(job, owned, active, ledger, done, failures, policy.ignored, ending, now)
 
-    async def _manage(self, key: str, look: _Look) -> float:
+    async def _manage(self, look: _Look) -> float:
         """Create or delete pods. Returns how long to wait before failed pods may be replaced."""
         if look.ending is not None:
-            await self._delete(key, look.active)
+            await self._control.delete(look.job, look.active)
             return 0.0
         wanted = planning.wanted_active(look.job, look.active, look.ledger, look.done)
         doomed = planning.surplus(look.job, look.active, wanted, look.now, look.done)
         if doomed:
-            await self._delete(key, doomed)
+            # Pods that a suspension or a lower parallelism ends have not failed: without finalizers they are not counted.
+            await asyncio.gather(*(self._free(pod) for pod in doomed))
+            await self._control.delete(look.job, doomed)
             return 0.0
         terminating = sum(pods.is_terminating(pod) and not pods.is_finished(pod) for pod in look.owned)
         count = min(planning.replaceable(look.job, terminating, wanted - len(look.active)), BURST)
@@ -137,49 +132,8 @@ class JobController:
         if not perindex.is_per_index(look.job):
             wait = backoff_left(look.job, look.owned, look.now)
         if wait == 0 and numbers:
-            await self._create(key, look, numbers)
+            await self._control.create(look.job, numbers, look.pod_for)
         return wait
-
-    async def _create(self, key: str, look: _Look, numbers: list[int | None]) -> None:
-        job = look.job
-        self._expectations.expect_creations(key, len(numbers))
-
-        async def create(number: int) -> None:
-            index = numbers[number]
-            counts = (
-                perindex.counts_for(job, look.failures.held.get(index))
-                if index is not None and perindex.is_per_index(job)
-                else None
-            )
-            try:
-                created = await self._client.create(PODS, planning.make_pod(job, index, counts))
-            except StatusError as exc:
-                if is_namespace_terminating(exc):
-                    return
-                self._recorder.warning(job, "FailedCreate", f"Error creating: {exc}")
-                raise
-            self._recorder.normal(job, "SuccessfulCreate", f"Created pod: {created['metadata']['name']}")
-
-        succeeded, failure = await slow_start(len(numbers), create)
-        self._expectations.creation_observed(key, len(numbers) - succeeded)
-        if failure is not None:
-            raise failure
-
-    async def _delete(self, key: str, doomed: Pods) -> None:
-        if not doomed:
-            return
-        self._expectations.expect_deletions(key, [pod["metadata"]["uid"] for pod in doomed])
-        await asyncio.gather(*(self._delete_one(key, pod) for pod in doomed))
-
-    async def _delete_one(self, key: str, pod: JSONObject) -> None:
-        metadata = pod["metadata"]
-        try:
-            options = DeleteOptions(uid=metadata["uid"])
-            await self._client.delete(PODS, metadata["name"], metadata["namespace"], options=options)
-        except BaseException as exc:
-            self._expectations.deletion_observed(key, metadata["uid"])
-            if not is_not_found(exc):
-                raise
 
     async def _write_status(self, key: str, look: _Look) -> JSONObject:
         job = look.job
@@ -229,39 +183,12 @@ class JobController:
 
     async def _free(self, pod: JSONObject) -> None:
         metadata = pod["metadata"]
-        left = [name for name in metadata.get("finalizers") or () if name != FINALIZER]
-        patch = {"metadata": {"uid": metadata["uid"], "finalizers": left or None}}
+        patch = {"metadata": {"uid": metadata["uid"], "$deleteFromPrimitiveList/finalizers": [FINALIZER]}}
         try:
-            await self._client.patch(PODS, metadata["name"], patch, metadata["namespace"])
+            await self._client.patch(PODS, metadata["name"], patch, metadata["namespace"], content_type=STRATEGIC_PATCH)
         except StatusError as exc:
             if not is_not_found(exc) and exc.code != 409:
                 raise
-
-    def _pod_added(self, pod: JSONObject, _initial: bool) -> None:
-        if pods.is_terminating(pod):
-            self._pod_deleted(pod)
-            return
-        for key in _keys_of_pod(pod):
-            self._expectations.creation_observed(key)
-
-    def _pod_updated(self, old: JSONObject, new: JSONObject) -> None:
-        if old["metadata"]["uid"] != new["metadata"]["uid"]:
-            self._pod_deleted(old)
-            self._pod_added(new, False)
-        elif pods.is_terminating(new):
-            self._pod_deleted(new)
-
-    def _pod_deleted(self, deleted: Deleted) -> None:
-        pod = last_state(deleted)
-        for key in _keys_of_pod(pod):
-            self._expectations.deletion_observed(key, pod["metadata"]["uid"])
-
-
-def _keys_of_pod(pod: JSONObject) -> Iterable[str]:
-    reference = controller_of(pod)
-    if reference is None or reference["kind"] != JOBS.kind:
-        return ()
-    return (f"{pod['metadata']['namespace']}/{reference['name']}",)
 
 
 def _is_tracked_orphan(pod: JSONObject) -> bool:

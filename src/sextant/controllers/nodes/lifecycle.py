@@ -1,6 +1,5 @@
 """The node lifecycle controller: notices silence, taints nodes, marks their pods as not ready."""
 
-import asyncio
 from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
@@ -27,7 +26,7 @@ def by_node(pod: JSONObject) -> tuple[str, ...]:
 
 
 class NodeLifecycleController:
-    """Looks at every node each few seconds, and at one whenever it changes."""
+    """Looks at a node when it or its lease changes, and when its grace period would end."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -43,32 +42,35 @@ class NodeLifecycleController:
         self.runner = Runner("node-lifecycle", self.sync, context.clock, concurrency=context.concurrency("node", 8))
         # Kept as nodes change: to ask all of them for each would make their number count twice.
         self._ready_nodes: set[str] = set()
-        nodes.add_handler(
+        self.runner.add_handler(
+            nodes,
             EventHandler(
-                lambda node, _initial: self._note_ready(node),
-                lambda _old, new: self._note_ready(new),
-                lambda deleted: self._ready_nodes.discard(last_state(deleted)["metadata"]["name"]),
-            )
+                lambda node, _initial: self._note(node, is_ready=ready_status(node) == "True"),
+                lambda _old, new: self._note(new, is_ready=ready_status(new) == "True"),
+                lambda deleted: self._note(last_state(deleted), is_ready=False),
+            ),
         )
         self.runner.watch(nodes)
         self.runner.watch(leases, lambda lease: (lease["metadata"]["name"],))
+        self.runner.watch(pod_informer, by_node, when=self._is_ready_on_silent_node)
 
     async def run(self) -> None:
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self.runner.run(), name="node-lifecycle.runner")
-            group.create_task(self._tick(), name="node-lifecycle.tick")
+        await self.runner.run()
 
-    def _note_ready(self, node: JSONObject) -> None:
-        if ready_status(node) == "True":
+    def _note(self, node: JSONObject, *, is_ready: bool) -> None:
+        was_any_ready = bool(self._ready_nodes)
+        if is_ready:
             self._ready_nodes.add(node["metadata"]["name"])
         else:
             self._ready_nodes.discard(node["metadata"]["name"])
-
-    async def _tick(self) -> None:
-        """No event tells of silence."""
-        while True:
-            await self._clock.sleep(self._config.node_check_seconds)
+        if was_any_ready != bool(self._ready_nodes):
+            # Evictions stop with the last ready node and resume with the first: that concerns every node's taints.
             self.runner.enqueue_all(self._nodes.keys())
+
+    def _is_ready_on_silent_node(self, _old: JSONObject | None, pod: JSONObject | None) -> bool:
+        if pod is None or not pods.is_ready(pod):
+            return False
+        return pod["spec"].get("nodeName") not in self._ready_nodes
 
     async def sync(self, name: str) -> Result | None:
         node = self._nodes.get(name)
@@ -79,11 +81,13 @@ class NodeLifecycleController:
         now = self._clock.monotonic()
         heartbeat = self._heartbeats.setdefault(name, Heartbeat(now))
         heartbeat.observe(node, self._leases.get(f"{LEASE_NAMESPACE}/{name}"), now)
-        if now - heartbeat.seen_at > self._config.node_grace_seconds:
+        left = heartbeat.seen_at + self._config.node_grace_seconds - now
+        if left < 0:
             node = await self._mark_silent(node)
         await self._write_taints(node)
         await self._follow_readiness(name, node)
-        return None
+        # No event tells of silence.
+        return None if left < 0 else Result(after=max(left, self._config.node_check_seconds))
 
     async def _follow_readiness(self, name: str, node: JSONObject) -> None:
         """Mark the pods of a silent node as not ready, and once those of a node that says it is not ready.

@@ -60,8 +60,11 @@ class StatefulSetController:
         if self._writes.is_behind(key):
             return Result(after=RETRY_SECONDS)
         selector = selector_from_label_selector(stateful_set["spec"].get("selector"))
-        found = [pod for pod in candidates(self._pods, stateful_set) if ordinal(stateful_set, pod) is not None]
+        found = [
+            pod for pod in candidates(self._pods, stateful_set, selector) if ordinal(stateful_set, pod) is not None
+        ]
         owned = await self._claimer.claim(stateful_set, selector, found)
+        self.runner.pace(key, len(owned))
         update = await self._history.current(stateful_set)
         at = Situation(stateful_set, owned, self._current_revision(stateful_set, update), update, self._clock.now())
         await self._assign_claims(at)

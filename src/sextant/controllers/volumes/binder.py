@@ -37,6 +37,22 @@ def claims_of_pod(pod: JSONObject) -> Iterable[str]:
             yield f"{namespace}/{name}-{volume['name']}"
 
 
+def _by_awaited(claim: JSONObject) -> Iterable[str]:
+    """Index function: the volume that a claim names, or the class in which it waits for one."""
+    spec = claim["spec"]
+    if spec.get("volumeName"):
+        return (f"volume {spec['volumeName']}",)
+    return (f"class {spec.get('storageClassName') or ''}",)
+
+
+def _by_offer(volume: JSONObject) -> Iterable[str]:
+    """Index function: the key of the claim that a volume is for, or the class in which it is free."""
+    spec = volume["spec"]
+    if reference := spec.get("claimRef"):
+        return (f"{reference.get('namespace', '')}/{reference.get('name', '')}",)
+    return (f"class {spec.get('storageClassName') or ''}",)
+
+
 class VolumeBinder:
     """One queue for claims and one for volumes, whose keys have no namespace."""
 
@@ -48,19 +64,26 @@ class VolumeBinder:
         self._claims, self._volumes, self._classes = claims.store, volumes.store, classes.store
         self._pods, self._nodes = pods.store, informers.informer(NODES).store
         self._pods.add_index("claim", claims_of_pod)
+        self._claims.add_index("awaited", _by_awaited)
+        self._volumes.add_index("offer", _by_offer)
         self.runner = Runner("persistentvolume-binder", self.sync, context.clock)
         self.runner.watch(claims)
         self.runner.watch(claims, lambda claim: filter(None, [claim["spec"].get("volumeName")]))
         self.runner.watch(volumes)
-        self.runner.watch(volumes, self._waiting)
-        self.runner.watch(classes, self._waiting)
+        self.runner.watch(volumes, self._claims_for)
+        self.runner.watch(classes, lambda one: self._awaiting(f"class {one['metadata']['name']}"))
         self.runner.watch(pods, claims_of_pod, when=lambda old, new: new is not None and _is_placed(old, new))
 
     async def run(self) -> None:
         await self.runner.run()
 
-    def _waiting(self, _changed: JSONObject) -> Iterable[str]:
-        return [key_of(claim) for claim in self._claims.list() if COMPLETED not in annotations(claim)]
+    def _awaiting(self, what: str) -> list[str]:
+        return [key_of(claim) for claim in self._claims.by_index("awaited", what)]
+
+    def _claims_for(self, volume: JSONObject) -> Iterable[str]:
+        (offer,) = _by_offer(volume)
+        takers = [offer] if volume["spec"].get("claimRef") else self._awaiting(offer)
+        return takers + self._awaiting(f"volume {volume['metadata']['name']}")
 
     async def sync(self, key: str) -> Result | None:
         if "/" not in key:
@@ -84,7 +107,10 @@ class VolumeBinder:
             volume = self._volumes.get(chosen)
         else:
             node = self._node_of(claim)
-            volume = best_volume(claim, self._volumes.list(), node)
+            offers = [key_of(claim), *_by_awaited(claim)]
+            volume = best_volume(
+                claim, (one for offer in offers for one in self._volumes.by_index("offer", offer)), node
+            )
             is_reserved = volume is not None and is_reserved_for(volume, claim)
             if node is None and not is_reserved and self._waits_for_pod(claim):
                 text = "waiting for first consumer to be created before binding"

@@ -23,7 +23,8 @@ class ClaimProtection:
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
         claims, pods = context.informers.informer(PERSISTENTVOLUMECLAIMS), context.informers.informer(PODS)
-        self._claims = claims.store
+        self._claims, self._pods = claims.store, pods.store
+        self._pods.add_index("claim", claims_of_pod)
         self.runner = Runner("pvc-protection", self.sync, context.clock)
         self.runner.watch(claims, when=lambda _old, new: new is not None and _is_held(new))
         self.runner.watch(pods, claims_of_pod, when=lambda _old, new: new is None or is_finished(new))
@@ -42,6 +43,8 @@ class ClaimProtection:
 
     async def _is_used(self, key: str, namespace: str) -> bool:
         """A pod that has ended uses nothing."""
+        if not all(is_finished(pod) for pod in self._pods.by_index("claim", key)):
+            return True
         pods = (await self._client.list(PODS, namespace))["items"]
         return any(key in claims_of_pod(pod) and not is_finished(pod) for pod in pods)
 

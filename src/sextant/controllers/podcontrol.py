@@ -1,0 +1,148 @@
+"""Owning pods with generated names, for ReplicaSets, DaemonSets and Jobs alike: claiming, creating and deleting them.
+
+Upstream counterpart: ``RealPodControl`` and the expectations in ``pkg/controller/controller_utils.go``.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable, Sequence
+from typing import NamedTuple, TypeVar
+
+from sextant.apimachinery.meta import controller_of, labels
+from sextant.apimachinery.status import StatusError
+from sextant.client.cache.informer import Deleted, EventHandler, last_state
+from sextant.client.controller.runner import Runner, controller_key
+from sextant.client.resources import PODS, ResourceType
+from sextant.client.response_status import is_namespace_terminating, is_not_found
+from sextant.client.rest import DeleteOptions
+from sextant.controllers import pods
+from sextant.controllers.batches import slow_start
+from sextant.controllers.context import ControllerContext
+from sextant.controllers.expectations import Expectations
+from sextant.controllers.ownership import CONTROLLER_INDEX, Claimer, by_controller, candidates, controller_reference
+from sextant.controllers.selectors import SelectorIndex, selector_of
+from sextant.foundation.jsonio import JSONObject
+
+T = TypeVar("T")
+
+
+class Owned(NamedTuple):
+    """An owner's pods. Unless ``is_current``, they lack some of its own writes: to act on them would be to act twice."""
+
+    pods: list[JSONObject]
+    is_current: bool
+
+
+class PodControl:
+    """The pods of the owners of one kind. Queues an owner in ``runner`` when it changes, or a pod it has or may adopt."""
+
+    def __init__(self, context: ControllerContext, kind: ResourceType, runner: Runner) -> None:
+        self._client = context.client
+        self._recorder = context.recorder
+        # By the owner's UID: a successor of the same name inherits none.
+        self._expectations = Expectations(context.clock)
+        self._claimer = Claimer(context.client, kind, PODS)
+        owners, pod_informer = context.informers.informer(kind), context.informers.informer(PODS)
+        self._pods = pod_informer.store
+        self._pods.add_index(CONTROLLER_INDEX, by_controller)
+        self._selectors = SelectorIndex(owners.store)
+        runner.watch(owners)
+        runner.add_handler(owners, EventHandler(on_delete=self._owner_deleted))
+        # Before the watch: when a key is queued, what was expected of its pods must already be struck off.
+        runner.add_handler(pod_informer, EventHandler(self._pod_added, self._pod_updated, self._pod_deleted))
+        runner.watch(pod_informer, controller_key(kind.kind))
+        runner.watch(pod_informer, self._adopters, when=_may_be_adopted)
+
+    async def claim(self, owner: JSONObject, counts: Callable[[JSONObject], bool] = lambda _pod: True) -> Owned:
+        """Adopt and release by the owner's selector, among the pods that ``counts`` accepts."""
+        is_current = self._expectations.satisfied(_uid(owner))
+        selector = selector_of(owner)
+        found = [pod for pod in candidates(self._pods, owner, selector) if counts(pod)]
+        return Owned(await self._claimer.claim(owner, selector, found), is_current)
+
+    async def create(self, owner: JSONObject, places: Sequence[T], make: Callable[[T], JSONObject]) -> None:
+        """Create ``make(place)`` for each place, in growing batches; the first failure ends that and is raised."""
+        if not places:
+            return
+        self._expectations.expect_creations(_uid(owner), len(places))
+        succeeded, failure = await slow_start(len(places), lambda at: self._create(owner, make(places[at])))
+        self._expectations.creation_observed(_uid(owner), len(places) - succeeded)
+        if failure is not None:
+            raise failure
+
+    async def delete(self, owner: JSONObject, doomed: Sequence[JSONObject]) -> None:
+        """Try to delete every one of the pods, then raise the first failure."""
+        if not doomed:
+            return
+        self._expectations.expect_deletions(_uid(owner), map(_uid, doomed))
+        for failure in await asyncio.gather(*(self._delete(owner, pod) for pod in doomed), return_exceptions=True):
+            if failure is not None:
+                raise failure
+
+    async def _create(self, owner: JSONObject, pod: JSONObject) -> None:
+        try:
+            created = await self._client.create(PODS, pod)
+        except StatusError as exc:
+            if is_namespace_terminating(exc):
+                # No pod will come, and trying again is vain: the expectation is left to keep this owner still.
+                return
+            self._recorder.warning(owner, "FailedCreate", f"Error creating: {exc}")
+            raise
+        self._recorder.normal(owner, "SuccessfulCreate", f"Created pod: {created['metadata']['name']}")
+
+    async def _delete(self, owner: JSONObject, pod: JSONObject) -> None:
+        name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
+        try:
+            await self._client.delete(PODS, name, namespace, options=DeleteOptions(uid=_uid(pod)))
+        except StatusError as exc:
+            self._expectations.deletion_observed(_uid(owner), _uid(pod))
+            if is_not_found(exc):
+                return
+            self._recorder.warning(owner, "FailedDelete", f"Error deleting: {exc}")
+            raise
+        except BaseException:
+            self._expectations.deletion_observed(_uid(owner), _uid(pod))
+            raise
+        self._recorder.normal(owner, "SuccessfulDelete", f"Deleted pod: {name}")
+
+    def _adopters(self, pod: JSONObject) -> Iterable[str]:
+        return () if controller_of(pod) else self._selectors.keys_selecting(pod)
+
+    def _owner_deleted(self, deleted: Deleted) -> None:
+        self._expectations.forget(_uid(last_state(deleted)))
+
+    def _pod_added(self, pod: JSONObject, _initial: bool) -> None:
+        if reference := controller_of(pod):
+            self._expectations.creation_observed(reference["uid"])
+
+    def _pod_updated(self, old: JSONObject, new: JSONObject) -> None:
+        if _uid(old) != _uid(new):
+            self._pod_deleted(old)
+            self._pod_added(new, False)
+        elif pods.is_terminating(new):
+            # The deletion counts from its beginning: how long a pod takes to die must not hold its replacement up.
+            self._pod_deleted(new)
+
+    def _pod_deleted(self, deleted: Deleted) -> None:
+        pod = last_state(deleted)
+        if reference := controller_of(pod):
+            self._expectations.deletion_observed(reference["uid"], _uid(pod))
+
+
+def pod_of(owner: JSONObject, kind: ResourceType) -> JSONObject:
+    """Make a pod of the owner's template, for the server to name."""
+    name, namespace = owner["metadata"]["name"], owner["metadata"]["namespace"]
+    return pods.pod_from_template(
+        owner["spec"]["template"], controller_reference(owner, kind), namespace, prefix=f"{name}-"
+    )
+
+
+def _may_be_adopted(old: JSONObject | None, new: JSONObject | None) -> bool:
+    """Whether a pod has just become an orphan, or is one and has other labels now."""
+    if new is None or controller_of(new):
+        return False
+    return old is None or _uid(old) != _uid(new) or bool(controller_of(old)) or labels(old) != labels(new)
+
+
+def _uid(obj: JSONObject) -> str:
+    uid: str = obj["metadata"]["uid"]
+    return uid
