@@ -3,6 +3,7 @@
 Controllers, the scheduler and the node take an endpoint and cannot tell which it is.
 """
 
+import os
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -11,6 +12,8 @@ from sextant.client.rest import RestClient
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Transport
+from sextant.wire.http.pool import Origin
+from sextant.wire.http.proxies import proxy_for
 from sextant.wire.tls import ClientTLS
 
 
@@ -44,7 +47,7 @@ def client_for(endpoint: ApiEndpoint, user: str, groups: tuple[str, ...] = ()) -
 
 
 def connect(config: ClientConfig, *, user_agent: str = "sextant", clock: Clock | None = None) -> RestClient:
-    """A client for what a kubeconfig's context says."""
+    """A client for what a kubeconfig's context says; without a ``proxy-url``, the environment's proxy counts."""
     tls = None
     if config.server.startswith("https://"):
         tls = ClientTLS(
@@ -56,8 +59,9 @@ def connect(config: ClientConfig, *, user_agent: str = "sextant", clock: Clock |
         )
     has_token = bool(config.token or config.token_file)
     used_clock = clock or SystemClock()
+    proxy = config.proxy_url or proxy_for(Origin.parse(config.server), os.environ)
     return RestClient(
-        HttpClient(config.server.rstrip("/"), tls, clock=used_clock),
+        HttpClient(config.server.rstrip("/"), tls, clock=used_clock, proxy=proxy),
         user_agent=user_agent,
         token_source=config.current_token if has_token else None,
         clock=used_clock,

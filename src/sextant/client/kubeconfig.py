@@ -270,6 +270,9 @@ def _resolve(cluster: JSONObject, user: JSONObject, namespace: str) -> ClientCon
             )
     if not cluster.get("server"):
         raise KubeconfigError("the cluster has no server address")
+    scheme = (cluster.get("proxy-url") or "http").partition("://")[0].rpartition("@")[2]
+    if scheme not in {"http", "https", "socks5"}:
+        raise KubeconfigError(f"invalid proxy-url: unsupported scheme {scheme!r}, must be http, https, or socks5")
     token_file = user.get("tokenFile")
     return ClientConfig(
         server=cluster["server"],
@@ -296,7 +299,7 @@ def _bytes(entry: JSONObject, key: str) -> bytes | None:
     inline = entry.get(f"{key}-data")
     if inline:
         try:
-            return base64.b64decode(inline, validate=True)
+            return base64.b64decode("".join(inline.splitlines()), validate=True)
         except binascii.Error as exc:
             raise KubeconfigError(f"{key}-data is not base64: {exc}") from exc
     name = entry.get(key)

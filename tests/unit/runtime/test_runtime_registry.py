@@ -21,7 +21,6 @@ from sextant.images.oci.reference import parse_reference
 from sextant.images.remote.auth import parse_challenges
 from sextant.images.remote.client import Credentials, Registry, is_loopback
 from sextant.images.remote.hosts import hosts_of
-from sextant.images.remote.http import proxy_for
 from sextant.runtime.errors import ImageError, NotFoundError, PermissionDeniedError, UnavailableError
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import ImageStore
@@ -29,6 +28,7 @@ from sextant.runtime.image.transfer import Transfer
 from sextant.runtime.system.records import RecordStore
 from sextant.wire.http.messages import Reply, Request, Response
 from sextant.wire.http.pool import Origin
+from sextant.wire.http.proxies import proxy_for
 from sextant.wire.http.server import HttpServer, TCPListener
 
 LAYER = b"layer " * 100_000

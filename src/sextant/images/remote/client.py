@@ -19,8 +19,9 @@ from sextant.images.oci.manifest import ACCEPT, MAX_MANIFEST_BYTES, Descriptor, 
 from sextant.images.oci.reference import Reference, is_digest
 from sextant.images.remote.auth import Authorizer, Credentials, read_all
 from sextant.images.remote.hosts import RegistryHost, default_host
-from sextant.images.remote.http import RegistryHttp, RegistryReply, is_loopback
+from sextant.images.remote.http import RegistryHttp, RegistryReply
 from sextant.wire.http.messages import Headers, TransportError
+from sextant.wire.http.proxies import is_loopback
 
 __all__ = ["Credentials", "Registry", "is_loopback"]
 

@@ -3,55 +3,20 @@
 import asyncio
 import os
 import ssl
-from collections.abc import Mapping, Sequence
-from ipaddress import ip_address, ip_network
+from collections.abc import Sequence
 
 from sextant.foundation.clock import Clock
 from sextant.images.remote.hosts import RegistryHost
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
 from sextant.wire.http.messages import Headers, TransportError
 from sextant.wire.http.pool import Origin
-from sextant.wire.http.proxies import Route
+from sextant.wire.http.proxies import Route, proxy_for
 from sextant.wire.limits import ClientLimits
 
 IDLE_SECONDS = 60.0
 MAX_IDLE = 8
 
 Pairs = Sequence[tuple[str, str]]
-
-
-def is_loopback(host: str) -> bool:
-    """Whether a host, with or without its port, is this machine itself."""
-    name = host.rpartition(":")[0] if host.count(":") == 1 else host
-    try:
-        return name == "localhost" or ip_address(name.strip("[]")).is_loopback
-    except ValueError:
-        return False
-
-
-def proxy_for(origin: Origin, environment: Mapping[str, str]) -> str:
-    """The proxy's URL, "" for none: as Go reads ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY`` in either case."""
-    kind = "https_proxy" if origin.is_tls else "http_proxy"
-    url = environment.get(kind.upper()) or environment.get(kind) or ""
-    excepted = environment.get("NO_PROXY") or environment.get("no_proxy") or ""
-    if not url or is_loopback(origin.host) or any(_covers(one.strip(), origin) for one in excepted.split(",")):
-        return ""
-    return url if "://" in url else f"http://{url}"
-
-
-def _covers(exception: str, origin: Origin) -> bool:
-    """Whether ``example.com`` (and below), ``.example.com`` (below only), ``10.0.0.0/8``, ``1.2.3.4:80`` or ``*`` names it."""
-    host = origin.host.lower()
-    name, colon, port = exception.lower().rpartition(":")
-    if colon and port.isdigit() and ":" not in name:
-        return int(port) == origin.port and _covers(name, origin)
-    try:
-        return ip_address(host) in ip_network(exception, strict=False)
-    except ValueError:
-        plain = exception.lower().removeprefix("*")
-        return bool(exception) and (
-            exception == "*" or host == plain or host.endswith(plain if plain.startswith(".") else f".{plain}")
-        )
 
 
 class RegistryTLS:

@@ -20,6 +20,7 @@ from sextant.wire.http.messages import (
     WebSocket,
 )
 from sextant.wire.http.pool import Origin, Pool
+from sextant.wire.http.proxies import Route
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
 
@@ -39,6 +40,7 @@ class HttpClient:
     it where the server offers it over TLS. WebSockets and upgrades go over HTTP/1.1 in any case.
     ``read_idle_seconds`` bounds the silence of a streamed body; None trusts TCP keep-alive (about 70 s).
     ``host`` is what the Host field says over HTTP/1.1, where that is not the server's address.
+    ``proxy`` is the URL of an HTTP or SOCKS5 proxy, through which requests go as HTTP/1.1.
     """
 
     def __init__(
@@ -52,6 +54,7 @@ class HttpClient:
         read_idle_seconds: float | None = None,
         http2: bool | Literal["auto"] = False,
         host: str = "",
+        proxy: str = "",
     ) -> None:
         self._origin = Origin.parse(url)
         self._limits = limits or ClientLimits()
@@ -59,9 +62,12 @@ class HttpClient:
         self._host = host or self._origin.authority
         self._read_idle = read_idle_seconds
         self._clock = clock or SystemClock()
-        self._pool = Pool(self._origin, tls, self._limits, self._clock)
+        if proxy and http2 is True:
+            raise ValueError("HTTP/2 is not spoken through a proxy")
+        self._route = Route.through(proxy, self._origin) if proxy and not self._origin.path else Route(self._origin)
+        self._pool = Pool(self._origin, tls, self._limits, self._clock, self._route.dial)
         self._h2: H2Requests | None = None
-        if http2 is True or (http2 == "auto" and self._origin.is_tls):
+        if http2 is True or (http2 == "auto" and self._origin.is_tls and not proxy):
             pool = H2Pool(self._origin, tls, self._limits, self._clock, may_be_http1=http2 == "auto")
             self._h2 = H2Requests(pool, self._limits)
 
@@ -190,7 +196,10 @@ class HttpClient:
             fields.append(("user-agent", "sextant"))
         if body or method in _WITH_BODY:
             fields.append(("content-length", str(len(body))))
-        return heads.request_head(method, self._origin.prefix + target, fields)
+        target = self._origin.prefix + target
+        if self._route.is_absolute:
+            return heads.request_head(method, f"{self._origin}{target}", [*fields, *self._route.proxy_fields])
+        return heads.request_head(method, target, fields)
 
 
 class _H1Reply:

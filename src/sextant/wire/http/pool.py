@@ -2,8 +2,9 @@
 
 import asyncio
 import ssl
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import TypeVar, cast
 from urllib.parse import urlsplit
 
@@ -17,6 +18,9 @@ from sextant.wire.tls import ClientTLS
 CLOSE_SECONDS = 1.0
 
 P = TypeVar("P", bound=asyncio.Protocol)
+Dialer = Callable[
+    [ssl.SSLContext | None, ClientTLS | None, Callable[[], ClientConnection]], Awaitable[ClientConnection]
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,12 +70,14 @@ async def dial(origin: Origin, context: ssl.SSLContext | None, tls: ClientTLS | 
         transport, protocol = await loop.create_connection(
             make, origin.host, origin.port, ssl=context, server_hostname=name or origin.host
         )
-        if tls is not None and tls.server_uri is not None:
-            _check_uri(transport, tls.server_uri)
+        check_server_uri(transport, tls)
     return protocol
 
 
-def _check_uri(transport: asyncio.BaseTransport, expected: str) -> None:
+def check_server_uri(transport: asyncio.BaseTransport, tls: ClientTLS | None) -> None:
+    """End a connection to a server whose certificate lacks the URI that ``tls`` asks for."""
+    if tls is None or (expected := tls.server_uri) is None:
+        return
     identity = peer_of(transport).identity
     found = identity.uris if identity is not None else ()
     if expected not in found:
@@ -82,7 +88,10 @@ def _check_uri(transport: asyncio.BaseTransport, expected: str) -> None:
 class Pool:
     """Lends connections. Every one that ``take`` or ``connect`` gives comes back by ``give_back`` or ends by itself."""
 
-    def __init__(self, origin: Origin, tls: ClientTLS | None, limits: ClientLimits, clock: Clock) -> None:
+    def __init__(
+        self, origin: Origin, tls: ClientTLS | None, limits: ClientLimits, clock: Clock, dialer: Dialer | None = None
+    ) -> None:
+        self._dial: Dialer = dialer or partial(dial, origin)
         self._origin = origin
         self._limits = limits
         self._clock = clock
@@ -160,7 +169,7 @@ class Pool:
                 connection.abort()
 
     async def _open_connection(self) -> ClientConnection:
-        connection = await dial(self._origin, self._context, self._tls, self._make)
+        connection = await self._dial(self._context, self._tls, self._make)
         if not connection.is_lost:
             self._open.add(connection)
         return connection

@@ -1,20 +1,53 @@
-"""The way to a server: straight, through a forward proxy, or through a proxy's CONNECT tunnel."""
+"""The way to a server: straight, through a forward proxy, or through a CONNECT or SOCKS5 tunnel."""
 
-import asyncio
 import ssl
 from base64 import b64encode
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from typing import Final, Self, cast
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from ipaddress import ip_address, ip_network
+from typing import Self
 from urllib.parse import unquote, urlsplit
 
 from sextant.wire.http import heads
 from sextant.wire.http.client_connection import ClientConnection
-from sextant.wire.http.pool import Origin, dial
+from sextant.wire.http.pool import Origin, check_server_uri, dial
+from sextant.wire.http.tunnel import Tunnel
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
 
-_LARGEST_PROXY_REPLY: Final = 16 * 1024
+
+def is_loopback(host: str) -> bool:
+    """Whether a host, with or without its port, is this machine itself."""
+    name = host.rpartition(":")[0] if host.count(":") == 1 else host
+    try:
+        return name == "localhost" or ip_address(name.strip("[]")).is_loopback
+    except ValueError:
+        return False
+
+
+def proxy_for(origin: Origin, environment: Mapping[str, str]) -> str:
+    """The proxy's URL, "" for none: as Go reads ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY`` in either case."""
+    kind = "https_proxy" if origin.is_tls else "http_proxy"
+    url = environment.get(kind.upper()) or environment.get(kind) or ""
+    excepted = environment.get("NO_PROXY") or environment.get("no_proxy") or ""
+    if not url or is_loopback(origin.host) or any(_covers(one.strip(), origin) for one in excepted.split(",")):
+        return ""
+    return url if "://" in url else f"http://{url}"
+
+
+def _covers(exception: str, origin: Origin) -> bool:
+    """Whether ``example.com`` (and below), ``.example.com`` (below only), ``10.0.0.0/8``, ``1.2.3.4:80`` or ``*`` names it."""
+    host = origin.host.lower()
+    name, colon, port = exception.lower().rpartition(":")
+    if colon and port.isdigit() and ":" not in name:
+        return int(port) == origin.port and _covers(name, origin)
+    try:
+        return ip_address(host) in ip_network(exception, strict=False)
+    except ValueError:
+        plain = exception.lower().removeprefix("*")
+        return bool(exception) and (
+            exception == "*" or host == plain or host.endswith(plain if plain.startswith(".") else f".{plain}")
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,18 +58,27 @@ class Route:
     proxy: Origin | None = None
     proxy_fields: tuple[tuple[str, str], ...] = ()
     """What the proxy itself is told: credentials, and the headers that are set for it."""
+    socks_login: tuple[str, str] | None = field(default=None, repr=False)
+    """User and password, perhaps empty, where the proxy speaks SOCKS5."""
 
     @property
     def is_absolute(self) -> bool:
         """Whether requests name the server too, as the proxy passes them on by itself."""
-        return self.proxy is not None and not self.origin.is_tls
+        return self.proxy is not None and self.socks_login is None and not self.origin.is_tls
 
     @classmethod
     def through(cls, url: str, origin: Origin, fields: Sequence[tuple[str, str]] = ()) -> Self:
-        """The route through the proxy at ``url``; ValueError if that is no HTTP proxy."""
+        """The route through the proxy at ``url``; ValueError if that is no HTTP or SOCKS5 proxy."""
         parts = urlsplit(url if "://" in url else f"http://{url}")
+        if parts.scheme in {"socks5", "socks5h"} and parts.hostname:
+            login = (unquote(parts.username or ""), unquote(parts.password or ""))
+            if any(len(text.encode()) > 255 for text in (*login, origin.host)):
+                raise ValueError("SOCKS5 takes at most 255 bytes each of user, password and host")
+            return cls(origin, Origin(parts.hostname, parts.port or 1080, "", "", is_tls=False), (), login)
         if parts.scheme not in {"http", "https"}:
-            raise ValueError(f"proxy scheme {parts.scheme!r} is not spoken (valid values: http, https)")
+            raise ValueError(
+                f"proxy scheme {parts.scheme!r} is not spoken (valid values: http, https, socks5, socks5h)"
+            )
         if parts.username is not None:
             credentials = f"{unquote(parts.username)}:{unquote(parts.password or '')}".encode()
             fields = [*fields, ("proxy-authorization", f"Basic {b64encode(credentials).decode()}")]
@@ -58,61 +100,31 @@ class Route:
         self, tls: Callable[[], ssl.SSLContext], server_name: str, limits: ClientLimits
     ) -> ClientConnection:
         """A connection on which requests to the origin can be sent; ``tls`` is called only if the origin needs it."""
+        context = tls() if self.origin.is_tls else None
+        names = ClientTLS(server_name=server_name or None)
+        return await self.dial(context, names, lambda: ClientConnection(limits, lambda _: None))
 
-        def make() -> ClientConnection:
-            return ClientConnection(limits, lambda _: None)
-
+    async def dial(
+        self, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], ClientConnection]
+    ) -> ClientConnection:
+        """Like ``pool.dial``, by this route."""
         if self.proxy is None:
-            own = ClientTLS(server_name=server_name or None)
-            return await dial(self.origin, tls() if self.origin.is_tls else None, own, make)
+            return await dial(self.origin, context, tls, make)
         proxy_context = ClientTLS().context() if self.proxy.is_tls else None
         if self.is_absolute:
             return await dial(self.proxy, proxy_context, None, make)
-        tunnel = await dial(self.proxy, proxy_context, None, _Tunnel)
-        await tunnel.open(self)
-        return await tunnel.encrypt(make(), tls(), server_name or self.origin.host)
-
-
-class _Tunnel(asyncio.Protocol):
-    """Asks a proxy to pass everything on, and then gives the connection away."""
-
-    def __init__(self) -> None:
-        self._reply = b""
-        self._answered: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._transport: asyncio.Transport
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast("asyncio.Transport", transport)  # uvloop's is not registered as one
-
-    def data_received(self, data: bytes) -> None:
-        self._reply += data
-        is_whole = b"\r\n\r\n" in self._reply or len(self._reply) > _LARGEST_PROXY_REPLY
-        if is_whole and not self._answered.done():
-            self._answered.set_result(None)
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        if not self._answered.done():
-            self._answered.set_exception(exc or ConnectionResetError("the proxy closed the connection"))
-
-    async def open(self, way: Route) -> None:
-        host = f"[{way.origin.host}]" if ":" in way.origin.host else way.origin.host
-        authority = f"{host}:{way.origin.port}"
-        fields = "".join(f"{name}: {value}\r\n" for name, value in (("host", authority), *way.proxy_fields))
-        self._transport.write(f"CONNECT {authority} HTTP/1.1\r\n{fields}\r\n".encode("latin-1"))
-        status = b""
+        tunnel = await dial(self.proxy, proxy_context, None, Tunnel)
         try:
-            await self._answered
-            status = self._reply.partition(b"\r\n")[0]
-        finally:
-            if status.split(b" ")[1:2] != [b"200"]:
-                self._transport.abort()
-        if self._transport.is_closing():
-            raise ConnectionRefusedError(f"the proxy answered {status[:80]!r}")
-
-    async def encrypt(self, connection: ClientConnection, context: ssl.SSLContext, name: str) -> ClientConnection:
-        loop = asyncio.get_running_loop()
-        self._transport.set_protocol(connection)
-        transport = await loop.start_tls(self._transport, connection, context, server_hostname=name)
-        assert transport is not None
-        connection.connection_made(transport)
+            if self.socks_login is None:
+                await tunnel.open_by_connect(self.origin, self.proxy_fields)
+            else:
+                await tunnel.open_by_socks(self.origin, *self.socks_login)
+            connection = make()
+            name = (tls.server_name if tls else None) or self.origin.host
+            transport = await tunnel.hand_over(connection, context, name)
+            if context is not None:
+                check_server_uri(transport, tls)
+        except BaseException:
+            tunnel.abort()
+            raise
         return connection
