@@ -33,6 +33,8 @@ docs: .venv/.stamp ## regenerate the reference pages
 	@$(PY) -m venv $(shell $(PY) -c 'import ensurepip' 2>/dev/null || echo --without-pip) .venv
 	@echo "installing into .venv (about a minute on a fresh machine)"
 	$(PY) -m pip --python $(BIN)/python install -q -e '.[dev]' -c requirements.lock
+	@# Python reads this file in the locale's encoding: a relative path holds none of the letters of the home's name.
+	@for file in .venv/lib/*/site-packages/*sextant*.pth; do rm $$file; echo ../../../../src >$$file; done
 	touch $@
 
 build/native/.stamp: .venv/.stamp hatch_build.py $(shell find src -type f ! -name '*.pyc')

@@ -19,6 +19,7 @@ from demos import ROOT, demos, matches
 
 PACKAGES = "python3,python3-pip,make,curl,ca-certificates"
 PROGRAMS = ("debootstrap", "slirp4netns", "unshare", "chroot")
+CHECKOUT = "root/bücher/sextant"
 MARKER = "@@@ next step @@@"
 SET_UP = re.compile(r"PIP_\w+|\w+_PROXY|\w+_proxy|SSL_CERT_FILE|CURL_CA_BUNDLE|REQUESTS_CA_BUNDLE")
 
@@ -29,7 +30,7 @@ mount -t tmpfs tmpfs run && mount -t tmpfs tmpfs tmp
 ip link set lo up
 until ip link show tap0 >/dev/null 2>&1; do sleep 0.1; done
 mkdir -p former && pivot_root . former && umount -l /former
-exec chroot . /bin/bash /root/sextant/first-screen.sh
+exec chroot . /bin/bash /root/first-screen.sh
 """
 """Containers' roots are changed by pivot_root, which a mere chroot forbids."""
 
@@ -49,7 +50,7 @@ pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.skipif(bool(why_no
 
 @pytest.fixture
 def debian(tmp_path: Path) -> Iterator[Path]:
-    """A Debian with the checkout in /root/sextant. $SEXTANT_DEBIAN names one to copy in place of making it."""
+    """A Debian with the checkout in it. $SEXTANT_DEBIAN names one to copy in place of making it."""
     root = tmp_path / "debian"
     if made := os.environ.get("SEXTANT_DEBIAN"):
         subprocess.run(["cp", "-a", "--reflink=auto", made, root], check=True)
@@ -61,7 +62,7 @@ def debian(tmp_path: Path) -> Iterator[Path]:
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, text=True, check=True)
     for name in filter(None, listed.stdout.split("\0")):
         if (ROOT / name).is_file():
-            target = root / "root" / "sextant" / name
+            target = root / CHECKOUT / name
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(ROOT / name, target)
     yield root
@@ -88,8 +89,15 @@ def taken_over(root: Path) -> dict[str, str]:
 def test_the_first_screen_works_after_make_up_alone(debian: Path) -> None:
     readme = next(demo for demo in demos() if demo.page == "README.md")
     steps = [f"echo; echo '{MARKER}'\n{step.command}" for step in readme.steps]
-    script = ["cd /root/sextant", "exec 2>&1 </dev/null", "make up", *steps, f"echo; echo '{MARKER}'", "make down"]
-    (debian / "root/sextant/first-screen.sh").write_text("\n".join(script))
+    script = [
+        f"cd /{CHECKOUT}",
+        "exec 2>&1 </dev/null",
+        "make up",
+        *steps,
+        f"echo; echo '{MARKER}'",
+        "LC_ALL=C make down",
+    ]
+    (debian / "root/first-screen.sh").write_text("\n".join(script))
     variables = taken_over(debian) | {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"}
     machine = subprocess.Popen(
         ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", START, "sh", str(debian)],
