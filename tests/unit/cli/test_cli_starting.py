@@ -2,6 +2,7 @@
 
 import os
 import resource
+import shutil
 import signal
 import subprocess
 import sys
@@ -10,12 +11,14 @@ from pathlib import Path
 
 import click
 import pytest
+from click.testing import CliRunner
 
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.cli import identity, invocation, requirements
 from sextant.cli.cluster import ClusterSettings, load_settings, save_settings, supervisor_pid
+from sextant.cli.commands.doctor import doctor
 from sextant.cli.commands.run import run
-from sextant.cli.commands.up import settings_for
+from sextant.cli.commands.up import settings_for, up
 from sextant.cli.layout import Layout
 from sextant.cli.ports import PortInUseError, require_free
 from sextant.cli.systems import chosen, systems
@@ -107,6 +110,19 @@ def test_a_port_of_roots_is_named_as_such():
         assert answer.read() == (
             "port 80 on 127.0.0.1 cannot be used: ports below 1024 belong to root; choose another port with --port"
         )
+
+
+def test_a_port_that_does_not_exist_is_a_usage_error(tmp_path):
+    result = CliRunner().invoke(up, ["--port", "99999", "--data-dir", str(tmp_path)])
+    assert result.exit_code == 2
+    assert "99999 is not in the range 1<=x<=65535" in result.output
+
+
+def test_the_doctors_exit_code_says_that_something_is_missing(monkeypatch):
+    monkeypatch.setattr(shutil, "which", lambda *_names, **_where: None)
+    result = CliRunner().invoke(doctor, standalone_mode=False)
+    assert result.return_value == 3
+    assert "apt-get install runc" in result.output
 
 
 def test_what_is_told_to_type_can_be_typed(tmp_path, monkeypatch):

@@ -32,6 +32,14 @@ def test_an_index_is_tried_again_until_its_limit():
     assert perindex.look_at(subject, [pod(0), pod(0, "Running", failures=1)], set()).held == {}
 
 
+def test_a_policy_fails_an_index_before_its_limit():
+    hopeless = [{"type": "Hopeless", "status": "True"}]
+    subject = job(
+        backoffLimitPerIndex=5, podFailurePolicy={"rules": [{"action": "FailIndex", "onPodConditions": hopeless}]}
+    )
+    assert perindex.look_at(subject, [pod(0), pod(1, conditions=hopeless)], set()).failed == {1}
+
+
 def test_each_index_waits_by_itself():
     subject = job(backoffLimitPerIndex=5)
     looked = perindex.look_at(subject, [pod(0, ago=4), pod(1, failures=1, ago=4), pod(2, ago=30)], set())

@@ -120,6 +120,14 @@ def test_linux_resources(quality: str, amounts: dict[str, Any], expected: dict[s
     assert linux_resources(pod(wanted, quality=quality), wanted, 8 * GIB) == expected
 
 
+def test_on_cgroup_v2_a_container_out_of_memory_ends_as_a_whole() -> None:
+    one = resources()
+    config = container_config(
+        pod(one), one, Start("c", 0, 0), image="i", env={}, mounts=[], memory_capacity=GIB, is_unified=True
+    )
+    assert config["linux"]["resources"]["unified"] == {"memory.oom.group": "1"}
+
+
 def test_the_container() -> None:
     wanted = {
         "name": "c",

@@ -91,6 +91,16 @@ def test_a_final_phase_stays(phase: str) -> None:
     assert compute(wanted, Observed(), Probes(), NOW).finish
 
 
+def test_a_status_names_the_image_as_the_pod_does() -> None:
+    (status,) = pod_status(pod("a"), view(run("a", image="sha256:0123")), NOW)["containerStatuses"]
+    assert (status["image"], status["resources"]) == ("i", {})
+
+
+def test_init_containers_that_wait_say_that_the_pod_initializes() -> None:
+    statuses = pod_status(pod("a", init=("i", "j")), view(run("i")), NOW)["initContainerStatuses"]
+    assert statuses[1]["state"] == {"waiting": {"reason": "PodInitializing"}}
+
+
 def test_the_end_of_a_deleted_pod_is_final() -> None:
     ended = view(run("a", END, 0), run("b", END, 143), is_ending=True)
     assert pod_status(pod("a", "b"), ended, NOW)["phase"] == "Failed"

@@ -130,6 +130,13 @@ def entry(os: str, architecture: str, variant: str = "", digest: str = DIGEST) -
     return Descriptor(OCI_MANIFEST, digest, 1, {"os": os, "architecture": architecture, "variant": variant})
 
 
+def test_a_386_image_serves_an_amd64_host_that_finds_no_better() -> None:
+    host, old = Platform("linux", "amd64"), entry("linux", "386", digest=OTHER)
+    assert select([old], host).digest == OTHER
+    assert select([old, entry("linux", "amd64")], host).digest == DIGEST
+    check_config("linux", "386", "", host)
+
+
 def test_the_best_platform_wins() -> None:
     entries = [
         entry("unknown", "unknown"),

@@ -39,6 +39,15 @@ def context(**fields: Any) -> dict[str, Any]:
     return {"linux": {"securityContext": {"namespaceOptions": {"pid": "CONTAINER"}, **fields}}}
 
 
+@pytest.mark.parametrize("privileged", [False, True])
+def test_on_cgroup_v2_only_privileged_containers_see_the_hosts_cgroups(privileged: bool) -> None:
+    config = context(privileged=privileged)
+    config["linux"]["resources"] = {"unified": {"memory.oom.group": "1"}}
+    linux = build_spec(given(config, sandbox=config, clamps=Clamps(ALL, cgroup_version=2)))["linux"]
+    assert ({"type": "cgroup"} in linux["namespaces"]) is not privileged
+    assert linux["resources"]["unified"] == {"memory.oom.group": "1"}
+
+
 def test_process_and_namespaces_of_a_plain_container() -> None:
     spec = build_spec(given({"envs": [{"key": "A", "value": "mine"}, {"key": "B"}], **context()}))
     process = spec["process"]

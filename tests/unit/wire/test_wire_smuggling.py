@@ -85,6 +85,7 @@ REFUSED = {
     "CL.TE": POST + b"Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
     "TE.CL": POST + b"Transfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n0\r\n\r\n",
     "TE.TE": POST + b"Transfer-Encoding: chunked\r\nTransfer-Encoding: x\r\n\r\n0\r\n\r\n",
+    "TE and an empty one": POST + b"Transfer-Encoding: chunked\r\nTransfer-Encoding: \r\n\r\n0\r\n\r\n",
     "TE with a comma": POST + b"Transfer-Encoding: ,chunked\r\n\r\n0\r\n\r\n",
     "TE with a comma behind": POST + b"Transfer-Encoding: chunked,\r\n\r\n0\r\n\r\n",
     "TE with a parameter": POST + b"Transfer-Encoding: chunked;q=1\r\n\r\n0\r\n\r\n",
