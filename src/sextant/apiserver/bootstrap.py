@@ -5,8 +5,8 @@ else is touched; the default storage class is made once and then the users'; a r
 """
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from ipaddress import ip_address
 
 from sextant.api import bootstrap as policy
@@ -15,6 +15,7 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.objects.contract import ResourceStore
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
+from sextant.apiserver.pki.credentials import FrontProxy
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 
@@ -25,21 +26,11 @@ _LABELS = {"component": "apiserver", "provider": "kubernetes"}
 Repair = Callable[[JSONObject, JSONObject], bool]
 
 
-# How a front proxy names the user it speaks for; extension API servers read it here.
-_REQUEST_HEADERS = {
-    "requestheader-allowed-names": '["front-proxy-client"]',
-    "requestheader-username-headers": '["X-Remote-User"]',
-    "requestheader-uid-headers": '["X-Remote-Uid"]',
-    "requestheader-group-headers": '["X-Remote-Group"]',
-    "requestheader-extra-headers-prefix": '["X-Remote-Extra-"]',
-}
-
-
 @dataclass(frozen=True, slots=True)
 class BootstrapConfig:
     """``advertise`` is where pods and nodes reach this server; None leaves the service without endpoints.
 
-    The nodes' DNS servers answer on the same host, so with ``advertise`` there is a service of cluster DNS too.
+    The nodes' DNS servers answer on the same host, so with ``advertise`` and ``has_own_nodes`` there is a service of cluster DNS too.
     """
 
     service_network: str = "10.96.0.0/16"
@@ -48,6 +39,8 @@ class BootstrapConfig:
     advertise: tuple[str, int] | None = None
     client_ca: bytes = b""
     front_proxy_ca: bytes = b""
+    request_headers: Mapping[str, str] = field(default_factory=FrontProxy().published)
+    has_own_nodes: bool = True
 
 
 class Bootstrap:
@@ -113,7 +106,7 @@ class Bootstrap:
             )
 
     async def _ensure_dns(self) -> None:
-        if self._config.advertise is None:
+        if self._config.advertise is None or not self._config.has_own_nodes:
             return
         service = _dns_service(self._config.dns_address)
         if not await self._has("", "services", service):
@@ -151,7 +144,7 @@ class Bootstrap:
             "data": {
                 "client-ca-file": self._config.client_ca.decode(),
                 "requestheader-client-ca-file": self._config.front_proxy_ca.decode(),
-                **_REQUEST_HEADERS,
+                **self._config.request_headers,
             },
         }
 

@@ -9,6 +9,7 @@ from sextant.api.kinds import Resource, Subresource
 from sextant.apimachinery.gvk import format_api_version
 from sextant.apimachinery.status import failure, not_acceptable, page_not_found
 from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.delegates import Delegate
 from sextant.apiserver.request.replies import JSON, accepted, cached_reply, etag_of, json_reply
 from sextant.apiserver.request.routes import Routes
 from sextant.apiserver.request.served import ServedGroup, ServedResources, ServedVersion
@@ -124,6 +125,8 @@ class Discovery:
         return {"kind": _AGGREGATED_KIND, "apiVersion": api_version, "metadata": {}, "items": items}
 
     def _aggregated_version(self, served: ServedVersion) -> JSONObject:
+        if served.delegate is not None:
+            return _delegated_version(served.delegate)
         resources = [self._aggregated_resource(resource) for resource in served.resources]
         return {"version": served.version, "resources": resources, "freshness": "Current"}
 
@@ -153,6 +156,24 @@ class Discovery:
 def group_document(group: ServedGroup) -> JSONObject:
     versions = [{"groupVersion": entry.api_version, "version": entry.version} for entry in group.versions]
     return {"name": group.name, "versions": versions, "preferredVersion": versions[0]}
+
+
+def _delegated_version(delegate: Delegate) -> JSONObject:
+    """A subresource whose parent is not listed, as all of the custom metrics API are, gets a parent without kind."""
+    if delegate.resources is None:
+        return {"version": delegate.version, "freshness": "Stale"}
+    resources: dict[str, JSONObject] = {}
+    for row in delegate.resources:
+        plural, _, subresource = row.name.partition("/")
+        scope = "Namespaced" if row.namespaced else "Cluster"
+        parent = resources.setdefault(plural, {"resource": plural, "scope": scope, "responseKind": _kind("", "", "")})
+        entry = {"responseKind": _kind(row.group, row.version, row.kind), "verbs": row.verbs or ()}
+        if subresource:
+            parent.setdefault("subresources", []).append({"subresource": subresource, **entry})
+        else:
+            names = {"shortNames": row.short_names, "categories": row.categories}
+            parent |= {**entry, "singularResource": row.singular_name, **{k: v for k, v in names.items() if v}}
+    return {"version": delegate.version, "resources": list(resources.values()), "freshness": "Current"}
 
 
 def _kind(group: str, version: str, kind: str) -> JSONObject:

@@ -3,8 +3,6 @@
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cryptography.hazmat.primitives.asymmetric import ec
-
 from sextant.apiserver.admission.certificates import SignerPermission
 from sextant.apiserver.admission.config import AdmissionConfig
 from sextant.apiserver.admission.followed import follow
@@ -12,6 +10,8 @@ from sextant.apiserver.admission.live import LiveObjects
 from sextant.apiserver.admission.matching import Matcher
 from sextant.apiserver.admission.rules import RulePlugin
 from sextant.apiserver.admission.versions import Versions
+from sextant.apiserver.aggregation.local import LocalServices
+from sextant.apiserver.aggregation.remote import RemoteServices
 from sextant.apiserver.authn.chain import RequestAuthenticator, TokenChain
 from sextant.apiserver.authn.impersonation import Impersonation
 from sextant.apiserver.authn.keyset import KeySet
@@ -35,11 +35,11 @@ from sextant.apiserver.crd.admission import CustomResourceAdmission
 from sextant.apiserver.crd.controller import CustomResources
 from sextant.apiserver.discovery import Discovery
 from sextant.apiserver.health import KUBERNETES_VERSION
-from sextant.apiserver.objects.contract import Observer, ResourceStore, WatchEvent
+from sextant.apiserver.objects.contract import Observer, WatchEvent
 from sextant.apiserver.objects.lookup import RegistryLookup
-from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.apiserver.openapi.handler import OpenAPI
 from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.apiserver.pki.credentials import Credentials
 from sextant.apiserver.policies.asking import Asking
 from sextant.apiserver.policies.mutating import MutatingPolicies
 from sextant.apiserver.policies.parameters import Parameters
@@ -55,7 +55,6 @@ from sextant.apiserver.subresources.tokens import TokenRequests
 from sextant.apiserver.webhooks.admission import MutatingWebhooks, ValidatingWebhooks, Webhooks
 from sextant.apiserver.webhooks.calls import WebhookCalls
 from sextant.apiserver.webhooks.services import Services
-from sextant.wire.tls import ClientTLS
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +71,8 @@ class EdgesConfig:
     allow_anonymous: bool = True
     authorization: bool = True
     admission: AdmissionConfig = field(default_factory=AdmissionConfig)
+    credentials: Credentials | None = None
+    """In place of ``pki``, for a cluster whose keys and nodes are somebody else's."""
 
 
 class Edges:
@@ -79,6 +80,8 @@ class Edges:
 
     def __init__(self, config: EdgesConfig | None = None) -> None:
         self.config = config or EdgesConfig()
+        pki = self.config.pki
+        self._credentials = self.config.credentials or (Credentials.of(pki) if pki else Credentials())
         self.roles = RoleIndex()
         self.nodes = NodeIndex()
         self._kubelets: Kubelets | None = None
@@ -93,13 +96,16 @@ class Edges:
         if self.config.authorization:
             server.chain.authorizer = authorizer
         await self._follow(server)
-        calls = self._calls = WebhookCalls(Services(RegistryLookup(server.registry), server.rng), server.clock)
+        services = Services(LiveObjects(server.registry), server.rng)
+        calls = self._calls = WebhookCalls(services, server.clock)
         custom = CustomResources(server.registry, server.builder, server.clock, server.spawn, calls)
         self._add_authentication(server)
         await self._add_admission(server, authorizer, custom, calls)
         self._add_documents(server, custom)
         Scales(server.environment, custom.scale_paths).install(server.routes)
         await custom.start()
+        await RemoteServices(server, services, self._credentials.front_proxy).start()
+        server.spawn(LocalServices(server, ServedResources(server.registry, server.routes)).run(), "local API services")
 
     async def close(self) -> None:
         """Close the connections to kubelets and webhooks. Safe twice."""
@@ -109,21 +115,22 @@ class Edges:
             await self._kubelets.close()
 
     def _bootstrap_config(self, server: ApiServer) -> BootstrapConfig:
-        pki, advertise = self.config.pki, self.config.advertise
-        network = str(server.config.service_ranges.cluster_ips)
-        if pki is None:
-            return BootstrapConfig(service_network=network, advertise=advertise)
+        network, credentials = server.config.service_ranges.cluster_ips, self._credentials
         return BootstrapConfig(
-            service_network=network,
-            advertise=advertise,
-            client_ca=pki.ca_bundle(),
-            front_proxy_ca=pki.front_proxy_authority(),
+            service_network=str(network),
+            service_address=str(network.network_address + 1),
+            dns_address=str(network.network_address + 10),
+            advertise=self.config.advertise,
+            client_ca=credentials.client_authority,
+            front_proxy_ca=credentials.front_proxy.authority,
+            request_headers=credentials.front_proxy.published(),
+            has_own_nodes=self.config.credentials is None,
         )
 
     async def _follow(self, server: ApiServer) -> None:
         """Keep the indexes that authorization decides by."""
         registry = server.registry
-        aggregation = RoleAggregation(self.roles, _store(registry, GROUP, CLUSTER_ROLES))
+        aggregation = RoleAggregation(self.roles, registry.store_of(GROUP, CLUSTER_ROLES))
 
         def cluster_role(event: WatchEvent) -> None:
             self.roles.observe_cluster_role(event)
@@ -138,13 +145,15 @@ class Edges:
             ("", "persistentvolumes", self.nodes.observe_volume),
         ]
         for group, plural, observer in followed:
-            await _store(registry, group, plural).observe(observer)
+            await registry.store_of(group, plural).observe(observer)
         server.spawn(aggregation.run(), "cluster role aggregation")
 
     def _add_authentication(self, server: ApiServer) -> None:
         config, objects, routes = self.config, RegistryLookup(server.registry), server.routes
-        key = config.pki.service_account_key() if config.pki else ec.generate_private_key(ec.SECP256R1())
-        accounts = ServiceAccountTokens([key.public_key()], objects, server.clock, config.issuer)
+        key = self._credentials.signing_key
+        accounts = ServiceAccountTokens(
+            [key.public_key(), *self._credentials.verifying_keys], objects, server.clock, config.issuer
+        )
         kinds: list[TokenAuthenticator] = [accounts, BootstrapTokens(objects, server.clock)]
         if config.token_file is not None:
             kinds.insert(0, StaticTokens.from_file(config.token_file))
@@ -156,7 +165,7 @@ class Edges:
         issuer = TokenIssuer(key, server.clock, config.issuer)
         TokenRequests(objects, issuer, accounts.audiences, server.admission).install(routes)
         KeySet(config.issuer, accounts).install(routes)
-        self._kubelets = Kubelets(objects, self._kubelet_tls(), server.clock)
+        self._kubelets = Kubelets(objects, self._credentials.kubelet, server.clock)
         Streams(objects, self._kubelets, server.chain.authorizer).install(routes)
         admit_connections(routes, server.admission)
         PodSubresources(server.registry, server.environment).install(routes)
@@ -188,19 +197,6 @@ class Edges:
         served = ServedResources(server.registry, server.routes)
         Discovery(served, lambda: _address(server)).install(server.routes)
         OpenAPI(served, custom.openapi, KUBERNETES_VERSION).install(server.routes)
-
-    def _kubelet_tls(self) -> ClientTLS | None:
-        pki = self.config.pki
-        if pki is None:
-            return None
-        pair = pki.kubelet_client()
-        return ClientTLS(ca_file=str(pki.ca_file), cert_file=str(pair.certificate), key_file=str(pair.key))
-
-
-def _store(registry: ResourceRegistry, group: str, plural: str) -> ResourceStore:
-    registered = registry.any_version(group, plural)
-    assert registered is not None, f"the catalogue always has {plural}"
-    return registered.store
 
 
 def _address(server: ApiServer) -> str:

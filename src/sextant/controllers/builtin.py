@@ -14,6 +14,7 @@ from sextant.controllers.endpoints.mirroring import EndpointSliceMirroringContro
 from sextant.controllers.endpoints.slices import EndpointSliceController
 from sextant.controllers.garbage.controller import GarbageCollector
 from sextant.controllers.job.controller import JobController
+from sextant.controllers.joining import BootstrapSigner, KubeletApprover, TokenCleaner
 from sextant.controllers.namespaces.controller import NamespaceController
 from sextant.controllers.nodes.eviction import TaintEvictionController
 from sextant.controllers.nodes.lifecycle import NodeLifecycleController
@@ -57,6 +58,9 @@ CONTROLLERS: dict[str, Callable[[ControllerContext], Controller]] = {
     "ephemeral-volume-controller": EphemeralVolumes,
     "local-volume-provisioner": LocalProvisioner,
     "certificatesigningrequest-signing-controller": CertificateSigner,
+    "certificatesigningrequest-approving-controller": KubeletApprover,
+    "bootstrap-signer-controller": BootstrapSigner,
+    "token-cleaner-controller": TokenCleaner,
     "kube-apiserver-serving-clustertrustbundle-publisher-controller": TrustBundlePublisher,
     "podcertificaterequest-cleaner-controller": PodCertificateRequestCleaner,
 }
@@ -76,6 +80,9 @@ SERVICE_ACCOUNTS: dict[str, str] = {
     "daemonset-controller": "daemon-set-controller",
     "pod-garbage-collector-controller": "pod-garbage-collector",
     "certificatesigningrequest-signing-controller": "certificate-controller",
+    "certificatesigningrequest-approving-controller": "certificate-controller",
+    "bootstrap-signer-controller": "bootstrap-signer",
+    "token-cleaner-controller": "token-cleaner",
     "kube-apiserver-serving-clustertrustbundle-publisher-controller": "kube-apiserver-serving-clustertrustbundle-publisher",
     "podcertificaterequest-cleaner-controller": "podcertificaterequestcleaner",
     "persistentvolume-binder-controller": "persistent-volume-binder",

@@ -104,10 +104,10 @@ class APIServiceStrategy(Strategy):
             errors.append(field.invalid(SPEC.child("insecureSkipTLSVerify"), value=True, detail=text))
         return errors
 
-    def warnings(self, obj: JSONObject) -> list[str]:
-        if not (obj.get("spec") or {}).get("service"):
-            return []
-        return ["API services are stored but requests are not passed on to them by this server"]
+    @staticmethod
+    def name_check(name: str) -> list[str]:
+        """The core group's is called "v1.", which is no subdomain."""
+        return [] if name == "v1." else Strategy.name_check(name)
 
 
 _ADMISSION = "admissionregistration.k8s.io"

@@ -1,12 +1,12 @@
-"""JSON Web Signatures in compact form (RFC 7515), signed with ES256, verified with ES256 or RS256.
+"""JSON Web Signatures in compact form (RFC 7515), with RSA or elliptic-curve keys.
 
-The algorithm is chosen by the key, never by the token's header alone: "none" and symmetric algorithms do not exist here.
+The family of algorithms is chosen by the key, never by the token's header alone: "none" and symmetric algorithms do not exist here.
 """
 
 import base64
 import binascii
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import orjson
@@ -16,7 +16,10 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 
 PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey
-_COORDINATE_BYTES = 32
+PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
+_HASHES: dict[str, hashes.HashAlgorithm] = {"256": hashes.SHA256(), "384": hashes.SHA384(), "512": hashes.SHA512()}
+_CURVES: dict[str, ec.EllipticCurve] = {"P-256": ec.SECP256R1(), "P-384": ec.SECP384R1(), "P-521": ec.SECP521R1()}
+ALGORITHMS = tuple(family + bits for family in ("RS", "PS", "ES") for bits in _HASHES)
 MAX_TOKEN_BYTES = 16 * 1024
 
 
@@ -41,11 +44,15 @@ def key_id(key: PublicKey) -> str:
     return encode_segment(hashlib.sha256(der).digest())
 
 
-def sign(claims: Mapping[str, Any], key: ec.EllipticCurvePrivateKey) -> str:
-    header = {"alg": "ES256", "kid": key_id(key.public_key())}
+def sign(claims: Mapping[str, Any], key: PrivateKey) -> str:
+    header = {"alg": _algorithm(key.public_key()), "kid": key_id(key.public_key())}
     signed = f"{encode_segment(orjson.dumps(header))}.{encode_segment(orjson.dumps(dict(claims)))}"
-    r, s = decode_dss_signature(key.sign(signed.encode("ascii"), ec.ECDSA(hashes.SHA256())))
-    signature = r.to_bytes(_COORDINATE_BYTES, "big") + s.to_bytes(_COORDINATE_BYTES, "big")
+    digest = _HASHES[header["alg"][2:]]
+    if isinstance(key, rsa.RSAPrivateKey):
+        signature = key.sign(signed.encode("ascii"), padding.PKCS1v15(), digest)
+    else:
+        numbers = decode_dss_signature(key.sign(signed.encode("ascii"), ec.ECDSA(digest)))
+        signature = b"".join(number.to_bytes(_width(key.public_key()), "big") for number in numbers)
     return f"{signed}.{encode_segment(signature)}"
 
 
@@ -59,7 +66,7 @@ def unverified_claims(token: str) -> dict[str, Any]:
     return _object(_segments(token)[1])
 
 
-def verify(token: str, keys: Mapping[str, PublicKey]) -> dict[str, Any]:
+def verify(token: str, keys: Mapping[str, PublicKey], algorithms: Sequence[str] = ALGORITHMS) -> dict[str, Any]:
     """The claims of a token signed by one of ``keys`` (by key id).
 
     Raises:
@@ -68,7 +75,10 @@ def verify(token: str, keys: Mapping[str, PublicKey]) -> dict[str, Any]:
     """
     head, body, signature = _segments(token)
     header = _object(head)
-    candidates = [keys[header["kid"]]] if header.get("kid") in keys else list(keys.values())
+    if header.get("alg") not in algorithms or "crit" in header:
+        raise TokenError("token signature does not hold: its algorithm is not accepted")
+    name = str(header.get("kid"))
+    candidates = [keys[name]] if name in keys else list(keys.values())
     if not any(_holds(header, f"{head}.{body}".encode("ascii"), decode_segment(signature), key) for key in candidates):
         raise TokenError("token signature does not hold")
     return _object(body)
@@ -77,6 +87,39 @@ def verify(token: str, keys: Mapping[str, PublicKey]) -> dict[str, Any]:
 def key_set(keys: Mapping[str, PublicKey]) -> dict[str, Any]:
     """The keys as a JSON Web Key Set (RFC 7517)."""
     return {"keys": [_web_key(name, key) for name, key in keys.items()]}
+
+
+def read_key_set(document: Mapping[str, Any]) -> dict[str, PublicKey]:
+    """The signing keys of a JSON Web Key Set; keys of other kinds are passed over.
+
+    Raises:
+        TokenError: it is malformed.
+
+    """
+    keys: dict[str, PublicKey] = {}
+    try:
+        for position, key in enumerate(one for one in document["keys"] if one.get("use", "sig") == "sig"):
+            name = str(key.get("kid", position))
+            if key["kty"] == "RSA":
+                keys[name] = rsa.RSAPublicNumbers(_number(key["e"]), _number(key["n"])).public_key()
+            elif key["kty"] == "EC" and key["crv"] in _CURVES:
+                point = ec.EllipticCurvePublicNumbers(_number(key["x"]), _number(key["y"]), _CURVES[key["crv"]])
+                keys[name] = point.public_key()
+    except (KeyError, TypeError, ValueError, AttributeError) as error:
+        raise TokenError(f"malformed key set: {error!r}") from error
+    return keys
+
+
+def _number(segment: str) -> int:
+    return int.from_bytes(decode_segment(segment), "big")
+
+
+def _algorithm(key: PublicKey) -> str:
+    return "RS256" if isinstance(key, rsa.RSAPublicKey) else f"ES{min(key.curve.key_size, 512)}"
+
+
+def _width(key: ec.EllipticCurvePublicKey) -> int:
+    return (key.curve.key_size + 7) // 8
 
 
 def _segments(token: str) -> tuple[str, str, str]:
@@ -97,17 +140,19 @@ def _object(segment: str) -> dict[str, Any]:
 
 
 def _holds(header: Mapping[str, Any], signed: bytes, signature: bytes, key: PublicKey) -> bool:
+    family, digest = header["alg"][:2], _HASHES[header["alg"][2:]]
     try:
         if isinstance(key, rsa.RSAPublicKey):
-            if header.get("alg") != "RS256":
+            if family == "ES":
                 return False
-            key.verify(signature, signed, padding.PKCS1v15(), hashes.SHA256())
+            scheme = padding.PKCS1v15() if family == "RS" else padding.PSS(padding.MGF1(digest), padding.PSS.AUTO)
+            key.verify(signature, signed, scheme, digest)
         else:
-            if header.get("alg") != "ES256" or len(signature) != 2 * _COORDINATE_BYTES:
+            if header["alg"] != _algorithm(key) or len(signature) != 2 * _width(key):
                 return False
-            r, s = signature[:_COORDINATE_BYTES], signature[_COORDINATE_BYTES:]
+            r, s = signature[: _width(key)], signature[_width(key) :]
             der = encode_dss_signature(int.from_bytes(r, "big"), int.from_bytes(s, "big"))
-            key.verify(der, signed, ec.ECDSA(hashes.SHA256()))
+            key.verify(der, signed, ec.ECDSA(digest))
     except InvalidSignature:
         return False
     return True
@@ -131,8 +176,8 @@ def _web_key(name: str, key: PublicKey) -> dict[str, Any]:
         "use": "sig",
         "kty": "EC",
         "kid": name,
-        "crv": "P-256",
-        "alg": "ES256",
-        "x": encode_segment(point.x.to_bytes(_COORDINATE_BYTES, "big")),
-        "y": encode_segment(point.y.to_bytes(_COORDINATE_BYTES, "big")),
+        "crv": f"P-{key.curve.key_size}",
+        "alg": _algorithm(key),
+        "x": encode_segment(point.x.to_bytes(_width(key), "big")),
+        "y": encode_segment(point.y.to_bytes(_width(key), "big")),
     }

@@ -6,8 +6,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from cryptography.hazmat.primitives.asymmetric import ec
-
 from sextant.apimachinery import meta
 from sextant.apiserver.authn import jws
 from sextant.apiserver.authn.tokens import TokenAnswer, refused
@@ -70,7 +68,7 @@ class TokenOrder:
 class TokenIssuer:
     """Signs tokens with the cluster's service-account key."""
 
-    def __init__(self, key: ec.EllipticCurvePrivateKey, clock: Clock, issuer: str = ISSUER) -> None:
+    def __init__(self, key: jws.PrivateKey, clock: Clock, issuer: str = ISSUER) -> None:
         self._key = key
         self._clock = clock
         self.issuer = issuer

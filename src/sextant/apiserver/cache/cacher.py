@@ -45,6 +45,7 @@ HISTORY_REVISIONS = 1000
 FRESHNESS_TIMEOUT_SECONDS = 3.0
 
 ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
+RESTART_SECONDS = 1.0
 
 logger = logging.getLogger("sextant.apiserver.cache.cacher")
 
@@ -221,6 +222,12 @@ class WatchCache:
                 except CompactedError:
                     logger.warning("watch cache restarts after a compaction prefix=%s", self._prefix.decode())
                     self._reset()
+                except status.StatusError as exc:  # an object cannot be converted or decrypted
+                    logger.warning("watch cache restarts prefix=%s error=%s", self._prefix.decode(), exc)
+                    self.revision = 0
+                    self._fail(exc)
+                    await self._clock.sleep(RESTART_SECONDS)
+                    self._failure = None
         except WatchClosedError as exc:
             self._fail(exc)
 
@@ -233,6 +240,8 @@ class WatchCache:
             listener.on_reset()
 
     async def _follow(self) -> None:
+        if self._closed:
+            raise WatchClosedError("the watch cache is closed")
         base, present = await self._load()
         if self._closed:
             raise WatchClosedError("the watch cache is closed")

@@ -45,6 +45,9 @@ class Dispatcher:
 
     async def __call__(self, ctx: RequestContext) -> Reply:
         info = ctx.info
+        delegate = self._routes.delegates.for_path(ctx.request.path)
+        if delegate is not None:
+            return await delegate.handle(ctx)
         if not info.is_resource:
             handler = self._routes.path(info.path)
             if handler is None:

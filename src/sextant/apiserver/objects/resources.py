@@ -97,6 +97,12 @@ class ResourceRegistry:
                 self._any[key[0], key[2]] = registered
         return self._any.get((group, plural))
 
+    def store_of(self, group: str, plural: str) -> GenericStore:
+        """The store of a built-in resource."""
+        registered = self.any_version(group, plural)
+        assert registered is not None, f"the catalogue always has {plural}"
+        return registered.store
+
     def all(self) -> list[RegisteredResource]:
         return list(self._resources.values())
 

@@ -85,12 +85,15 @@ class OpenAPI:
             group_path(version.group, version.version): (self._digest(version), version)
             for group in self._served.groups()
             for version in group.versions
+            if version.delegate is None or version.delegate.openapi_v3
         }
         current = {digest for digest, _ in self._hashes.values()}
         self._rendered = {key: value for key, value in self._rendered.items() if key in current}
 
     def _digest(self, served: ServedVersion) -> str:
         """A name for the document's content, without making it: a hash of all it is made from."""
+        if served.delegate is not None:
+            return hashlib.sha256(served.delegate.openapi_v3).hexdigest().upper()
         made_from = [self._version, repr(served.resources)]
         for resource in served.resources:
             custom = self._custom_schema(resource)
@@ -99,6 +102,8 @@ class OpenAPI:
         return hashlib.sha256("\n".join(made_from).encode()).hexdigest().upper()
 
     def _render(self, digest: str, served: ServedVersion) -> _Rendered:
+        if served.delegate is not None:
+            return _Rendered(served.delegate.openapi_v3, f'"{digest}"')
         described = [describe(resource, self._custom_schema(resource)) for resource in served.resources]
         body = orjson.dumps(document_v3(described, self._custom_schema, self._version))
         rendered = _Rendered(body, f'"{digest}"')
@@ -113,6 +118,11 @@ class OpenAPI:
             for resource in version.resources
         ]
         document = document_v2(described, self._custom_schema, self._version)
+        for delegate in (version.delegate for group in self._served.groups() for version in group.versions):
+            if delegate is not None and delegate.openapi_v2:
+                part = orjson.loads(delegate.openapi_v2)
+                # Our own definitions win: no extension can redefine a built-in kind.
+                document |= {key: part[key] | document[key] for key in ("paths", "definitions")}
         body = encode_v2(document) if media_type == PROTOBUF_V2_ANSWERED else orjson.dumps(document)
         rendered = _Rendered(body, etag_of(body))
         self._rendered[media_type] = rendered

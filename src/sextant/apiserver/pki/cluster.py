@@ -39,6 +39,7 @@ CONTROLLER_MANAGER = Subject("system:kube-controller-manager")
 SCHEDULER = Subject("system:kube-scheduler")
 # The API server's own identity towards kubelets; bound to system:kubelet-api-admin by its group.
 KUBELET_CLIENT = Subject("kube-apiserver-kubelet-client", ("system:masters",))
+FRONT_PROXY_CLIENT = Subject("front-proxy-client")
 _RENEW_AUTHORITY_SECONDS = 365 * 86400
 
 _log = logging.getLogger("sextant.apiserver.pki")
@@ -111,6 +112,11 @@ class ClusterPKI:
             self._write(certificate, pair.certificate_pem, 0o644)
         return certificate.read_bytes()
 
+    def front_proxy_client(self) -> PairFiles:
+        """What the API server shows to extension API servers."""
+        authority = load_pair(self.front_proxy_authority(), (self._directory / "front-proxy-ca.key").read_bytes())
+        return self._pair("front-proxy-client", FRONT_PROXY_CLIENT, authority)
+
     def server(self, host_names: Iterable[str] = ()) -> PairFiles:
         """The API server's serving certificate, for its standing names and ``host_names``."""
         names = tuple(dict.fromkeys([*SERVER_NAMES, *host_names]))
@@ -167,11 +173,11 @@ class ClusterPKI:
         self._write(self.ca_key_file, pair.key_pem, 0o600)
         return pair
 
-    def _pair(self, file_name: str, subject: Subject) -> PairFiles:
+    def _pair(self, file_name: str, subject: Subject, authority: KeyPair | None = None) -> PairFiles:
         if not file_name or file_name.startswith(".") or "/" in file_name:
             raise ValueError(f"{file_name!r} cannot name a file of keys")
         files = PairFiles(self._directory / f"{file_name}.crt", self._directory / f"{file_name}.key")
-        authority, now = self.authority(), self._clock.now()
+        authority, now = authority or self.authority(), self._clock.now()
         pair = _read_pair(files)
         if pair is None or not is_current(pair, authority, subject, now):
             pair = issue(authority, subject, now)

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from typing import Protocol
 from urllib.parse import urlsplit
 
@@ -35,6 +35,12 @@ _PRIVATE_PREFIXES = ("impersonate-", "x-remote-")
 _UPGRADE_FIELDS = ("upgrade", "sec-websocket-key", "sec-websocket-version", "sec-websocket-extensions")
 _MAX_ERROR_TEXT = 4096
 
+Fields = Sequence[tuple[str, str]]
+
+
+class UnreachableError(StatusError):
+    """The upstream server gave no answer."""
+
 
 class Upstream(Protocol):
     """Where a request goes, and how errors name it."""
@@ -54,7 +60,7 @@ def forwarded_headers(headers: Headers) -> list[tuple[str, str]]:
     ]
 
 
-async def forward_upgrade(context: RequestContext, upstream: Upstream, target: str) -> Reply:
+async def forward_upgrade(context: RequestContext, upstream: Upstream, target: str, *, added: Fields = ()) -> Reply:
     """Repeat the upgrade upstream and join the two connections; the handshake's answer passes unchanged.
 
     Raises:
@@ -64,7 +70,7 @@ async def forward_upgrade(context: RequestContext, upstream: Upstream, target: s
     request = context.request
     if not request.headers.get("upgrade"):
         raise bad_request("Upgrade request required")
-    fields = forwarded_headers(request.headers)
+    fields = [*forwarded_headers(request.headers), *added]
     fields += [(name, request.headers.get(name)) for name in _UPGRADE_FIELDS if name in request.headers]
     fields.append(("connection", "Upgrade"))
     protocols = [name for name in request.websocket_protocols if not name.startswith(_TOKEN_PROTOCOL)]
@@ -109,7 +115,15 @@ async def _copy(source: RawStream, sink: RawStream) -> None:
     raise _EndError
 
 
-async def forward(context: RequestContext, upstream: Upstream, target: str, *, checked: bool = False) -> Reply:
+async def forward(
+    context: RequestContext,
+    upstream: Upstream,
+    target: str,
+    *,
+    checked: bool = False,
+    added: Fields = (),
+    refuse_redirects: bool = False,
+) -> Reply:
     """Repeat a request upstream and stream the reply. ``checked``: a failure becomes a Status instead of passing as it is.
 
     Raises:
@@ -122,12 +136,15 @@ async def forward(context: RequestContext, upstream: Upstream, target: str, *, c
         stream = await upstream.transport.stream(
             request.method,
             target,
-            headers=forwarded_headers(request.headers),
+            headers=[*forwarded_headers(request.headers), *added],
             body=body,
             timeout_seconds=HEAD_TIMEOUT_SECONDS,
         )
     except (TransportError, TimeoutError, OSError) as error:
         raise unreachable(upstream, target, error) from error
+    if refuse_redirects and 300 <= stream.status < 400 and "location" in stream.headers:
+        await stream.close()  # a client would follow it with its credentials
+        raise failure(502, "InternalError", "the backend attempted to redirect this request, which is not permitted")
     if checked and stream.status >= 400:
         raise answered(stream.status, await _error_text(stream))
     headers = [(name, value) for name, value in stream.headers if name not in _HOP_BY_HOP]
@@ -201,4 +218,6 @@ def answered(code: int, body: bytes) -> StatusError:
 
 def unreachable(upstream: Upstream, target: str, error: Exception) -> StatusError:
     path = target.partition("?")[0]
-    return internal(f'error dialing backend: Get "{upstream.url}{path}": {str(error) or type(error).__name__}')
+    return UnreachableError(
+        internal(f'error dialing backend: Get "{upstream.url}{path}": {str(error) or type(error).__name__}').status
+    )

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.context import ApiHandler, RequestContext
+from sextant.apiserver.request.delegates import Delegates
 from sextant.wire.http.messages import Reply
 
 SubresourceHandler = Callable[[RequestContext, RegisteredResource], Awaitable[Reply]]
@@ -29,6 +30,7 @@ class Routes:
     paths: dict[str, ApiHandler] = field(default_factory=dict)
     middlewares: list[Callable[[ApiHandler], ApiHandler]] = field(default_factory=list)
     readiness: dict[str, Callable[[], str | None]] = field(default_factory=dict)
+    delegates: Delegates = field(default_factory=Delegates)
 
     def subresource(self, group: str, plural: str, name: str) -> SubresourceHandler | None:
         for key in ((group, plural, name), (group, "*", name), ("*", "*", name)):

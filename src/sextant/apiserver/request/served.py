@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from sextant.api.kinds import Resource, Subresource, catalog
 from sextant.apimachinery.gvk import format_api_version, version_priority_key
 from sextant.apiserver.objects.resources import RegistryEvent, ResourceRegistry
+from sextant.apiserver.request.delegates import Delegate
+from sextant.apiserver.request.priorities import local_priorities
 from sextant.apiserver.request.routes import Routes
 
 
@@ -16,6 +18,14 @@ class ServedVersion:
     group: str
     version: str
     resources: tuple[Resource, ...]
+    delegate: Delegate | None = None
+
+    @property
+    def priorities(self) -> tuple[int, int]:
+        """Of the group and of the version; the highest is listed first."""
+        if self.delegate is None:
+            return local_priorities(self.group)
+        return self.delegate.group_priority, self.delegate.version_priority
 
     @property
     def api_version(self) -> str:
@@ -36,18 +46,22 @@ class ServedResources:
     def __init__(self, registry: ResourceRegistry, routes: Routes) -> None:
         self._registry = registry
         self._routes = routes
-        self._groups: tuple[ServedGroup, ...] | None = None
-        self.generation = 0
+        self._groups: tuple[ServedGroup, ...] = ()
+        self._changes, self._made_at = 0, -1
         registry.subscribe(self._changed)
 
     def _changed(self, _event: RegistryEvent) -> None:
-        self._groups = None
-        self.generation += 1
+        self._changes += 1
+
+    @property
+    def generation(self) -> int:
+        return self._changes + self._routes.delegates.generation
 
     def groups(self) -> tuple[ServedGroup, ...]:
-        """All groups: the core group, then the built-in ones in their fixed order, then custom ones by name."""
-        if self._groups is None:
-            self._groups = _grouped(self._resources())
+        """All groups: by priority, then by name."""
+        if self._made_at != self.generation:
+            self._groups = _grouped(self._resources(), self._routes.delegates.all())
+            self._made_at = self.generation
         return self._groups
 
     def group(self, name: str) -> ServedGroup | None:
@@ -88,17 +102,14 @@ def _storage_resource(registry: ResourceRegistry, resource: Resource) -> Resourc
     return resource
 
 
-def _grouped(resources: Iterable[Resource]) -> tuple[ServedGroup, ...]:
-    versions: dict[str, dict[str, list[Resource]]] = {}
-    for resource in resources:
-        versions.setdefault(resource.group, {}).setdefault(resource.version, []).append(resource)
-    order = {group.name: index for index, group in enumerate(catalog().groups())}
-    names = sorted(versions, key=lambda name: (order.get(name, len(order)), name))
-    return tuple(ServedGroup(name, _versions(name, versions[name])) for name in names)
-
-
-def _versions(group: str, versions: dict[str, list[Resource]]) -> tuple[ServedVersion, ...]:
-    return tuple(
-        ServedVersion(group, version, tuple(sorted(versions[version], key=lambda resource: resource.plural)))
-        for version in sorted(versions, key=version_priority_key)
-    )
+def _grouped(resources: Iterable[Resource], delegates: Iterable[Delegate]) -> tuple[ServedGroup, ...]:
+    local: dict[tuple[str, str], list[Resource]] = {}
+    for resource in sorted(resources, key=lambda resource: resource.plural):
+        local.setdefault((resource.group, resource.version), []).append(resource)
+    versions = {key: ServedVersion(*key, tuple(found)) for key, found in local.items()}
+    versions |= {(one.group, one.version): ServedVersion(one.group, one.version, (), one) for one in delegates}
+    groups: dict[str, list[ServedVersion]] = {}
+    for one in sorted(versions.values(), key=lambda one: (-one.priorities[1], version_priority_key(one.version))):
+        groups.setdefault(one.group, []).append(one)
+    names = sorted(groups, key=lambda name: (-max(one.priorities[0] for one in groups[name]), name))
+    return tuple(ServedGroup(name, tuple(groups[name])) for name in names)

@@ -3,20 +3,25 @@
 import random
 from ipaddress import ip_address
 
-from sextant.apiserver.objects.lookup import ObjectLookup
+from sextant.apimachinery import meta
+from sextant.apiserver.admission.live import LiveObjects
 from sextant.apiserver.subresources.streams import is_proxyable
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 
 
 class UnreachableServiceError(SextantError):
-    """A service is not there, or has nothing behind it."""
+    """A service is not there, or has nothing behind it. ``reason`` is that of an APIService's condition."""
+
+    def __init__(self, message: str, reason: str) -> None:
+        super().__init__(message)
+        self.reason = reason
 
 
 class Services:
     """Looks up addresses when asked, so that a service's next endpoints are found as soon as they are ready."""
 
-    def __init__(self, objects: ObjectLookup, rng: random.Random) -> None:
+    def __init__(self, objects: LiveObjects, rng: random.Random) -> None:
         self._objects = objects
         self._rng = rng
 
@@ -29,18 +34,31 @@ class Services:
         """
         service = await self._objects.find("", "services", namespace, name)
         if service is None:
-            raise UnreachableServiceError(f'service "{name}" not found')
+            raise UnreachableServiceError(f'service "{name}" not found', "ServiceNotFound")
         spec = service.get("spec") or {}
         if spec.get("type") == "ExternalName":
             return str(spec.get("externalName", "")), port
         found = next((one for one in spec.get("ports") or [] if one.get("port") == port), None)
         if found is None:
-            raise UnreachableServiceError(f'no service port {port} found for service "{name}"')
+            raise UnreachableServiceError(f'no service port {port} found for service "{name}"', "ServicePortError")
         endpoints = await self._objects.find("", "endpoints", namespace, name)
-        ready = _ready(endpoints or {}, str(found.get("name") or ""))
+        port_name = str(found.get("name") or "")
+        ready = _ready(endpoints or {}, port_name) or await self._in_slices(namespace, name, port_name)
         if not ready:
-            raise UnreachableServiceError(f'no endpoints available for service "{name}"')
+            raise UnreachableServiceError(f'no endpoints available for service "{name}"', "MissingEndpoints")
         return self._rng.choice(ready)
+
+    async def _in_slices(self, namespace: str, name: str, port_name: str) -> list[tuple[str, int]]:
+        """A service without a selector may have slices only."""
+        return [
+            (endpoint["addresses"][0], port["port"])
+            for one in await self._objects.list("discovery.k8s.io", "endpointslices", namespace)
+            if meta.labels(one).get("kubernetes.io/service-name") == name
+            for port in one.get("ports") or []
+            if (port.get("name") or "") == port_name and port.get("port")
+            for endpoint in one.get("endpoints") or []
+            if (endpoint.get("conditions") or {}).get("ready", True) and is_proxyable(endpoint["addresses"][0])
+        ]
 
 
 def _ready(endpoints: JSONObject, port_name: str) -> list[tuple[str, int]]:

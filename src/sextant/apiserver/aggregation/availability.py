@@ -1,0 +1,138 @@
+"""Checks of an extension API server: whether it answers, what it serves, and the condition that says so."""
+
+import logging
+import struct
+from dataclasses import dataclass
+
+import msgspec
+import orjson
+
+from sextant.apimachinery import meta
+from sextant.apiserver.aggregation.backend import Backend
+from sextant.apiserver.objects.contract import ResourceStore
+from sextant.apiserver.openapi.protobuf import encode_v2
+from sextant.apiserver.request.delegates import ListedResource
+from sextant.apiserver.webhooks.services import UnreachableServiceError
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import TransportError
+
+_NO_ANSWER = (TransportError, TimeoutError, OSError, ValueError, msgspec.DecodeError)
+_log = logging.getLogger("sextant.apiserver.aggregation")
+
+
+class _ResourceList(msgspec.Struct):
+    resources: tuple[ListedResource, ...] | None = None
+
+
+class _Swagger(msgspec.Struct):
+    paths: dict[str, JSONObject] = {}
+    definitions: dict[str, JSONObject] = {}
+    parameters: dict[str, JSONObject] = {}
+
+
+@dataclass(frozen=True, slots=True)
+class Availability:
+    """``resources`` is None when the server is not available."""
+
+    reason: str
+    message: str
+    resources: tuple[ListedResource, ...] | None = None
+
+    def is_shown_by(self, api_service: JSONObject) -> bool:
+        return self._condition().items() <= _available(api_service).items()
+
+    async def write(self, store: ResourceStore, name: str, now: float) -> None:
+        """Set the condition Available; others' conditions stay."""
+
+        async def transform(live: JSONObject | None) -> JSONObject:
+            assert live is not None
+            wanted, shown = self._condition(), _available(live)
+            if shown.get("status") != wanted["status"]:
+                wanted["lastTransitionTime"] = meta.rfc3339(now)
+            if shown:
+                shown.update(wanted)
+            else:
+                live.setdefault("status", {}).setdefault("conditions", []).append(wanted)
+            return live
+
+        await store.update("", name, transform, subresource="status")
+
+    def _condition(self) -> JSONObject:
+        status = str(self.resources is not None)
+        return {"type": "Available", "status": status, "reason": self.reason, "message": self.message}
+
+
+LOCAL = Availability("Local", "Local APIServices are always available", ())
+
+
+def was_available(api_service: JSONObject) -> bool:
+    return _available(api_service).get("status") == "True"
+
+
+def _available(api_service: JSONObject) -> JSONObject:
+    conditions: list[JSONObject] = (api_service.get("status") or {}).get("conditions") or []
+    return next((one for one in conditions if one.get("type") == "Available"), {})
+
+
+async def check(backend: Backend) -> Availability:
+    path = _root(backend)
+    try:
+        reply = await backend.get(path)
+        if not 200 <= reply.status < 300:
+            return Availability("FailedDiscoveryCheck", f"bad status from {path}: {reply.status}")
+        listed = msgspec.json.decode(reply.body, type=_ResourceList)
+    except UnreachableServiceError as error:
+        return Availability(error.reason, str(error))
+    except _NO_ANSWER as error:
+        return Availability("FailedDiscoveryCheck", f"failing or missing response from {path}: {one_sentence(error)}")
+    return Availability("Passed", "all checks passed", listed.resources or ())
+
+
+async def openapi_v3(backend: Backend) -> bytes:
+    return await _download(backend, f"/openapi/v3{_root(backend)}")
+
+
+async def openapi_v2(backend: Backend) -> bytes:
+    """Return the server's own paths with its definitions; nothing where they would spoil the cluster's document."""
+    body = await _download(backend, "/openapi/v2")
+    if not body:
+        return b""
+    try:
+        whole = msgspec.json.decode(body, type=_Swagger)
+        own = {path: item for path, item in whole.paths.items() if path.startswith(f"{_root(backend)}/")}
+        for item in own.values():
+            for holder in (item, *item.values()):
+                if isinstance(holder, dict) and "parameters" in holder:
+                    holder["parameters"] = [_inlined(one, whole) for one in holder["parameters"]]
+        part = {"swagger": "2.0", "info": {"title": "", "version": ""}, "paths": own, "definitions": whole.definitions}
+        encode_v2(part)
+    except (
+        msgspec.DecodeError,
+        ValueError,
+        TypeError,
+        LookupError,
+        AttributeError,
+        RecursionError,
+        struct.error,
+    ) as error:
+        _log.warning("OpenAPI v2 of %s is left out: %r", _root(backend), error)
+        return b""
+    return orjson.dumps(part)
+
+
+def _inlined(parameter: JSONObject, whole: _Swagger) -> JSONObject:
+    return whole.parameters[parameter["$ref"].removeprefix("#/parameters/")] if "$ref" in parameter else parameter
+
+
+async def _download(backend: Backend, path: str) -> bytes:
+    try:
+        reply = await backend.get(path)
+    except (UnreachableServiceError, TransportError, TimeoutError, OSError) as error:
+        _log.warning("%s of %s could not be read: %s", path, _root(backend), one_sentence(error))
+        return b""
+    return reply.body if reply.status == 200 else b""
+
+
+def _root(backend: Backend) -> str:
+    return "/apis/{group}/{version}".format_map(backend.spec)

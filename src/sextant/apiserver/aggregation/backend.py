@@ -1,0 +1,113 @@
+"""The server behind one APIService: requests go there with the front proxy's certificate and the user in headers."""
+
+import base64
+from dataclasses import dataclass, replace
+from urllib.parse import quote
+
+from sextant.apimachinery import status
+from sextant.apiserver.pki.credentials import FrontProxy
+from sextant.apiserver.proxy.passthrough import UnreachableError, forward, forward_upgrade
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.user import UserInfo
+from sextant.apiserver.webhooks.services import Services, UnreachableServiceError, authority
+from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.client import HttpClient
+from sextant.wire.http.messages import ClientResponse, Reply, Response
+from sextant.wire.limits import ClientLimits
+
+AGGREGATOR = UserInfo("system:kube-aggregator", groups=("system:masters",))
+_CHECK_SECONDS = 5.0
+_ENDPOINTS_KEPT = 32
+_LIMITS = ClientLimits(connections=4096, response_bytes=32 << 20, connect_seconds=_CHECK_SECONDS)
+
+
+@dataclass(frozen=True, slots=True)
+class _Endpoint:
+    url: str
+    transport: HttpClient
+
+
+class Backend:
+    """Connections for one ``spec``. While it is not ``is_available``, requests are answered 503 at once."""
+
+    def __init__(self, spec: JSONObject, services: Services, proxy: FrontProxy, clock: Clock) -> None:
+        self.spec = spec
+        self.is_available = False
+        self._services = services
+        self._proxy = proxy
+        self._clock = clock
+        self._endpoints: dict[str, _Endpoint] = {}
+
+    async def handle(self, context: RequestContext) -> Reply:
+        if not self.is_available:
+            raise status.service_unavailable("service unavailable")
+        request = context.request
+        for name in {name for name, _ in request.headers if self._proxy.is_identity_header(name)}:
+            request.headers.remove(name)
+        request.headers.set("audit-id", context.audit_id)
+        identity = identity_headers(context.user)
+        target = f"{request.path}?{request.raw_query}" if request.raw_query else request.path
+        try:
+            endpoint = await self._endpoint()
+            if request.headers.get("upgrade"):
+                return await forward_upgrade(context, endpoint, target, added=identity)
+            reply = await forward(context, endpoint, target, added=identity, refuse_redirects=True)
+        except (UnreachableServiceError, UnreachableError) as error:
+            raise status.service_unavailable(f"error trying to reach service: {error}") from error
+        assert isinstance(reply, Response)
+        reply.headers = [(name, value) for name, value in reply.headers if name not in {"audit-id", "date"}]
+        return reply
+
+    async def get(self, path: str) -> ClientResponse:
+        """Ask in the aggregator's own name.
+
+        Raises:
+            UnreachableServiceError: the service has no endpoint.
+            TransportError: the endpoint does not answer; also TimeoutError and OSError.
+            ValueError: the caBundle holds no certificates.
+
+        """
+        headers = [("accept", "application/json"), *identity_headers(AGGREGATOR)]
+        endpoint = await self._endpoint()
+        return await endpoint.transport.request("GET", path, headers=headers, timeout_seconds=_CHECK_SECONDS)
+
+    async def close(self) -> None:
+        self.is_available = False
+        while self._endpoints:
+            await self._endpoints.popitem()[1].transport.close()
+
+    async def _endpoint(self) -> _Endpoint:
+        service = self.spec["service"]
+        address = await self._services.address(service["namespace"], service["name"], service.get("port") or 443)
+        url = f"https://{authority(*address)}"
+        endpoint = self._endpoints[url] = self._endpoints.pop(url) if url in self._endpoints else self._connect(url)
+        if len(self._endpoints) > _ENDPOINTS_KEPT:
+            await self._endpoints.pop(next(iter(self._endpoints))).transport.close()
+        return endpoint
+
+    def _connect(self, url: str) -> _Endpoint:
+        tls = replace(
+            self._proxy.client,
+            ca_data=base64.b64decode(self.spec.get("caBundle") or "") or None,
+            insecure=bool(self.spec.get("insecureSkipTLSVerify")),
+            server_name="{name}.{namespace}.svc".format_map(self.spec["service"]),
+        )
+        return _Endpoint(url, HttpClient(url, tls, limits=_LIMITS, clock=self._clock))
+
+
+def identity_headers(user: UserInfo) -> list[tuple[str, str]]:
+    """Return the headers that name a user, in UTF-8.
+
+    Raises:
+        StatusError: 400, a name would arrive as another one.
+
+    """
+    fields = [("x-remote-user", user.name), *(("x-remote-group", group) for group in user.groups)]
+    if user.uid:
+        fields.append(("x-remote-uid", user.uid))
+    fields += [(f"x-remote-extra-{quote(key, safe='')}", one) for key, values in user.extra.items() for one in values]
+    for name, value in fields:
+        if not value.isprintable() or value != value.strip():
+            raise status.bad_request(f"{value!r} cannot be passed to an extension API server as {name}")
+    return [(name, value.encode().decode("latin-1")) for name, value in fields]

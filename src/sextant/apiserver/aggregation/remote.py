@@ -1,0 +1,89 @@
+"""Follows the APIServices that name a service. Each is checked by a task of its own, so a dead one delays no other."""
+
+import asyncio
+import contextlib
+import logging
+from dataclasses import replace
+
+from sextant.apimachinery import meta
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.aggregation import availability
+from sextant.apiserver.aggregation.backend import Backend
+from sextant.apiserver.objects.contract import WatchEvent
+from sextant.apiserver.pki.credentials import FrontProxy
+from sextant.apiserver.request.delegates import Delegate
+from sextant.apiserver.server import ApiServer
+from sextant.apiserver.webhooks.services import Services
+from sextant.foundation.clock import timeout
+from sextant.foundation.jsonio import JSONObject
+from sextant.store.engine import StoreError
+
+GROUP = "apiregistration.k8s.io"
+_AVAILABLE_SECONDS, _UNAVAILABLE_SECONDS, _OPENAPI_SECONDS = 10.0, 1.0, 60.0
+_log = logging.getLogger("sextant.apiserver.aggregation")
+
+
+class RemoteServices:
+    """Keeps a delegate and the condition Available for each."""
+
+    def __init__(self, server: ApiServer, services: Services, proxy: FrontProxy) -> None:
+        self._server = server
+        self._services = services
+        self._proxy = proxy
+        self._store = server.registry.store_of(GROUP, "apiservices")
+        self._delegates = server.routes.delegates
+        self._objects: dict[str, JSONObject] = {}
+        self._changes: dict[str, asyncio.Event] = {}
+
+    async def start(self) -> None:
+        await self._store.observe(self._observe, with_old=False)
+
+    def _observe(self, event: WatchEvent) -> None:
+        name, spec = meta.name(event.object), event.object["spec"]
+        former = self._objects.pop(name, {})
+        # Handing these two groups away would take the means to undo it.
+        is_remote = event.type != "DELETED" and spec.get("service") and spec.get("group", "") not in {"", GROUP}
+        if is_remote:
+            self._objects[name] = event.object
+            if former.get("spec") == spec:
+                return
+        if former:
+            self._changes.pop(name).set()
+            self._delegates.remove(spec["group"], spec["version"])
+        if is_remote:
+            backend = Backend(spec, self._services, self._proxy, self._server.clock)
+            priorities = spec["groupPriorityMinimum"], spec["versionPriority"]
+            delegate = Delegate(spec["group"], spec["version"], backend.handle, None, *priorities)
+            backend.is_available = availability.was_available(event.object)
+            self._delegates.put(delegate)
+            changed = self._changes[name] = asyncio.Event()
+            self._server.spawn(self._follow(name, backend, delegate, changed), f"API service {name}")
+
+    async def _follow(self, name: str, backend: Backend, delegate: Delegate, changed: asyncio.Event) -> None:
+        """Check a backend until its APIService has ``changed``."""
+        clock, openapi_due = self._server.clock, 0.0
+        try:
+            while not changed.is_set():
+                found = await availability.check(backend)
+                backend.is_available = found.resources is not None
+                if backend.is_available and (found.resources != delegate.resources or clock.monotonic() >= openapi_due):
+                    v2, v3 = await availability.openapi_v2(backend), await availability.openapi_v3(backend)
+                    delegate = replace(delegate, openapi_v2=v2, openapi_v3=v3)
+                    openapi_due = clock.monotonic() + _OPENAPI_SECONDS
+                if changed.is_set():
+                    return
+                delegate = replace(delegate, resources=found.resources)
+                self._delegates.put(delegate)
+                await self._report(name, found)
+                with contextlib.suppress(TimeoutError):
+                    async with timeout(clock, _AVAILABLE_SECONDS if backend.is_available else _UNAVAILABLE_SECONDS):
+                        await changed.wait()
+        finally:
+            await backend.close()
+
+    async def _report(self, name: str, found: availability.Availability) -> None:
+        try:
+            if not found.is_shown_by(self._objects[name]):
+                await found.write(self._store, name, self._server.clock.now())
+        except (StatusError, StoreError) as error:
+            _log.warning("the status of API service %s could not be written: %s", name, error)

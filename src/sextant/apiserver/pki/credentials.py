@@ -1,0 +1,55 @@
+"""The keys an API server works with, whether they come from the cluster's directory or from flags."""
+
+from dataclasses import dataclass, field
+
+import orjson
+
+from sextant.apiserver.authn.jws import PrivateKey, PublicKey
+from sextant.apiserver.pki.certificates import new_key
+from sextant.apiserver.pki.cluster import FRONT_PROXY_CLIENT, ClusterPKI
+from sextant.wire.tls import ClientTLS
+
+
+@dataclass(frozen=True, slots=True)
+class FrontProxy:
+    """How this server speaks for users to extension API servers, and what those are told to trust."""
+
+    client: ClientTLS = field(default_factory=ClientTLS)
+    authority: bytes = b""
+    allowed_names: tuple[str, ...] = (FRONT_PROXY_CLIENT.common_name,)
+    username_headers: tuple[str, ...] = ("X-Remote-User",)
+    uid_headers: tuple[str, ...] = ("X-Remote-Uid",)
+    group_headers: tuple[str, ...] = ("X-Remote-Group",)
+    extra_headers_prefix: tuple[str, ...] = ("X-Remote-Extra-",)
+
+    def is_identity_header(self, name: str) -> bool:
+        """Whether extension API servers would read a user from this header, given in lower case."""
+        names = (*self.username_headers, *self.uid_headers, *self.group_headers)
+        return name in map(str.lower, names) or name.startswith(tuple(map(str.lower, self.extra_headers_prefix)))
+
+    def published(self) -> dict[str, str]:
+        """Return the lists of the config map extension-apiserver-authentication."""
+        lists = ("allowed_names", "username_headers", "uid_headers", "group_headers", "extra_headers_prefix")
+        return {f"requestheader-{one.replace('_', '-')}": orjson.dumps(getattr(self, one)).decode() for one in lists}
+
+
+@dataclass(frozen=True, slots=True)
+class Credentials:
+    """``signing_key`` signs service-account tokens; those of ``verifying_keys`` are accepted as well."""
+
+    signing_key: PrivateKey = field(default_factory=new_key)
+    verifying_keys: tuple[PublicKey, ...] = ()
+    client_authority: bytes = b""
+    kubelet: ClientTLS | None = None
+    front_proxy: FrontProxy = field(default_factory=FrontProxy)
+
+    @classmethod
+    def of(cls, pki: ClusterPKI) -> "Credentials":
+        kubelet, proxy = pki.kubelet_client(), pki.front_proxy_client()
+        as_proxy = ClientTLS(cert_file=str(proxy.certificate), key_file=str(proxy.key))
+        return cls(
+            pki.service_account_key(),
+            client_authority=pki.ca_bundle(),
+            kubelet=ClientTLS(ca_file=str(pki.ca_file), cert_file=str(kubelet.certificate), key_file=str(kubelet.key)),
+            front_proxy=FrontProxy(as_proxy, pki.front_proxy_authority()),
+        )

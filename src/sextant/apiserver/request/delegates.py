@@ -1,0 +1,67 @@
+"""Group versions that are served by something else than the registry: extension API servers."""
+
+from dataclasses import dataclass
+
+import msgspec
+
+from sextant.apiserver.request.context import ApiHandler
+
+
+class ListedResource(msgspec.Struct, rename="camel", frozen=True):
+    """A row of an APIResourceList. A subresource's ``name`` is ``plural/subresource``."""
+
+    name: str
+    kind: str = ""
+    namespaced: bool = False
+    singular_name: str = ""
+    group: str = ""
+    version: str = ""
+    verbs: tuple[str, ...] | None = None
+    short_names: tuple[str, ...] | None = None
+    categories: tuple[str, ...] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Delegate:
+    """``handle`` gets every authorized request at and below /apis/GROUP/VERSION.
+
+    ``resources`` is None while they are unknown, which discovery shows as stale. The OpenAPI documents are JSON, or empty.
+    """
+
+    group: str
+    version: str
+    handle: ApiHandler
+    resources: tuple[ListedResource, ...] | None = None
+    group_priority: int = 100
+    version_priority: int = 100
+    openapi_v2: bytes = b""
+    openapi_v3: bytes = b""
+
+
+class Delegates:
+    """The delegates by group and version. ``generation`` counts the changes."""
+
+    def __init__(self) -> None:
+        self._delegates: dict[tuple[str, str], Delegate] = {}
+        self.generation = 0
+
+    def put(self, delegate: Delegate) -> None:
+        if self.get(delegate.group, delegate.version) != delegate:
+            self._delegates[delegate.group, delegate.version] = delegate
+            self.generation += 1
+
+    def remove(self, group: str, version: str) -> None:
+        if self._delegates.pop((group, version), None) is not None:
+            self.generation += 1
+
+    def get(self, group: str, version: str) -> Delegate | None:
+        return self._delegates.get((group, version))
+
+    def all(self) -> list[Delegate]:
+        return list(self._delegates.values())
+
+    def for_path(self, path: str) -> Delegate | None:
+        if not self._delegates or not path.startswith("/apis/"):
+            return None
+        parts = path.split("/", 4)
+        return self.get(parts[2], parts[3]) if len(parts) > 3 else None

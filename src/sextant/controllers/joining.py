@@ -1,0 +1,139 @@
+"""What a node needs to join with a bootstrap token: a signed cluster-info, its certificate approved, the token gone afterwards.
+
+Upstream counterparts: ``pkg/controller/bootstrap`` and ``pkg/controller/certificates/approver``.
+"""
+
+import base64
+import hmac
+
+import orjson
+from cryptography.x509.oid import NameOID
+
+from sextant.apimachinery import meta
+from sextant.client.cache.informer import SharedInformer
+from sextant.client.controller.runner import Result, Runner
+from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, SECRETS
+from sextant.client.rest import DeleteOptions, Selection
+from sextant.controllers import conditions
+from sextant.controllers.certificates import check_kubelet_client, read_request
+from sextant.controllers.context import ControllerContext
+from sextant.foundation.jsonio import JSONObject
+
+_CLUSTER_INFO = "kube-public/cluster-info"
+_SIGNATURE_PREFIX = "jws-kubeconfig-"
+_KUBELET_SIGNER = "kubernetes.io/kube-apiserver-client-kubelet"
+_RECHECK_SECONDS = 5.0
+
+
+class TokenCleaner:
+    """Deletes bootstrap tokens when they expire."""
+
+    def __init__(self, context: ControllerContext) -> None:
+        self._client, self._clock, self._tokens = context.client, context.clock, _tokens(context)
+        self.runner = Runner("token-cleaner", self.sync, context.clock)
+        self.runner.watch(self._tokens)
+
+    async def run(self) -> None:
+        await self.runner.run()
+
+    async def sync(self, key: str) -> Result | None:
+        token = self._tokens.store.get(key)
+        if token is None or not _text(token, "expiration"):
+            return None
+        try:
+            left = meta.parse_rfc3339(_text(token, "expiration")) - self._clock.now()
+        except ValueError:
+            left = 0
+        if left > 0:
+            return Result(after=left)
+        seen = DeleteOptions(resource_version=meta.resource_version(token))
+        await self._client.delete(SECRETS, meta.name(token), meta.namespace(token), options=seen)
+        return None
+
+
+class BootstrapSigner:
+    """Signs cluster-info's kubeconfig with each token, so that the token's holder can trust the authority in it."""
+
+    def __init__(self, context: ControllerContext) -> None:
+        self._client, self._tokens = context.client, _tokens(context)
+        self._maps = context.informers.informer(CONFIGMAPS, "kube-public")
+        self.runner = Runner("bootstrap-signer", self.sync, context.clock)
+        for informer in (self._tokens, self._maps):
+            self.runner.watch(informer, lambda _obj: [_CLUSTER_INFO])
+
+    async def run(self) -> None:
+        await self.runner.run()
+
+    async def sync(self, key: str) -> Result | None:
+        info = self._maps.store.get(key) or {}
+        data = {name: text for name, text in (info.get("data") or {}).items() if not name.startswith(_SIGNATURE_PREFIX)}
+        if "kubeconfig" not in data:
+            return None
+        for token in self._tokens.store.list():
+            name, secret = _text(token, "token-id"), _text(token, "token-secret")
+            is_whole = secret and meta.name(token) == f"bootstrap-token-{name}"
+            if is_whole and _text(token, "usage-bootstrap-signing") == "true":
+                data[_SIGNATURE_PREFIX + name] = detached_signature(data["kubeconfig"], name, secret)
+        if data != info["data"]:
+            await self._client.update(CONFIGMAPS, {**info, "data": data})
+        return None
+
+
+class KubeletApprover:
+    """Approves a kubelet's client certificate when its requester may create ``nodeclient``, or renews its own."""
+
+    def __init__(self, context: ControllerContext) -> None:
+        self._client, self._clock = context.client, context.clock
+        self._requests = context.informers.informer(CERTIFICATESIGNINGREQUESTS)
+        self.runner = Runner("certificate-approver", self.sync, context.clock)
+        self.runner.watch(self._requests)
+
+    async def run(self) -> None:
+        await self.runner.run()
+
+    async def sync(self, key: str) -> Result | None:
+        request = self._requests.store.get(key)
+        if request is None or request["spec"]["signerName"] != _KUBELET_SIGNER or request.get("status"):
+            return None
+        spec = request["spec"]
+        wanted = read_request(spec["request"])
+        if check_kubelet_client(wanted, set(spec.get("usages") or ())):
+            return None
+        names = [one.value for one in wanted.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+        is_renewal = names == [spec.get("username")] and await self._may(spec, "selfnodeclient")
+        if not is_renewal and not await self._may(spec, "nodeclient"):
+            return Result(after=_RECHECK_SECONDS)
+        text = f"Auto approving {'self ' if is_renewal else ''}kubelet client certificate after SubjectAccessReview."
+        status = {"conditions": [conditions.make("Approved", "True", "AutoApproved", text, self._clock.now())]}
+        await self._client.update(CERTIFICATESIGNINGREQUESTS, {**request, "status": status}, subresource="approval")
+        return None
+
+    async def _may(self, spec: JSONObject, subresource: str) -> bool:
+        kind = CERTIFICATESIGNINGREQUESTS
+        asked = {"verb": "create", "group": kind.group, "resource": kind.plural, "subresource": subresource}
+        who: JSONObject = {
+            "user": spec.get("username"),
+            **{key: spec[key] for key in ("uid", "groups", "extra") if key in spec},
+        }
+        review = {"spec": {**who, "resourceAttributes": asked}}
+        answer = await self._client.call("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", body=review)
+        return bool(answer["status"].get("allowed"))
+
+
+def detached_signature(content: str, token_id: str, token_secret: str) -> str:
+    """Return a JWS with HS256 whose payload is left out (RFC 7515, appendix F)."""
+    header = _segment(orjson.dumps({"alg": "HS256", "kid": token_id}))
+    signed = f"{header}.{_segment(content.encode())}"
+    return f"{header}..{_segment(hmac.digest(token_secret.encode(), signed.encode(), 'sha256'))}"
+
+
+def _segment(data: bytes) -> str:
+    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+
+
+def _tokens(context: ControllerContext) -> SharedInformer:
+    return context.informers.informer(SECRETS, "kube-system", Selection(fields="type=bootstrap.kubernetes.io/token"))
+
+
+def _text(secret: JSONObject, key: str) -> str:
+    return base64.b64decode((secret.get("data") or {}).get(key, "")).decode(errors="replace")
