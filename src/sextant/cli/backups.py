@@ -39,6 +39,7 @@ KNOWN = (
     "logs",
     "mesh",
     "metrics",
+    "telemetry",
     "kubeconfig",
     "telemetry.yaml",
     "metrics.yaml",

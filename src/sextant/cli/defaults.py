@@ -1,5 +1,6 @@
 """The configuration files that a cluster's metrics and telemetry start with. They are the user's: written once, never changed."""
 
+import json
 from pathlib import Path
 
 from sextant.cli.cluster import load_settings
@@ -15,19 +16,32 @@ receivers:
         endpoint: 127.0.0.1:4317
       http:
         endpoint: 127.0.0.1:4318
+processors:
+  memory_limiter:
+    check_interval: 1s
+    limit_mib: 512
+  # Joins the cluster's own spans into one trace per change.
+  k8s_lineage:
 exporters:
-  debug: {}
+  debug:
+  # Keeps recent traces and logs, and serves the pages for them.
+  explorer:
+    endpoint: 127.0.0.1:16686
+    directory: {directory}
+    max_size_mib: 256
 service:
   pipelines:
     traces:
       receivers: [otlp]
-      exporters: [debug]
+      processors: [memory_limiter, k8s_lineage]
+      exporters: [explorer]
     metrics:
       receivers: [otlp]
       exporters: [debug]
     logs:
       receivers: [otlp]
-      exporters: [debug]
+      processors: [memory_limiter]
+      exporters: [explorer]
 """
 
 METRICS = """\
@@ -96,7 +110,8 @@ scrape_configs:
 
 
 def telemetry_configuration(layout: Layout) -> Path:
-    return _written(layout.root / "telemetry.yaml", TELEMETRY)
+    directory = json.dumps(str(layout.root / "telemetry").replace("$", "$$"), ensure_ascii=False)
+    return _written(layout.root / "telemetry.yaml", TELEMETRY.format(directory=directory))
 
 
 def metrics_configuration(layout: Layout) -> Path:

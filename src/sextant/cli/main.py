@@ -43,6 +43,7 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     "Single systems": {
         "run": ("run:run", "Run one system in the foreground."),
         "store": ("store:store", "Read and change a store, or an etcd, in etcdctl's words."),
+        "telemetry": ("telemetry:telemetry", "Write components for the telemetry collector."),
         "components": ("components:components", "List what this installation can run."),
     },
     "The command itself": {

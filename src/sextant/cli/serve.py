@@ -21,6 +21,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError, flatten, one_sentence
 from sextant.foundation.lifecycle import running
 from sextant.foundation.registry import Registry
+from sextant.foundation.tracing import ENDPOINT_VARIABLE
 
 logger = logging.getLogger("sextant.run")
 
@@ -78,6 +79,10 @@ async def _serve(registry: Registry, stages: Sequence[Stage], present: dict[str,
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     async with AsyncExitStack() as stack:
+        if url := os.environ.get(ENDPOINT_VARIABLE):
+            from sextant.wire.otlp import SpanExporter
+
+            await stack.enter_async_context(running({"tracing": SpanExporter(url)}))
         for stage in stages:
             assembly = assemble(registry, "system", stage(), present)
             await stack.enter_async_context(running(assembly.components, assembly.requires, clock=SystemClock()))

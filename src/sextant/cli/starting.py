@@ -17,6 +17,7 @@ from sextant.cli.systems import CONTROL_PLANE, NODE, chosen
 from sextant.cli.waiting import wait_for_cluster
 from sextant.foundation import logs
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.tracing import ENDPOINT_VARIABLE
 
 
 def start_detached(layout: Layout, settings: ClusterSettings) -> int:
@@ -72,10 +73,21 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[Part]:
         CONTROL_PLANE: lambda _since: wait_until(lambda: check_api(layout)),
         NODE: lambda since: wait_until(lambda: check_node(layout, name, since)),
     }
+    traced = {ENDPOINT_VARIABLE: "http://127.0.0.1:4318"} if _has_telemetry(settings) else {}
     return [
-        Part(system.name, system.command(layout), system.log_file(layout), asked.get(system.name))
+        Part(
+            system.name,
+            system.command(layout),
+            system.log_file(layout),
+            asked.get(system.name),
+            default_environment=traced,
+        )
         for system in chosen(settings)
     ]
+
+
+def _has_telemetry(settings: ClusterSettings) -> bool:
+    return any(system.name == "telemetry" for system in chosen(settings))
 
 
 def say_ready(layout: Layout, settings: ClusterSettings) -> None:
@@ -83,5 +95,7 @@ def say_ready(layout: Layout, settings: ClusterSettings) -> None:
         click.echo(f"ready: {', '.join(system.name for system in chosen(settings))}", err=True)
         return
     click.echo(f"the cluster is ready at {settings.server_url}", err=True)
+    if _has_telemetry(settings):
+        click.echo("traces and logs: http://127.0.0.1:16686", err=True)
     click.echo(f"kubeconfig: export KUBECONFIG={layout.kubeconfig}", err=True)
     click.echo(str(layout.kubeconfig))

@@ -40,10 +40,11 @@ class Part:
     asked: Callable[[float], Awaitable[None]] | None = None
     process: asyncio.subprocess.Process | None = field(default=None)
     log_offset: int = 0
+    default_environment: dict[str, str] = field(default_factory=dict)
     _channel: ReadySocket | None = field(default=None)
 
     async def spawn(self) -> asyncio.subprocess.Process:
-        environment = dict(os.environ)
+        environment = self.default_environment | dict(os.environ)
         if self.asked is None:
             self._close_channel()
             self._channel = ReadySocket()

@@ -101,7 +101,7 @@ SYSTEMS = (
         "telemetry",
         "takes traces, metrics and logs of applications, and passes them on",
         ("OpenTelemetry Collector",),
-        ports=(4317, 4318),
+        ports=(4317, 4318, 8888, 16686),
         factory=("program", "otelcol"),
         arguments=_telemetry,
     ),

@@ -33,6 +33,7 @@ from sextant.apiserver.objects.contract import (
 )
 from sextant.apiserver.persistence.encoded import Stored, copy
 from sextant.apiserver.persistence.versionview import VersionView
+from sextant.foundation import tracing
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 
@@ -158,7 +159,7 @@ class GenericStore:
         raise AssertionError("unreachable")
 
     async def _create_named(self, obj: JSONObject, namespace: str, options: WriteOptions) -> JSONObject:
-        rules = self.rules
+        rules, start = self.rules, self._clock.now()
         obj["apiVersion"], obj["kind"] = self.view.api_version, rules.resource.kind
         objectmeta.begin_create(obj, namespaced=rules.resource.namespaced, namespace=namespace, now=self._clock.now())
         if rules.resource.has_status and not rules.strategy.creates_status:
@@ -176,6 +177,8 @@ class GenericStore:
             written = not options.dry_run
         finally:
             rules.hooks.end(obj, None, written=written)
+        if written:
+            tracing.record_write(self._clock, start, created, None)
         return created
 
     async def _insert(self, obj: JSONObject, options: WriteOptions) -> JSONObject:
@@ -227,7 +230,7 @@ class GenericStore:
         self, found: Stored, old: JSONObject, new: JSONObject, subresource: str, options: WriteOptions
     ) -> Written | None:
         """One attempt to write an update; None when somebody else was faster."""
-        rules = self.rules
+        rules, start = self.rules, self._clock.now()
         self._check_version(new, old)
         objectmeta.begin_update(new, old)
         self._restrict(new, old, subresource)
@@ -245,6 +248,8 @@ class GenericStore:
             happened = written is not None and not options.dry_run
         finally:
             rules.hooks.end(new, old, written=happened)
+        if happened:
+            tracing.record_write(self._clock, start, new, old)
         return written
 
     async def _store(self, found: Stored, new: JSONObject, options: WriteOptions) -> Written | None:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+from sextant.foundation import tracing
 from sextant.node.cri import CRIError
 from sextant.node.lifecycle.images import ImageError, ImagePending, PresentImage
 from sextant.node.lifecycle.shared import PodServices
@@ -164,12 +165,14 @@ class ContainerStarter:
         assert sandbox is not None, "a sandbox comes before containers"
         box = sandbox_config(pod, sandbox.attempt, services.dns, services.log_root)
         try:
-            container_id = await services.cri.create_container(sandbox.id, config, box)
+            with tracing.span(services.clock, "kubelet", f"CreateContainer {container['name']}", pod["metadata"]):
+                container_id = await services.cri.create_container(sandbox.id, config, box)
         except CRIError as error:
             raise StartError("CreateContainerError", str(error)) from error
         services.event(pod, "Normal", "Created", f"Container created: {container['name']}", container)
         try:
-            await services.cri.start_container(container_id)
+            with tracing.span(services.clock, "kubelet", f"StartContainer {container['name']}", pod["metadata"]):
+                await services.cri.start_container(container_id)
         except CRIError as error:
             raise StartError("RunContainerError", str(error)) from error
         services.event(pod, "Normal", "Started", f"Container started: {container['name']}", container)

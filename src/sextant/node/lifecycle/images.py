@@ -13,6 +13,7 @@ from typing import Any
 
 import orjson
 
+from sextant.foundation import tracing
 from sextant.foundation.clock import Clock
 from sextant.foundation.tasks import TaskSet
 from sextant.node.cri import CRIClient, CRIError
@@ -158,7 +159,16 @@ class ImageManager:
                 outcome = await self._pull_once(name, credentials, asked, started)
         finally:
             del self._pulls[place]
+        start, failure = self._clock.now() - (self._clock.monotonic() - asked), isinstance(outcome, CRIError)
         for key, wake in pull.waiters.items():
+            tracing.record(
+                self._clock,
+                start,
+                "kubelet",
+                f"PullImage {name}",
+                {"uid": key[0]},
+                error=str(outcome) if failure else "",
+            )
             self._outcomes[key] = outcome
             if isinstance(outcome, PresentImage):
                 self._backoffs.pop((key[0], name), None)

@@ -13,6 +13,7 @@ from typing import Any
 
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.apimachinery.status import StatusError
+from sextant.foundation import tracing
 from sextant.foundation.errors import one_sentence
 from sextant.node.cri import CRIError
 from sextant.node.lifecycle.containers import ContainerStarter, StartError
@@ -271,7 +272,8 @@ class PodWorker:
         try:
             config = sandbox_config(pod, attempt, dns, services.log_root)
             await asyncio.to_thread(Path(config["logDirectory"]).mkdir, parents=True, exist_ok=True, mode=0o755)
-            await services.cri.run_sandbox(config, pod["spec"].get("runtimeClassName") or "")
+            with tracing.span(services.clock, "kubelet", "RunPodSandbox", pod["metadata"]):
+                await services.cri.run_sandbox(config, pod["spec"].get("runtimeClassName") or "")
         except CRIError as error:
             self._warn("FailedCreatePodSandBox", f"Failed to create pod sandbox: {error}")
             raise

@@ -23,7 +23,7 @@ def run_tests(folder: Path, *arguments: str, **variables: str) -> str:
 
 
 def test_a_new_project_passes_its_test(tmp_path: Path) -> None:
-    new_component("processor", "mine", tmp_path)
+    subprocess.run([sys.executable, "-m", "sextant", "telemetry", "new", "processor", "mine"], cwd=tmp_path, check=True)
     assert "2 passed" in run_tests(tmp_path / "mine")
 
 

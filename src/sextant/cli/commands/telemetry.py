@@ -1,0 +1,32 @@
+"""``sextant telemetry``: tools for those who extend the collector."""
+
+import shlex
+from pathlib import Path
+
+import click
+
+from sextant.cli import exit_codes
+
+
+@click.group()
+def telemetry() -> None:
+    """Write components for the telemetry collector.
+
+    \b
+    Example:
+      sextant telemetry new processor scrub
+    """
+
+
+@telemetry.command()
+@click.argument("kind", type=click.Choice(["receiver", "processor", "exporter", "connector", "extension"]))
+@click.argument("name")
+@click.option("--directory", type=click.Path(path_type=Path, file_okay=False), default=".", help="Where to put it.")
+def new(kind: str, name: str, directory: Path) -> int:
+    """Write a Python project with a working component and its test."""
+    from sextant.telemetry.scaffold import new_component
+
+    for path in new_component(kind, name, directory):
+        click.echo(f"created {path}")
+    click.echo(f"next: cd {shlex.quote(str(directory / name))} && pip install -e '.[dev]' && pytest", err=True)
+    return exit_codes.OK

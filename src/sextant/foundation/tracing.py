@@ -1,0 +1,82 @@
+"""Spans of the systems' own work on objects. Like logging, it is set up once for the process and off until then.
+
+Systems meet through watches, which carry no trace context. So a span names its object and that object's controller,
+and the collector's ``k8s_lineage`` processor joins the spans into traces; nothing is written to the objects.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Final
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONMapping
+
+ENDPOINT_VARIABLE: Final = "SEXTANT_TRACES_ENDPOINT"
+OBJECT_UID: Final = "k8s.object.uid"
+OWNER_UID: Final = "k8s.owner.uid"
+GENERATION: Final = "k8s.object.generation"
+"""Only on the span of a write that changed the desired state: later work on the object follows from it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Span:
+    """A finished piece of work; times are Unix seconds."""
+
+    service: str
+    name: str
+    start: float
+    end: float
+    attributes: dict[str, str]
+    error: str = ""
+
+
+_recorders: Final[list[Callable[[Span], None]]] = []
+
+
+@contextmanager
+def recording(recorder: Callable[[Span], None]) -> Iterator[None]:
+    """Give every span of this process to ``recorder``, which must not block."""
+    _recorders.append(recorder)
+    try:
+        yield
+    finally:
+        _recorders.remove(recorder)
+
+
+@contextmanager
+def span(clock: Clock, service: str, name: str, metadata: JSONMapping) -> Iterator[None]:
+    """Record the block as work on the object with that ``metadata``; an exception marks it as failed."""
+    start, failure = clock.now(), ""
+    try:
+        yield
+    except Exception as error:
+        failure = str(error) or type(error).__name__
+        raise
+    finally:
+        record(clock, start, service, name, metadata, error=failure)
+
+
+def record(clock: Clock, start: float, service: str, name: str, metadata: JSONMapping, *, error: str = "") -> None:
+    """Record work on the object with that ``metadata`` which ends now."""
+    for recorder in _recorders:
+        recorder(Span(service, name, start, clock.now(), _identity(metadata), error))
+
+
+def record_write(clock: Clock, start: float, new: JSONMapping, old: JSONMapping | None) -> None:
+    """Record a write of the API server, if it made a new generation of the object."""
+    metadata = new["metadata"]
+    if not _recorders or metadata.get("generation") == (old["metadata"].get("generation") if old else None):
+        return
+    name = f"{'Update' if old else 'Create'} {new.get('kind')} {metadata['name']}"
+    attributes = _identity(metadata) | {GENERATION: str(metadata.get("generation"))}
+    for owner in metadata.get("ownerReferences") or ():
+        if owner.get("controller"):
+            attributes[OWNER_UID] = owner["uid"]
+    for recorder in _recorders:
+        recorder(Span("apiserver", name, start, clock.now(), attributes))
+
+
+def _identity(metadata: JSONMapping) -> dict[str, str]:
+    keys = {"k8s.namespace.name": "namespace", "k8s.object.name": "name", OBJECT_UID: "uid"}
+    return {key: metadata[field] for key, field in keys.items() if metadata.get(field)}

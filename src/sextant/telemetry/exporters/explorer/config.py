@@ -1,0 +1,25 @@
+"""The configuration of ``explorer``."""
+
+from typing import Final
+
+from sextant.telemetry.component import Duration
+from sextant.telemetry.net.config import HTTPServerConfig
+
+_THREE_DAYS: Final = Duration(72 * 3600)
+
+
+class ExplorerConfig(HTTPServerConfig, frozen=True):
+    """Where the store and the pages are, and how much is kept."""
+
+    endpoint: str = "localhost:16686"
+    directory: str = ""
+    max_size_mib: int = 256
+    retention: Duration = _THREE_DAYS
+
+    def __post_init__(self) -> None:
+        if not self.directory:
+            raise ValueError("directory must be non-empty")
+        if self.max_size_mib < 1:
+            raise ValueError(f"max_size_mib must be at least 1, got {self.max_size_mib}")
+        if self.retention <= 0:
+            raise ValueError("retention must be greater than zero")

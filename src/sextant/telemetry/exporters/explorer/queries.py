@@ -1,0 +1,92 @@
+"""What the pages ask of the store. Times and durations are in nanoseconds."""
+
+from sqlite3 import Connection, Cursor
+from typing import Final
+
+import orjson
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.telemetry.exporters.explorer.search import Search
+
+_MAX_SPANS: Final = 5000
+_MAX_NAMES: Final = 1000
+_MAX_NODES: Final = 200
+_MAX_CHARACTERS: Final = 16 << 20
+_JSON_COLUMNS: Final = frozenset({"attributes", "resource", "details"})
+
+
+def services(search: Search, store: Connection) -> JSONObject:
+    """Return the names of all services, and the operations of the one searched for."""
+    names = store.execute("SELECT service FROM spans UNION SELECT service FROM logs ORDER BY 1 LIMIT ?", (_MAX_NAMES,))
+    operations = store.execute(
+        "SELECT DISTINCT name FROM spans WHERE service = ? ORDER BY 1 LIMIT ?", (search.service, _MAX_NAMES)
+    )
+    return {"services": [row[0] for row in names], "operations": [row[0] for row in operations]}
+
+
+def traces(search: Search, store: Connection) -> JSONObject:
+    """Return summaries of the latest traces in which one span meets all conditions."""
+    where = search.spans()
+    ids: dict[str, None] = {}
+    for (trace_id,) in store.execute(f"SELECT trace_id FROM spans WHERE {where.sql} ORDER BY time DESC", where.values):
+        ids[trace_id] = None
+        if len(ids) == search.limit:
+            break
+    return {"traces": sorted((_summary(store, id_) for id_ in ids), key=lambda found: -found["time"])}
+
+
+def trace(search: Search, store: Connection) -> JSONObject:
+    """Return the spans of one trace by their start, and how many it has in all."""
+    id_ = search.trace_id.lower()
+    total, start = store.execute("SELECT count(*), min(time) FROM spans WHERE trace_id = ?", (id_,)).fetchone()
+    rows = store.execute(
+        'SELECT *, time - ? AS "offset" FROM spans WHERE trace_id = ? ORDER BY time LIMIT ?', (start, id_, _MAX_SPANS)
+    )
+    return {"spans": _documents(rows), "total": total}
+
+
+def logs(search: Search, store: Connection) -> JSONObject:
+    """Return the latest matching records."""
+    where = search.logs()
+    query = f"SELECT * FROM logs WHERE {where.sql} ORDER BY time DESC, rowid DESC LIMIT ?"
+    return {"logs": _documents(store.execute(query, (*where.values, search.limit)))}
+
+
+def service_map(search: Search, store: Connection) -> JSONObject:
+    """Return the busiest services, and an edge wherever a span's parent belongs to another service."""
+    nodes = store.execute(
+        """SELECT service, count(*) AS spans, sum(error) AS errors FROM spans
+           WHERE time >= ? GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT ?""",
+        (search.since, _MAX_NODES),
+    )
+    edges = store.execute(
+        """SELECT parent.service AS client, child.service AS server, count(*) AS calls,
+                  sum(child.error) AS errors, avg(child.duration) AS mean_duration
+           FROM spans child JOIN spans parent ON parent.trace_id = child.trace_id AND parent.span_id = child.parent_id
+           WHERE child.time >= ? AND parent.service != child.service GROUP BY 1, 2 ORDER BY 3 DESC, 1, 2 LIMIT ?""",
+        (search.since, _MAX_NAMES),
+    )
+    return {"nodes": _documents(nodes), "edges": _documents(edges)}
+
+
+def _summary(store: Connection, trace_id: str) -> JSONObject:
+    of_trace = "FROM spans WHERE trace_id = ?"
+    totals = "min(time) AS time, max(time + duration) - min(time) AS duration, count(*) AS spans, sum(error) AS errors"
+    root = store.execute(f"SELECT trace_id, service, name {of_trace} ORDER BY parent_id != '', time", (trace_id,))
+    names = store.execute(f"SELECT service {of_trace} GROUP BY +service ORDER BY min(time) LIMIT 20", (trace_id,))
+    return {
+        **root.fetchone(),
+        **store.execute(f"SELECT {totals} {of_trace}", (trace_id,)).fetchone(),
+        "services": [row[0] for row in names],
+    }
+
+
+def _documents(rows: Cursor) -> list[JSONObject]:
+    """Return as many rows as fit an answer."""
+    documents, size = [], 0
+    for row in rows:
+        documents.append({key: orjson.loads(cell) if key in _JSON_COLUMNS else cell for key, cell in dict(row).items()})
+        size += sum(len(cell) for cell in row if isinstance(cell, str))
+        if size > _MAX_CHARACTERS:
+            break
+    return documents

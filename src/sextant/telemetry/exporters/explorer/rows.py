@@ -1,0 +1,103 @@
+"""Spans and log records as rows of the store."""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+import orjson
+from opentelemetry.proto.trace.v1.trace_pb2 import Status
+
+from sextant.telemetry.pdata.items import read_value
+
+Row = tuple[int | str, ...]
+
+MAX_INTEGER: Final = 2**63 - 1
+_MAX_ENTRIES: Final = 128
+_MAX_TEXT: Final = 16384
+_MAX_NAME: Final = 512
+_KINDS: Final = dict(enumerate(("unspecified", "internal", "server", "client", "producer", "consumer")))
+_SEVERITIES: Final = {"TRACE": 1, "DEBUG": 5, "INFO": 9, "WARN": 13, "WARNING": 13, "ERROR": 17, "FATAL": 21}
+
+
+def span_rows(message: Any, received: int) -> Iterator[Row]:
+    """Yield a row of the table ``spans`` for each span."""
+    for group in message.resource_spans:
+        resource = _attributes(group.resource)
+        service, encoded = _service(resource), _json(resource)
+        for scope in group.scope_spans:
+            for span in scope.spans:
+                start, end = min(span.start_time_unix_nano, MAX_INTEGER), min(span.end_time_unix_nano, MAX_INTEGER)
+                yield (
+                    received,
+                    span.trace_id.hex(),
+                    span.span_id.hex(),
+                    span.parent_span_id.hex(),
+                    service,
+                    span.name[:_MAX_NAME],
+                    start,
+                    max(end - start, 0),
+                    span.status.code == Status.STATUS_CODE_ERROR,
+                    _json(_attributes(span)),
+                    encoded,
+                    _details(span, scope.scope.name),
+                )
+
+
+def log_rows(message: Any, received: int) -> Iterator[Row]:
+    """Yield a row of the table ``logs`` for each record."""
+    for group in message.resource_logs:
+        resource = _attributes(group.resource)
+        service, encoded = _service(resource), _json(resource)
+        for scope in group.scope_logs:
+            for record in scope.log_records:
+                yield (
+                    received,
+                    record.trace_id.hex(),
+                    record.span_id.hex(),
+                    service,
+                    min(record.time_unix_nano or record.observed_time_unix_nano or received, MAX_INTEGER),
+                    record.severity_number or _SEVERITIES.get(record.severity_text.upper(), 0),
+                    _text(record.body),
+                    _json(_attributes(record)),
+                    encoded,
+                )
+
+
+def _details(span: Any, scope: str) -> str:
+    events = [
+        {
+            "name": event.name[:_MAX_NAME],
+            "offset": float(event.time_unix_nano - span.start_time_unix_nano),
+            "attributes": _attributes(event),
+        }
+        for event in span.events[:_MAX_ENTRIES]
+    ]
+    return _json(
+        {
+            "kind": _KINDS.get(span.kind, "unspecified"),
+            "scope": scope[:_MAX_NAME],
+            "message": span.status.message[:_MAX_TEXT],
+            "events": events,
+            "links": [link.trace_id.hex() for link in span.links[:_MAX_ENTRIES]],
+        }
+    )
+
+
+def _service(resource: dict[str, str]) -> str:
+    return (resource.get("service.name") or resource.get("k8s.container.name") or "unknown_service")[:_MAX_NAME]
+
+
+def _attributes(owner: Any) -> dict[str, str]:
+    return {pair.key[:_MAX_NAME]: _text(pair.value) for pair in owner.attributes[:_MAX_ENTRIES]}
+
+
+def _text(any_value: Any) -> str:
+    """Return a value as it is shown and searched for."""
+    value = read_value(any_value)
+    if value is None:
+        return ""
+    text = value if isinstance(value, str) else _json(value)
+    return text if len(text) <= _MAX_TEXT else f"{text[:_MAX_TEXT]}…"
+
+
+def _json(value: object) -> str:
+    return orjson.dumps(value, default=bytes.hex).decode()

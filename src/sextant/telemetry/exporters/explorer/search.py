@@ -1,0 +1,91 @@
+"""What a request searches for, as an SQL condition. Users' text reaches SQL only as bound values."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Annotated, Final
+
+import msgspec
+
+from sextant.telemetry.component import Duration
+from sextant.telemetry.exporters.explorer.rows import MAX_INTEGER
+
+_MAX_TERMS: Final = 16
+_TERM: Final = re.compile(r'(?:([^\s="]+)=)?(?:"([^"]*)"|(\S+))')
+_HAS_ATTRIBUTE: Final = " OR ".join(
+    f"EXISTS (SELECT 1 FROM json_each({column}) WHERE key = ? AND value = ?)" for column in ("attributes", "resource")
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Condition:
+    """A ``WHERE`` clause and its values."""
+
+    sql: str = "1"
+    values: tuple[int | str, ...] = ()
+
+    def also(self, sql: str, *values: int | str) -> "Condition":
+        return Condition(f"{self.sql} AND ({sql})", (*self.values, *values))
+
+
+class Search(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The parameters of a request, and the time at which it was made."""
+
+    now: int
+    q: str = ""
+    service: str = ""
+    operation: str = ""
+    trace_id: str = ""
+    lookback: str = ""
+    min_duration: str = ""
+    errors: bool = False
+    severity: Annotated[int, msgspec.Meta(ge=0, le=24)] = 0
+    limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 100
+
+    @classmethod
+    def parse(cls, parameters: Mapping[str, str], now: int) -> "Search":
+        """Read a request's parameters; ``ValueError`` names one that is unknown or invalid."""
+        try:
+            return msgspec.convert({**parameters, "now": now}, cls, strict=False)
+        except msgspec.ValidationError as error:
+            raise ValueError(str(error)) from error
+
+    @property
+    def since(self) -> int:
+        return self.now - _nanoseconds("lookback", self.lookback) if self.lookback else 0
+
+    def spans(self) -> Condition:
+        condition = self._common("name").also("error >= ?", self.errors)
+        if self.min_duration:
+            condition = condition.also("duration >= ?", _nanoseconds("min_duration", self.min_duration))
+        return condition.also("name = ?", self.operation) if self.operation else condition
+
+    def logs(self) -> Condition:
+        condition = self._common("body")
+        return condition.also("severity >= ?", self.severity) if self.severity else condition
+
+    def _common(self, text_column: str) -> Condition:
+        condition = Condition().also("time >= ?", self.since)
+        if self.service:
+            condition = condition.also("service = ?", self.service)
+        if self.trace_id:
+            condition = condition.also("trace_id = ?", self.trace_id.lower())
+        terms = _TERM.findall(self.q)
+        if len(terms) > _MAX_TERMS:
+            raise ValueError(f"q has {len(terms)} terms, at most {_MAX_TERMS} are allowed")
+        contains = f"instr(casefold({text_column} || ' ' || trace_id || attributes), ?)"
+        for key, quoted, bare in terms:
+            value = quoted or bare
+            if key:
+                literal = f"{key}={value}".casefold()
+                condition = condition.also(f"{_HAS_ATTRIBUTE} OR {contains}", key, value, key, value, literal)
+            else:
+                condition = condition.also(contains, value.casefold())
+        return condition
+
+
+def _nanoseconds(name: str, text: str) -> int:
+    try:
+        return round(min(max(Duration.parse(text.replace(" ", "")) * 1e9, 0), MAX_INTEGER // 2))
+    except ValueError as error:
+        raise ValueError(f"{name}: {text!r} is not a duration such as 250ms or 1h") from error
