@@ -49,7 +49,11 @@ class Kubelet:
             if has_account:
                 self._token = lambda: (_ACCOUNT / "token").read_text().strip()
         url = endpoint if "://" in endpoint else f"{'http' if tls is None else 'https'}://{endpoint}"
-        self._client = HttpClient(url.rstrip("/"), tls, limits=ClientLimits(response_bytes=_MOST_BYTES), clock=clock)
+        limits = ClientLimits(response_bytes=_MOST_BYTES)
+        try:
+            self._client = HttpClient(url.rstrip("/"), tls, limits=limits, clock=clock)
+        except OSError as error:
+            raise ScrapeError(f"the certificates for the kubelet cannot be read: {error}") from error
 
     async def get(self, path: str) -> Any:
         """Return a document.
