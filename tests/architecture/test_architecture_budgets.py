@@ -15,10 +15,12 @@ MAX_FILE_LINES = 600
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
-def functions(path: Path) -> Iterator[Function]:
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, Function):
-            yield node
+def statements(node: ast.AST) -> Iterator[ast.AST]:
+    """Like ``ast.walk``, without the expressions, which are most of a tree."""
+    for block in ("body", "orelse", "finalbody", "handlers", "cases"):
+        for inner in getattr(node, block, ()):
+            yield inner
+            yield from statements(inner)
 
 
 def body_lines(node: Function) -> int:
@@ -26,14 +28,21 @@ def body_lines(node: Function) -> int:
     return (body[-1].end_lineno or 0) - body[0].lineno + 1 if body else 0
 
 
-def test_no_function_is_over_budget() -> None:
-    long = [
-        f"{path.relative_to(ROOT)}:{node.lineno} {node.name} has {body_lines(node)} lines"
-        for path in SOURCES
-        for node in functions(path)
-        if body_lines(node) > MAX_FUNCTION_LINES
-    ]
-    assert long == []
+def test_no_function_is_over_budget_or_hides_an_import() -> None:
+    faults = []
+    for path in SOURCES:
+        for node in statements(ast.parse(path.read_text())):
+            if not isinstance(node, Function):
+                continue
+            if body_lines(node) > MAX_FUNCTION_LINES:
+                faults.append(f"{path}:{node.lineno} {node.name} has {body_lines(node)} lines")
+            faults += [
+                f"{path}:{inner.lineno} imports {inner.module} inside a function"
+                for inner in statements(node)
+                if isinstance(inner, ast.ImportFrom) and (inner.module or "").startswith("sextant")
+                if "cli" not in path.relative_to(ROOT).parts
+            ]
+    assert faults == []
 
 
 def test_no_file_is_over_budget() -> None:
@@ -43,18 +52,6 @@ def test_no_file_is_over_budget() -> None:
         if (lines := path.read_text().count("\n")) > MAX_FILE_LINES
     }
     assert long == {}
-
-
-def test_no_own_import_inside_a_function() -> None:
-    hidden = [
-        f"{path.relative_to(ROOT)}:{inner.lineno}"
-        for path in SOURCES
-        if "cli" not in path.relative_to(ROOT / "src" / "sextant").parts
-        for node in functions(path)
-        for inner in ast.walk(node)
-        if isinstance(inner, ast.ImportFrom) and (inner.module or "").startswith("sextant")
-    ]
-    assert hidden == []
 
 
 def test_no_module_has_an_empty_name() -> None:

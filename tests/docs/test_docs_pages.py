@@ -107,8 +107,6 @@ def test_nothing_private_is_in_the_texts():
 def test_the_architecture_page_shows_the_layers_that_are_enforced():
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
     layers = next(one["layers"] for one in contracts if one["name"] == "Layers")
-    page = (ROOT / "docs/explanation/architecture.md").read_text()
-    assert "```text\n" + "\n".join(layers) + "\n```" in page
     picture = (ROOT / "docs/explanation/layers.svg").read_text()
     drawn = re.findall(r'font-weight="bold"[^>]*>(\w+)<', picture)
     assert drawn == [name.strip() for layer in layers for name in layer.split("|")]

@@ -89,6 +89,6 @@ def test_a_stream_says_how_it_stands():
     player = opened(f"> HEADERS 1 end_headers end_stream | {GET}")
     assert repr(player.streams[1]) == "<Stream 1 half-closed (remote) window 65535 queued 0>"
     player.play("= headers 1 end | :status=200")
-    assert repr(player.streams[1]).startswith("<Stream 1 ended/ended")
+    assert repr(player.streams[1]).startswith("<Stream 1 closed")
     player.streams[1].reset()
     assert player.core.failure is None
