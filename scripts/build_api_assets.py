@@ -3,7 +3,8 @@
 - kubernetes-validate: the OpenAPI definitions of a minor, with types widened to accept null. The widening is undone here.
 - lightkube-models: which resources exist, their plurals, verbs and subresources (read as syntax, never imported).
 
-Only what an API server serves by default is kept: stable versions, plus the meta types its replies use.
+Only what an API server serves by default is kept: stable versions, plus the meta types its replies use; and the
+kinds of gang scheduling.
 Output is reproducible: the same packages give the same bytes.
 """
 
@@ -21,6 +22,7 @@ MINOR = "1.37"
 ASSETS = Path(__file__).resolve().parent.parent / "src" / "sextant" / "api" / "assets"
 REF = "#/components/schemas/"
 META = "io.k8s.apimachinery.pkg.apis.meta.v1."
+SERVED_BETAS = {("scheduling.k8s.io", "v1beta1", kind) for kind in ("PodGroup", "Workload")}
 VERBS = {"post": "create", "put": "update"}
 VERB_ORDER = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 META_ROOTS = (
@@ -156,7 +158,7 @@ def build_catalogue(definitions: dict[str, Any]) -> list[dict[str, Any]]:
     for namespaced, info in api_infos():
         group, version, kind = info["resource"]
         owner = info.get("parent", info["resource"])
-        if not is_stable(owner[1]):
+        if not is_stable(owner[1]) and owner not in SERVED_BETAS:
             continue
         if "action" in info:
             entry = {

@@ -23,7 +23,7 @@ MESSAGE = re.compile(r"^message (\w+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
 PROTO_FIELD = re.compile(r"^  (optional |repeated |required )?(map<\w+, ?[\w.]+>|[\w.]+) (\w+) = (\d+);", re.MULTILINE)
 STRUCT = re.compile(r"^type (\w+) struct \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
 GO_FIELD = re.compile(r'^\t(?:\w+\s+)?(\S+)\s+`json:"([^"]*)"[^`]*protobuf:"[^",]*,(\d+)', re.MULTILINE)
-STABLE = re.compile(r"\.v\d+$")
+STABLE = re.compile(r"\.v\d+$|\.scheduling\.v1beta1$")
 MARKS = {"repeated ": "r"}
 
 

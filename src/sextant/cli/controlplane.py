@@ -28,7 +28,22 @@ from sextant.wire.tls import ServerTLS
 def control_plane_stages(layout: Layout, settings: ClusterSettings, store: str = "") -> list[Stage]:
     """Store and API server, then controllers and scheduler; makes the cluster's keys when they are not there."""
     pki = ensure_identity(layout, settings, settings.certificate_names)
-    return [lambda: api_configs(layout, settings, pki, store), lambda: worker_configs(pki.ca_bundle().decode(), pki)]
+    return [
+        lambda: api_configs(layout, settings, pki, store),
+        lambda: worker_configs(pki.ca_bundle().decode(), pki) | _scheduler(layout, is_shared=bool(store)),
+    ]
+
+
+def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:
+    """Control planes that share an etcd cluster elect one scheduler."""
+    from sextant.scheduler.config.file import read_configuration
+    from sextant.scheduler.config.settings import SchedulerConfig
+
+    path = layout.root / "scheduler.yaml"
+    file = read_configuration(path if path.exists() else None)
+    return {
+        "scheduler": SchedulerConfig(configuration=file, leader_elect=is_shared and file.leader_election.leader_elect)
+    }
 
 
 def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, store: str = "") -> dict[str, Any]:

@@ -2,46 +2,44 @@
 
 import sys
 from collections.abc import Sequence
-from dataclasses import asdict
-from typing import Any
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
 
 import click
 import orjson
 
+from sextant.apimachinery.meta import key_of
 from sextant.cli import exit_codes
 from sextant.cli.manifests import read_manifests
 from sextant.cli.session import Session
 from sextant.cli.tables import format_table
-from sextant.client.resources import NODES
-from sextant.scheduler.columns import Columns
-from sextant.scheduler.explaining import Move, NodeVerdict, drain, judge, place_all
-from sextant.scheduler.picture import picture_of
-from sextant.scheduler.plugins import default_filters, default_scores
-from sextant.scheduler.podinfo import PodInfo
+from sextant.client.resources import PODS
+from sextant.scheduler.config.file import read_configuration
+from sextant.scheduler.config.settings import SchedulerConfig
+from sextant.scheduler.explain import whatif
+from sextant.scheduler.explain.picture import Picture, picture_of
+from sextant.scheduler.explain.verdicts import NodeVerdict, explain
+from sextant.scheduler.explain.whatif import Move
 
 
-async def explain_pod(session: Session, name: str, output: str) -> int:
-    async with picture_of(session.client) as picture:
-        pod = picture.pod(session.namespace, name)
-        if pod is None:
-            raise click.ClickException(f'pods "{name}" not found in namespace "{session.namespace}"')
-        columns, node = picture.snapshot.columns, pod.node_name
-        if node:
-            # it is judged as if it were to be placed again, with everybody else where they are
-            picture.snapshot.forget(pod.uid)
-        wanted = picture.snapshot.complete(_unplaced(pod))
-        verdicts = judge(wanted, columns, default_filters(), default_scores())
+def _picture(session: Session, config: Path | None) -> AbstractAsyncContextManager[Picture]:
+    return picture_of(session.client, SchedulerConfig(configuration=read_configuration(config)))
+
+
+async def explain_pod(session: Session, name: str, output: str, config: Path | None) -> int:
+    document = await session.client.get(PODS, name, session.namespace)
+    async with _picture(session, config) as picture:
+        found = await explain(document, picture.placer)
     if output == "json":
-        sys.stdout.buffer.write(orjson.dumps([asdict(one) for one in verdicts], option=orjson.OPT_INDENT_2) + b"\n")
+        sys.stdout.buffer.write(orjson.dumps(found.verdicts, option=orjson.OPT_INDENT_2) + b"\n")
         return exit_codes.OK
-    where = f"is on {node}" if node else wanted.volumes.refusal or "waits for a node"
-    click.echo(f"pod {pod.key} {where}")
-    click.echo(_verdict_table(verdicts, node))
+    click.echo(f"pod {key_of(document)} {found.summary}")
+    click.echo(_verdict_table(found.verdicts, found.node))
     return exit_codes.OK
 
 
 def _verdict_table(verdicts: Sequence[NodeVerdict], node: str) -> str:
-    plugins = list(dict.fromkeys(name for one in verdicts for name in one.scores))
+    plugins = list(dict.fromkeys(name for one in verdicts for name, score in one.scores.items() if score))
     rows = [
         [
             f"{one.node}{' *' if one.node == node else ''}",
@@ -55,65 +53,21 @@ def _verdict_table(verdicts: Sequence[NodeVerdict], node: str) -> str:
     return format_table(["NODE", "FITS", "SCORE", *plugins, "WHY NOT"], rows)
 
 
-def _unplaced(pod: PodInfo) -> PodInfo:
-    return PodInfo(**{name: getattr(pod, name) for name in PodInfo.__slots__ if name != "node_name"})
+async def whatif_drain(session: Session, names: Sequence[str], config: Path | None) -> int:
+    async with _picture(session, config) as picture:
+        return _tell(await whatif.drain(picture, names), "no pod would have to move")
 
 
-async def whatif_drain(session: Session, names: Sequence[str]) -> int:
-    async with picture_of(session.client) as picture:
-        columns = picture.snapshot.columns
-        if unknown := sorted(set(names) - columns.slot_of.keys()):
-            raise click.ClickException(
-                f"nodes {', '.join(unknown)} not found (valid values: {sorted(columns.slot_of)})"
-            )
-        moves = drain(names, columns, default_filters(), default_scores())
-    return _tell(moves, "no pod would have to move")
+async def whatif_add_nodes(session: Session, count: int, like: str, config: Path | None) -> int:
+    async with _picture(session, config) as picture:
+        return _tell(await whatif.add_nodes(picture, count, like), "no pod waits for a node")
 
 
-async def whatif_add_nodes(session: Session, count: int, like: str) -> int:
-    async with picture_of(session.client) as picture:
-        found = picture.snapshot.columns.slot_of
-        name = like or min(found, default="")
-        if name not in found:
-            raise click.ClickException(f"nodes {name!r} not found (valid values: {sorted(found)})")
-        model = await session.client.get(NODES, name)
-        columns = picture.snapshot.columns.fork()
-        for number in range(count):
-            columns.set_node(_copy_of(model, f"{name}-new-{number + 1}"))
-        waiting = [(picture.snapshot.complete(pod), "") for pod in picture.waiting]
-        moves = place_all(waiting, columns, default_filters(), default_scores())
-    return _tell(moves, "no pod waits for a node")
-
-
-def _copy_of(node: dict[str, Any], name: str) -> dict[str, Any]:
-    labels = {**(node["metadata"].get("labels") or {}), "kubernetes.io/hostname": name}
-    return {**node, "metadata": {**node["metadata"], "name": name, "labels": labels}}
-
-
-async def whatif_apply(session: Session, files: Sequence[str]) -> int:
-    pods = [pod for manifest in read_manifests(files) for pod in _pods_of(manifest.obj, session.namespace)]
-    async with picture_of(session.client) as picture:
-        columns: Columns = picture.snapshot.columns.fork()
-        wanted = [(picture.snapshot.complete(PodInfo.of(pod)), "") for pod in pods]
-        moves = place_all(wanted, columns, default_filters(), default_scores())
+async def whatif_apply(session: Session, files: Sequence[str], config: Path | None) -> int:
+    documents = [manifest.obj for manifest in read_manifests(files)]
+    async with _picture(session, config) as picture:
+        moves = await whatif.apply(picture, session.client, documents, session.namespace)
     return _tell(moves, "the manifests make no pods")
-
-
-def _pods_of(document: dict[str, Any], namespace: str) -> list[dict[str, Any]]:
-    """Return the pods that a Pod, or a set of them by its template and number, would be."""
-    meta, spec = document["metadata"], document.get("spec") or {}
-    if document["kind"] == "Pod":
-        return [{**document, "metadata": {"namespace": namespace, "uid": meta["name"], **meta}}]
-    template = spec.get("template") or ((spec.get("jobTemplate") or {}).get("spec") or {}).get("template")
-    if template is None or "containers" not in (template.get("spec") or {}):
-        return []
-    count = spec.get("replicas", spec.get("parallelism", 1))
-    own = {
-        "namespace": meta.get("namespace", namespace),
-        "labels": (template.get("metadata") or {}).get("labels") or {},
-    }
-    names = [f"{meta['name']}-{number}" for number in range(count)]
-    return [{"metadata": {**own, "name": name, "uid": name}, "spec": template["spec"]} for name in names]
 
 
 def _tell(moves: Sequence[Move], nothing: str) -> int:

@@ -3,16 +3,21 @@
 No clock, no I/O, no randomness of its own: the same input always gives the same decision and the same explanation.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from types import MappingProxyType
 
 import numpy as np
 
 from sextant.scheduler.columns import Columns, Mask, Numbers
-from sextant.scheduler.framework import FilterPlugin, Refusing, ScorePlugin, Stateful
+from sextant.scheduler.framework import FilterPlugin, Plugin, Rejection, Scope, ScorePlugin
 from sextant.scheduler.podinfo import PodInfo
+from sextant.scheduler.thirdparty import as_plugins
 
 TieBreak = Callable[[int], int]
+Nominated = Mapping[str, Mapping[str, PodInfo]]
+"""By node and UID, the pods for which preemption makes room."""
+NOBODY: Nominated = MappingProxyType({})
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,12 +55,20 @@ def availability(node_count: int, reasons: dict[str, int]) -> str:
 
 @dataclass(slots=True)
 class Filtered:
-    """What the filters left of the nodes, and why the others went."""
+    """What the filters left of the nodes, and by which plug-in each of the others went."""
 
     feasible: Mask
-    helpless: Mask
-    reasons: dict[str, int] = field(default_factory=dict)
-    plugins: set[str] = field(default_factory=set)
+    rejections: list[tuple[str, Rejection]] = field(default_factory=list)
+    refusal: str = ""
+
+    def reject(self, plugin: str, rejections: Iterable[Rejection]) -> None:
+        """Note a plug-in's rejections of the nodes that are still feasible."""
+        before = self.feasible
+        for one in rejections:
+            hit = one.nodes & before
+            if hit.any():
+                self.rejections.append((plugin, Rejection(one.reason, hit, one.resolvable)))
+                self.feasible = self.feasible & ~hit
 
 
 def schedule(
@@ -64,91 +77,92 @@ def schedule(
     filters: Sequence[FilterPlugin],
     scores: Sequence[ScorePlugin],
     tie_break: TieBreak,
-    nominated: Sequence[tuple[PodInfo, str]] = (),
+    nominated: Nominated = NOBODY,
 ) -> Decision:
-    """Choose the node of highest total score; ``tie_break(n)`` picks one of ``n`` equals.
-
-    ``nominated`` are pods of at least this priority that wait for their victims to leave a node: the pod must fit with them and
-    without them.
-    """
-    for plugin in filters:
-        if isinstance(plugin, Refusing) and (why := plugin.refuse(pod)):
-            refusers = frozenset({plugin.name})
-            return Decision(None, columns.node_count, 0, plugins=refusers, helpless=columns.live, refusal=why)
-    begin(pod, columns, (*filters, *scores))
-    found = run_filters(pod, columns, filters)
-    if nominated and found.feasible.any():
-        found = _beside_nominated(pod, columns, filters, nominated, found)
+    """Choose the pod's nominated node if it fits, else that of highest total score; ``tie_break(n)`` picks one of ``n`` equals."""
+    filtering, scoring = as_plugins(filters), as_plugins(scores)
+    begin(pod, columns, (*filtering, *scoring))
+    found = run_filters(pod, columns, filtering, nominated)
+    reasons: dict[str, int] = {}
+    helpless = np.zeros(columns.capacity, dtype=np.bool_)
+    for _, rejection in found.rejections:
+        reasons[rejection.reason] = reasons.get(rejection.reason, 0) + int(np.count_nonzero(rejection.nodes))
+        if not rejection.resolvable:
+            helpless |= rejection.nodes
+    plugins = frozenset(name for name, _ in found.rejections)
     count = int(np.count_nonzero(found.feasible))
     if not count:
-        plugins = frozenset(found.plugins)
-        return Decision(None, columns.node_count, 0, found.reasons, plugins, helpless=found.helpless)
-    total = total_score(pod, columns, scores, found.feasible)
-    candidates = np.flatnonzero(found.feasible)
-    totals = total[candidates]
-    best = candidates[totals == totals.max()]
-    chosen = int(best[tie_break(len(best))])
-    slot = columns.slots[chosen]
-    assert slot is not None, "a feasible slot holds a node"
-    return Decision(slot.name, columns.node_count, count, found.reasons, frozenset(found.plugins), int(total[chosen]))
+        return Decision(None, columns.node_count, 0, reasons, plugins, helpless=helpless, refusal=found.refusal)
+    total = total_score(pod, columns, scoring if count > 1 else (), found.feasible)
+    chosen = columns.slot_of.get(pod.nominated_node)
+    if chosen is None or not found.feasible[chosen]:
+        chosen = best_slot(total, found.feasible, tie_break)
+    return Decision(columns.node(chosen).name, columns.node_count, count, reasons, plugins, int(total[chosen]))
 
 
-def begin(pod: PodInfo, columns: Columns, plugins: Iterable[object]) -> None:
-    """Tell plug-ins that keep something for a cycle that a new one starts."""
-    for plugin in plugins:
-        if isinstance(plugin, Stateful):
-            plugin.begin(pod, columns)
+def begin(pod: PodInfo, columns: Columns, plugins: Iterable[Plugin]) -> None:
+    """Tell each plug-in, once, that a cycle starts."""
+    for plugin in dict.fromkeys(plugins):
+        plugin.begin(pod, columns)
 
 
-def run_filters(pod: PodInfo, columns: Columns, filters: Sequence[FilterPlugin]) -> Filtered:
+def run_filters(pod: PodInfo, columns: Columns, filters: Sequence[Plugin], nominated: Nominated = NOBODY) -> Filtered:
     """Filters in order; a node is counted for the reasons of the first plug-in that rejects it."""
-    found = Filtered(columns.live.copy(), np.zeros(columns.capacity, dtype=np.bool_))
+    found = Filtered(columns.live)
     for plugin in filters:
-        rejected: Mask | None = None
-        for rejection in plugin.filter(pod, columns):
-            hit = rejection.nodes & found.feasible
-            count = int(np.count_nonzero(hit))
-            if not count:
-                continue
-            found.reasons[rejection.reason] = found.reasons.get(rejection.reason, 0) + count
-            found.plugins.add(plugin.name)
-            if not rejection.resolvable:
-                found.helpless |= hit
-            rejected = hit if rejected is None else rejected | hit
-        if rejected is not None:
-            found.feasible &= ~rejected
-            if not found.feasible.any():
-                break
+        if why := plugin.refuse(pod):
+            found.refusal = why
+            found.reject(plugin.name, [Rejection(why, columns.live, resolvable=False)])
+            return found
+    for plugin in filters:
+        found.reject(plugin.name, plugin.filter(pod, columns))
+    respect_nominated(pod, columns, filters, nominated, found)
     return found
 
 
-def _beside_nominated(
-    pod: PodInfo,
-    columns: Columns,
-    filters: Sequence[FilterPlugin],
-    nominated: Sequence[tuple[PodInfo, str]],
-    alone: Filtered,
-) -> Filtered:
-    """Filter once more as if the nominated pods were there already."""
-    counted = [(other, node) for other, node in nominated if columns.pod(other.uid) is None]
-    try:
-        for other, node in counted:
-            columns.add_pod(other, node)
+def respect_nominated(
+    pod: PodInfo, columns: Columns, filters: Sequence[Plugin], nominated: Nominated, found: Filtered
+) -> None:
+    """Reject the nodes on which the pod fits only while the pods nominated for them are absent."""
+    for node in nominated:
+        slot = columns.slot_of.get(node)
+        if slot is None or not found.feasible[slot] or not (rivals := rivals_of(pod, node, nominated)):
+            continue
+        with columns.trying(added=[(one, node) for one in rivals]):
+            plugin, reasons = objection(pod, columns, filters, slot)
         begin(pod, columns, filters)
-        crowded = run_filters(pod, columns, filters)
-    finally:
-        for other, _ in counted:
-            columns.remove_pod(other.uid)
-        begin(pod, columns, filters)
-    crowded.feasible &= alone.feasible
-    return crowded
+        found.reject(plugin, [Rejection(reason, columns.where([slot])) for reason in reasons])
 
 
-def total_score(pod: PodInfo, columns: Columns, scores: Sequence[ScorePlugin], feasible: Mask) -> Numbers:
-    """Sum the weighted scores; a single feasible node needs none."""
+def rivals_of(pod: PodInfo, node: str, nominated: Nominated) -> list[PodInfo]:
+    """The pods nominated for a node whose room ``pod`` may not take."""
+    return [one for one in nominated.get(node, {}).values() if one.priority >= pod.priority and one.uid != pod.uid]
+
+
+def pod_dependent(pod: PodInfo, columns: Columns, filters: Sequence[Plugin]) -> list[Plugin]:
+    """The filters whose verdict other pods can change."""
+    return [one for one in filters if one.filter_scope(pod, columns) in (Scope.LOCAL, Scope.CLUSTER)]
+
+
+def objection(pod: PodInfo, columns: Columns, filters: Sequence[Plugin], slot: int) -> tuple[str, list[str]]:
+    """The first plug-in that rejects one node because of other pods, and its reasons."""
+    begin(pod, columns, filters)
+    for plugin in pod_dependent(pod, columns, filters):
+        if reasons := [one.reason for one in plugin.filter(pod, columns) if one.nodes[slot]]:
+            return plugin.name, reasons
+    return "", []
+
+
+def total_score(pod: PodInfo, columns: Columns, scores: Sequence[Plugin], feasible: Mask) -> Numbers:
+    """Sum the weighted scores."""
     total: Numbers = np.zeros(columns.capacity)
-    if np.count_nonzero(feasible) > 1:
-        for plugin in scores:
-            if plugin.weight:
-                total += plugin.weight * plugin.score(pod, columns, feasible)
+    for plugin in scores:
+        total += plugin.weight * plugin.score(pod, columns, feasible)
     return total
+
+
+def best_slot(total: Numbers, feasible: Mask, tie_break: TieBreak) -> int:
+    """One of the feasible slots with the highest total."""
+    candidates = np.where(feasible, total, -np.inf)
+    best = (candidates == candidates.max()).nonzero()[0]
+    return int(best[tie_break(len(best))])

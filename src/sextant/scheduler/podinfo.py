@@ -5,26 +5,39 @@ Requests are integers: milli-CPU for ``cpu``, bytes or plain numbers for everyth
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
 
-from sextant.apimachinery.quantity import Quantity
+import orjson
+
+from sextant.apimachinery.labels import NOTHING, Selector
+from sextant.foundation.jsonio import JSONMapping
+from sextant.scheduler.fields import values_at
+from sextant.scheduler.requests import DEFAULT_MEMORY, DEFAULT_MILLI_CPU, amount, pod_requests
 from sextant.scheduler.selectors import (
+    PREFERRED,
+    REQUIRED,
     AffinityTerm,
-    NodeTerm,
     SpreadConstraint,
-    Toleration,
     affinity_terms,
-    node_term,
-    node_terms,
     spread_constraint,
-    toleration,
     weighted_terms,
 )
+from sextant.scheduler.volumeneeds import NO_VOLUMES, Disk, VolumeNeeds, inline_disks
 
-REQUIRED: Final = "requiredDuringSchedulingIgnoredDuringExecution"
-PREFERRED: Final = "preferredDuringSchedulingIgnoredDuringExecution"
-DEFAULT_MILLI_CPU = 100
-DEFAULT_MEMORY = 200 * 1024 * 1024
+__all__ = [
+    "DEFAULT_MEMORY",
+    "DEFAULT_MILLI_CPU",
+    "DEFAULT_NAME",
+    "FINAL_PHASES",
+    "WILDCARD_ADDRESS",
+    "HostPort",
+    "PodInfo",
+    "amount",
+    "is_final",
+    "pod_requests",
+]
+
+DEFAULT_NAME = "default-scheduler"
+FINAL_PHASES = frozenset({"Succeeded", "Failed"})
 WILDCARD_ADDRESS = "0.0.0.0"  # noqa: S104 - the port table's word for "every address", nothing is bound
 
 
@@ -41,32 +54,6 @@ class HostPort:
         return self.address == other.address or WILDCARD_ADDRESS in (self.address, other.address)
 
 
-class NodeRules(NamedTuple):
-    """The node affinity of a pod: one of ``required`` must match (None: no such rule), each of ``preferred`` has a weight."""
-
-    required: tuple[NodeTerm, ...] | None = None
-    preferred: tuple[tuple[int, NodeTerm], ...] = ()
-
-
-NO_RULES: Final = NodeRules()
-
-
-class VolumeNeeds(NamedTuple):
-    """Where the volumes of a pod's claims are, or could be.
-
-    Of each entry of ``reachable`` and of ``bindable`` a node must match at least one term; an entry without terms is out of reach.
-    """
-
-    refusal: str = ""
-    """Why the pod can go nowhere for now."""
-    reachable: tuple[tuple[NodeTerm, ...], ...] = ()
-    zones: tuple[tuple[NodeTerm, ...], ...] = ()
-    bindable: tuple[tuple[NodeTerm, ...], ...] = ()
-
-
-NO_VOLUMES: Final = VolumeNeeds()
-
-
 @dataclass(frozen=True, slots=True)
 class PodInfo:
     """A pod as the cycle sees it. ``nonzero`` counts 100m CPU and 200 MiB for containers that ask for nothing."""
@@ -78,12 +65,16 @@ class PodInfo:
     requests: Mapping[str, int]
     nonzero: Mapping[str, int]
     node_selector: Mapping[str, str]
-    node_rules: NodeRules
-    tolerations: tuple[Toleration, ...]
+    node_affinity: JSONMapping
+    tolerations: tuple[JSONMapping, ...]
     host_ports: tuple[HostPort, ...]
     node_name: str = ""
     labels: Mapping[str, str] = field(default_factory=dict)
     claims: tuple[str, ...] = ()
+    volume_selectors: tuple[JSONMapping, ...] = ()
+    """The node affinities of the volumes that its claims are bound to."""
+    ephemeral_claims: tuple[str, ...] = ()
+    disks: tuple[Disk, ...] = ()
     near: tuple[AffinityTerm, ...] = ()
     away: tuple[AffinityTerm, ...] = ()
     rather_near: tuple[AffinityTerm, ...] = ()
@@ -95,12 +86,23 @@ class PodInfo:
     """Kind and name of the controller that owns it."""
     may_preempt: bool = True
     is_leaving: bool = False
-    nominated_node: str = ""
+    is_preempted: bool = False
+    nominated_node: str = field(default="", compare=False)
     started: str = ""
     """When it began to run, as the API writes it."""
-    default_spread: tuple[SpreadConstraint, ...] = ()
-    """For a pod without constraints of its own, as known when it is placed; and so are its volumes."""
+    siblings: Selector = NOTHING
+    """What its services and its controller select, as known when it is placed."""
     volumes: VolumeNeeds = NO_VOLUMES
+    scheduler: str = DEFAULT_NAME
+    group: str = ""
+    """``namespace/name`` of its PodGroup."""
+    features: frozenset[str] = frozenset()
+    """What its node must declare."""
+    claims_devices: bool = False
+    fields: JSONMapping = field(default_factory=dict)
+    """The values of the paths that plug-ins name in ``pod_fields``."""
+    template: bytes = field(default=b"", compare=False, repr=False)
+    """The same for waiting pods that differ only in their names."""
 
     @property
     def key(self) -> str:
@@ -110,26 +112,37 @@ class PodInfo:
     def has_pod_affinity(self) -> bool:
         return bool(self.near or self.away or self.rather_near or self.rather_away)
 
+    @property
+    def footprint(self) -> tuple[object, ...]:
+        """All that can change while the pod is on a node, and that matters to other pods."""
+        return self.labels, self.requests, self.nonzero, self.is_leaving, self.volumes.attached, self.fields
+
     @classmethod
-    def of(cls, pod: Mapping[str, Any]) -> "PodInfo":
+    def of(cls, pod: JSONMapping, paths: Iterable[str] = ()) -> "PodInfo":
         meta, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
         namespace, labels = meta.get("namespace", ""), meta.get("labels") or {}
         affinity = spec.get("affinity") or {}
         near, away = affinity.get("podAffinity") or {}, affinity.get("podAntiAffinity") or {}
+        group, fields = (spec.get("schedulingGroup") or {}).get("podGroupName"), values_at(pod, paths)
+        volumes, controller = spec.get("volumes") or (), _controller(meta)
+        named = [one["persistentVolumeClaim"]["claimName"] for one in volumes if one.get("persistentVolumeClaim")]
+        ephemeral = [f"{meta['name']}-{one['name']}" for one in volumes if one.get("ephemeral")]
         return cls(
             namespace=namespace,
             name=meta["name"],
             uid=meta.get("uid", ""),
             priority=spec.get("priority") or 0,
-            requests=pod_requests(spec, nonzero=False),
-            nonzero=pod_requests(spec, nonzero=True),
+            requests=pod_requests(spec, nonzero=False, status=status),
+            nonzero=pod_requests(spec, nonzero=True, status=status),
             node_selector=spec.get("nodeSelector") or {},
-            node_rules=_node_rules(affinity.get("nodeAffinity")),
-            tolerations=tuple(map(toleration, spec.get("tolerations") or ())),
+            node_affinity=affinity.get("nodeAffinity") or {},
+            tolerations=tuple(spec.get("tolerations") or ()),
             host_ports=tuple(_host_ports(spec)),
             node_name=spec.get("nodeName") or "",
             labels=labels,
-            claims=tuple(_claims(meta["name"], spec)),
+            claims=(*named, *ephemeral),
+            ephemeral_claims=tuple(ephemeral),
+            disks=tuple(inline_disks(spec)),
             near=affinity_terms(near.get(REQUIRED), namespace),
             away=affinity_terms(away.get(REQUIRED), namespace),
             rather_near=weighted_terms(near.get(PREFERRED), namespace),
@@ -137,99 +150,62 @@ class PodInfo:
             spread=tuple(spread_constraint(one, labels) for one in spec.get("topologySpreadConstraints") or ()),
             images=tuple(_images(spec)),
             gates=tuple(gate["name"] for gate in spec.get("schedulingGates") or ()),
-            controller=_controller(meta),
+            controller=controller,
             may_preempt=spec.get("preemptionPolicy") != "Never",
             is_leaving="deletionTimestamp" in meta,
+            is_preempted="deletionTimestamp" in meta and _is_preempted(status),
             nominated_node=status.get("nominatedNodeName") or "",
             started=status.get("startTime") or "",
+            scheduler=spec.get("schedulerName") or DEFAULT_NAME,
+            group=f"{namespace}/{group}" if group else "",
+            features=frozenset(_features(spec)),
+            claims_devices=bool(spec.get("resourceClaims")),
+            fields=fields,
+            template=b"" if spec.get("nodeName") else orjson.dumps((namespace, labels, controller, spec, fields), dict),
         )
 
 
-def _node_rules(affinity: Mapping[str, Any] | None) -> NodeRules:
-    if not affinity:
-        return NO_RULES
-    preferred = affinity.get(PREFERRED) or ()
-    return NodeRules(
-        node_terms(affinity.get(REQUIRED)),
-        tuple((int(one["weight"]), node_term(one.get("preference") or {})) for one in preferred),
-    )
+def is_final(pod: JSONMapping) -> bool:
+    """Whether the pod has ended and holds nothing on its node."""
+    return (pod.get("status") or {}).get("phase") in FINAL_PHASES
 
 
-def _controller(meta: Mapping[str, Any]) -> tuple[str, str]:
+def _is_preempted(status: JSONMapping) -> bool:
+    return any(one.get("reason") == "PreemptionByScheduler" for one in status.get("conditions") or ())
+
+
+def _features(spec: JSONMapping) -> Iterable[str]:
+    if spec.get("hostNetwork") and spec.get("hostUsers") is False:
+        yield "UserNamespacesHostNetworkSupport"
+    for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
+        if any(rule.get("action") == "RestartAllContainers" for rule in container.get("restartPolicyRules") or ()):
+            yield "RestartAllContainersOnContainerExits"
+        if any(mount.get("bindMountOptions") for mount in container.get("volumeMounts") or ()):
+            yield "VolumeBindMountOptions"
+
+
+def _controller(meta: JSONMapping) -> tuple[str, str]:
     owners = meta.get("ownerReferences") or ()
     return next(((owner["kind"], owner["name"]) for owner in owners if owner.get("controller")), ("", ""))
 
 
-def _images(spec: Mapping[str, Any]) -> Iterable[str]:
+def _images(spec: JSONMapping) -> Iterable[str]:
     """Every image once for each use, with its tag: that is how ImageLocality counts them."""
     for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
-        yield image_name(container.get("image") or "")
+        yield _tagged(container.get("image") or "")
     for volume in spec.get("volumes") or ():
         if volume.get("image"):
-            yield image_name(volume["image"].get("reference") or "")
+            yield _tagged(volume["image"].get("reference") or "")
 
 
-def image_name(name: str) -> str:
+def _tagged(name: str) -> str:
     return name if name.rfind(":") > name.rfind("/") else f"{name}:latest"
 
 
-def amount(resource: str, text: str | float) -> int:
-    """A quantity as the scheduler counts it: CPU in thousandths, all else rounded up to whole units."""
-    quantity = Quantity.parse(text)
-    return quantity.milli_value() if resource == "cpu" else quantity.value()
-
-
-def pod_requests(spec: Mapping[str, Any], *, nonzero: bool) -> dict[str, int]:
-    """max(sum of containers and sidecars, each init container with the sidecars started before it) + overhead."""
-    total = _sum(_container_requests(container, nonzero=nonzero) for container in spec.get("containers") or ())
-    sidecars: dict[str, int] = {}
-    peak: dict[str, int] = {}
-    for container in spec.get("initContainers") or ():
-        needed = _container_requests(container, nonzero=nonzero)
-        if container.get("restartPolicy") == "Always":
-            sidecars = _sum((sidecars, needed))
-            peak = _maximum(peak, sidecars)
-        else:
-            peak = _maximum(peak, _sum((sidecars, needed)))
-    total = _maximum(_sum((total, sidecars)), peak)
-    pod_level = ((spec.get("resources") or {}).get("requests")) or {}
-    total.update({name: amount(name, text) for name, text in pod_level.items()})
-    overhead = {name: amount(name, text) for name, text in (spec.get("overhead") or {}).items()}
-    return _sum((total, overhead))
-
-
-def _container_requests(container: Mapping[str, Any], *, nonzero: bool) -> dict[str, int]:
-    stated = (container.get("resources") or {}).get("requests") or {}
-    requests = {name: amount(name, text) for name, text in stated.items()}
-    if nonzero:
-        requests.setdefault("cpu", DEFAULT_MILLI_CPU)
-        requests.setdefault("memory", DEFAULT_MEMORY)
-    return requests
-
-
-def _sum(parts: Iterable[Mapping[str, int]]) -> dict[str, int]:
-    total: dict[str, int] = {}
-    for part in parts:
-        for name, value in part.items():
-            total[name] = total.get(name, 0) + value
-    return total
-
-
-def _maximum(left: Mapping[str, int], right: Mapping[str, int]) -> dict[str, int]:
-    return {name: max(left.get(name, 0), right.get(name, 0)) for name in {**left, **right}}
-
-
-def _host_ports(spec: Mapping[str, Any]) -> Iterable[HostPort]:
-    for container in spec.get("containers") or ():
+def _host_ports(spec: JSONMapping) -> Iterable[HostPort]:
+    sidecars = [one for one in spec.get("initContainers") or () if one.get("restartPolicy") == "Always"]
+    for container in (*sidecars, *(spec.get("containers") or ())):
         for port in container.get("ports") or ():
             if port.get("hostPort"):
                 address = port.get("hostIP") or WILDCARD_ADDRESS
                 yield HostPort(address, port.get("protocol") or "TCP", int(port["hostPort"]))
-
-
-def _claims(pod_name: str, spec: Mapping[str, Any]) -> Iterable[str]:
-    for volume in spec.get("volumes") or ():
-        if volume.get("persistentVolumeClaim"):
-            yield volume["persistentVolumeClaim"]["claimName"]
-        elif volume.get("ephemeral"):
-            yield f"{pod_name}-{volume['name']}"

@@ -3,22 +3,32 @@
 Upstream counterpart: framework/preemption and plugins/defaultpreemption; the order of its rules is kept.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import operator
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
 
 from sextant.apimachinery.labels import Selector
-from sextant.scheduler.columns import PODS, Columns, Mask
-from sextant.scheduler.cycle import Decision, availability, begin, run_filters
-from sextant.scheduler.framework import FilterPlugin
+from sextant.scheduler.columns import PODS, Columns
+from sextant.scheduler.config.arguments import DefaultPreemptionArgs
+from sextant.scheduler.cycle import (
+    NOBODY,
+    Decision,
+    Filtered,
+    Nominated,
+    TieBreak,
+    objection,
+    pod_dependent,
+    rivals_of,
+)
+from sextant.scheduler.framework import Plugin, Rejection, Scope
+from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit, shortage
 from sextant.scheduler.podinfo import PodInfo
 
-LEAST_CANDIDATES = 100
-CANDIDATE_SHARE = 0.1
-# filters whose verdict on a node changes when pods leave that node, and that need no look at other nodes
-LOCAL = frozenset({"NodeResourcesFit", "NodePorts"})
-STATIC = frozenset({"NodeName", "NodeUnschedulable", "TaintToleration", "NodeAffinity", "VolumeBinding"})
+NOT_STARTED = "9999"
+"""Sorts after every start time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,167 +70,145 @@ class Victims:
     @property
     def earliest_start(self) -> str:
         """When the first of its most important pods began."""
-        return min((pod.started for pod in self.pods if pod.priority == self.pods[0].priority), default="")
+        return min(
+            (pod.started or NOT_STARTED for pod in self.pods if pod.priority == self.pods[0].priority), default=""
+        )
 
 
 @dataclass(slots=True)
 class Outcome:
-    """Whom to preempt; or nobody, and what upstream's event says of that."""
+    """The nodes on which room can be made, and how many others there are for which reason."""
 
-    victims: Victims | None = None
-    reasons: dict[str, int] = field(default_factory=dict)
-    node_count: int = 0
+    node_count: int
+    candidates: list[Victims] = field(default_factory=list)
+    reasons: Counter[str] = field(default_factory=Counter)
 
     @property
-    def message(self) -> str:
-        return f"preemption: {availability(self.node_count, self.reasons)}"
+    def victims(self) -> Victims | None:
+        """The best candidate; of equals the one whose most important pods have worked for the shortest time."""
+        latest_first = sorted(self.candidates, key=lambda one: one.earliest_start, reverse=True)
+        return min(latest_first, key=lambda one: one.rank, default=None)
 
 
-def preempt(
-    pod: PodInfo,
-    columns: Columns,
-    filters: Sequence[FilterPlugin],
-    decision: Decision,
-    budgets: Sequence[Budget],
-    offset: Callable[[int], int],
-) -> Outcome:
-    """Find the node where the least important pods would have to leave for ``pod``.
+class Search:
+    """The search for one pod's victims. The columns are as before when it returns."""
 
-    ``decision`` is how the pod failed; ``offset(n)`` says with which of ``n`` nodes the search begins.
-    """
-    outcome = Outcome(node_count=columns.node_count)
-    helpless = decision.helpless if decision.helpless is not None else columns.live
-    slots = np.flatnonzero(columns.live & ~helpless)
-    hopeless = columns.node_count - len(slots)
-    if hopeless:
-        outcome.reasons["Preemption is not helpful for scheduling"] = hopeless
-    if not len(slots):
+    def __init__(
+        self,
+        pod: PodInfo,
+        columns: Columns,
+        filters: Sequence[Plugin],
+        budgets: Iterable[Budget] = (),
+        nominated: Nominated = NOBODY,
+    ) -> None:
+        self._pod, self._columns, self._filters, self._budgets, self._nominated = (
+            pod,
+            columns,
+            filters,
+            budgets,
+            nominated,
+        )
+
+    def run(self, decision: Decision, offset: TieBreak, args: DefaultPreemptionArgs) -> Outcome:
+        """``decision`` is how the pod failed; ``offset(n)`` says with which of ``n`` nodes the search begins."""
+        pod, columns = self._pod, self._columns
+        found = Filtered(columns.live)
+        found.reject(
+            "",
+            [
+                Rejection(
+                    "Preemption is not helpful for scheduling",
+                    columns.live if decision.helpless is None else decision.helpless,
+                )
+            ],
+        )
+        wanted = max(
+            int(found.feasible.sum()) * args.min_candidate_nodes_percentage // 100, args.min_candidate_nodes_absolute
+        )
+        found.reject(
+            "", [Rejection("No preemption victims found for incoming pod", columns.lowest_priority >= pod.priority)]
+        )
+        for plugin in self._filters:
+            if found.feasible.any() and plugin.filter_scope(pod, columns) is Scope.NODES:
+                found.reject(plugin.name, plugin.filter(pod, columns))
+        outcome = Outcome(
+            columns.node_count, reasons=Counter({one.reason: int(one.nodes.sum()) for _, one in found.rejections})
+        )
+        slots = np.flatnonzero(found.feasible)
+        if len(slots):
+            self._collect(np.roll(slots, -offset(len(slots))).tolist(), wanted, outcome)
         return outcome
-    wanted = min(max(int(len(slots) * CANDIDATE_SHARE), LEAST_CANDIDATES), len(slots))
-    found: list[Victims] = []
-    fits = _checker(pod, columns, filters)
-    for slot in np.roll(slots, -offset(len(slots))):
-        victims = _victims_on(int(slot), pod, columns, fits, budgets)
-        if isinstance(victims, str):
-            outcome.reasons[victims] = outcome.reasons.get(victims, 0) + 1
-            continue
-        found.append(victims)
-        if len(found) >= wanted and any(not one.violations for one in found):
-            break
-    outcome.victims = _best(found)
-    return outcome
 
-
-def is_waiting_for_victims(pod: PodInfo, columns: Columns) -> bool:
-    """Whether less important pods are still leaving the node that was cleared for ``pod``."""
-    index = columns.slot_of.get(pod.nominated_node)
-    slot = None if index is None else columns.slots[index]
-    return slot is not None and any(one.is_leaving and one.priority < pod.priority for one in slot.pods.values())
-
-
-def _best(found: Sequence[Victims]) -> Victims | None:
-    if not found:
-        return None
-    lowest = min(one.rank for one in found)
-    # of equals the one whose most important pods have worked for the shortest time
-    return max((one for one in found if one.rank == lowest), key=lambda one: one.earliest_start)
-
-
-Check = Callable[[int], str]
-"""Tells why the pod does not fit a slot now; ``""`` if it does."""
-
-
-def _checker(pod: PodInfo, columns: Columns, filters: Sequence[FilterPlugin]) -> Check:
-    """Return the quickest way to ask whether the pod fits one node, with the pods there as they are counted just now."""
-    about = columns.census.terms_about(pod, columns.namespaces.labels_of(pod.namespace))
-    needs_all = (
-        any(one.is_hard for one in pod.spread)
-        or bool(pod.near or pod.away)
-        or any(kind.is_required and not kind.is_near for kind, _, _ in about)
-    )
-    known = LOCAL | STATIC | {"PodTopologySpread", "InterPodAffinity"}
-    if needs_all or any(plugin.name not in known for plugin in filters):
-        return lambda slot: _why_all(slot, pod, columns, filters)
-    return lambda slot: _why_local(slot, pod, columns)
-
-
-def _why_all(slot: int, pod: PodInfo, columns: Columns, filters: Sequence[FilterPlugin]) -> str:
-    begin(pod, columns, filters)
-    only = _only(columns, slot)
-    found = run_filters(pod, columns, filters)
-    if found.feasible[slot]:
-        return ""
-    for plugin in filters:
-        for rejection in plugin.filter(pod, columns):
-            if (rejection.nodes & only).any():
-                return rejection.reason
-    return "node(s) didn't fit"
-
-
-def _only(columns: Columns, slot: int) -> Mask:
-    return columns.where([slot])
-
-
-def _why_local(slot: int, pod: PodInfo, columns: Columns) -> str:
-    if columns.column(columns.requested, PODS)[slot] + 1 > columns.column(columns.allocatable, PODS)[slot]:
-        return "Too many pods"
-    for resource, needed in pod.requests.items():
-        used = columns.column(columns.requested, resource)[slot]
-        if needed and used + needed > columns.column(columns.allocatable, resource)[slot]:
-            return f"Insufficient {resource}"
-    node = columns.slots[slot]
-    assert node is not None, "candidates are live"
-    if any(wanted.conflicts(port) for wanted in pod.host_ports for port in node.ports):
-        return "node(s) didn't have free ports for the requested pod ports"
-    return ""
-
-
-def _victims_on(slot: int, pod: PodInfo, columns: Columns, fits: Check, budgets: Sequence[Budget]) -> Victims | str:
-    """Remove every less important pod, then let back in, the most important first, whoever leaves room for ``pod``."""
-    node = columns.slots[slot]
-    assert node is not None, "candidates are live"
-    lower = sorted((one for one in node.pods.values() if one.priority < pod.priority), key=_importance)
-    if not lower:
-        return "No preemption victims found for incoming pod"
-    gone: dict[str, PodInfo] = {}
-    try:
-        for one in lower:
-            columns.remove_pod(one.uid)
-            gone[one.uid] = one
-        if why := fits(slot):
-            return why
-        violating, others = _by_budget(lower, budgets)
-        violations = 0
-        victims: list[PodInfo] = []
-        for one in (*violating, *others):
-            columns.add_pod(one, node.name)
-            if fits(slot):
-                columns.remove_pod(one.uid)
-                victims.append(one)
-                violations += one in violating
+    def _collect(self, slots: Iterable[int], wanted: int, outcome: Outcome) -> None:
+        pod, columns, budgets = self._pod, self._columns, list(self._budgets)
+        dependent = pod_dependent(pod, columns, self._filters)
+        needs = dependent[0].needs(pod) if len(dependent) == 1 and isinstance(dependent[0], NodeResourcesFit) else None
+        for slot in slots:
+            node = columns.node(slot)
+            rivals = [one for one in rivals_of(pod, node.name, self._nominated) if columns.pod(one.uid) is None]
+            lower = sorted((one for one in node.pods.values() if one.priority < pod.priority), key=importance)
+            protected = _protected(lower, budgets)
+            if protected:
+                lower.sort(key=lambda one: one.uid not in protected)
+            if needs and not any(one.away for one in rivals):
+                victims, reasons = self._by_resources(slot, lower, rivals, needs)
             else:
-                del gone[one.uid]
-    finally:
-        for one in gone.values():
-            columns.add_pod(one, node.name)
-    return Victims(node.name, tuple(sorted(victims, key=_importance)), violations)
+                victims, reasons = self._by_filters(slot, lower, rivals)
+            if not victims:
+                outcome.reasons.update(reasons or ["Preemption is not helpful for scheduling"])
+                continue
+            violations = sum(one.uid in protected for one in victims)
+            outcome.candidates.append(Victims(node.name, tuple(sorted(victims, key=importance)), violations))
+            if len(outcome.candidates) >= wanted and any(not one.violations for one in outcome.candidates):
+                return
+
+    def _by_filters(
+        self, slot: int, lower: Sequence[PodInfo], rivals: Sequence[PodInfo]
+    ) -> tuple[list[PodInfo], list[str]]:
+        """Remove the less important pods, then let back in, in order, whoever leaves room. Return the others, or why none help."""
+        columns, node = self._columns, self._columns.node(slot).name
+        victims = []
+        with columns.trying([(one, node) for one in rivals], lower):
+            if reasons := objection(self._pod, columns, self._filters, slot)[1]:
+                return [], reasons
+            for one in lower:
+                columns.add_pod(one, node)
+                if objection(self._pod, columns, self._filters, slot)[1]:
+                    columns.remove_pod(one.uid)
+                    victims.append(one)
+        return victims, []
+
+    def _by_resources(
+        self, slot: int, lower: Sequence[PodInfo], rivals: Sequence[PodInfo], needs: Mapping[str, int]
+    ) -> tuple[list[PodInfo], list[str]]:
+        """The same by plain sums, where nothing but resources can stand in the way."""
+        columns = self._columns
+        spare = [
+            columns.column(columns.allocatable, name).item(slot)
+            - columns.column(columns.requested, name).item(slot)
+            - needed
+            for name, needed in needs.items()
+        ]
+        uses = [[1 if name == PODS else one.requests.get(name, 0) for name in needs] for one in (*lower, *rivals)]
+        for number, use in enumerate(uses):
+            spare = list(map(operator.add if number < len(lower) else operator.sub, spare, use))
+        if min(spare) < 0:
+            return [], [shortage(name) for name, left in zip(needs, spare, strict=True) if left < 0]
+        victims = []
+        for one, use in zip(lower, uses, strict=False):
+            after = list(map(operator.sub, spare, use))
+            if min(after) < 0:
+                victims.append(one)
+            else:
+                spare = after
+        return victims, []
 
 
-def _importance(pod: PodInfo) -> tuple[int, str]:
-    return -pod.priority, pod.started
+def importance(pod: PodInfo) -> tuple[int, str]:
+    """Sorts the most important pod first."""
+    return -pod.priority, pod.started or NOT_STARTED
 
 
-def _by_budget(pods: Iterable[PodInfo], budgets: Sequence[Budget]) -> tuple[list[PodInfo], list[PodInfo]]:
-    """Part those that no budget allows to go from the others."""
-    left: Mapping[int, int] = {number: budget.allowed for number, budget in enumerate(budgets)}
-    remaining = dict(left)
-    violating: list[PodInfo] = []
-    others: list[PodInfo] = []
-    for pod in pods:
-        breaks = False
-        for number, budget in enumerate(budgets):
-            if budget.covers(pod):
-                remaining[number] -= 1
-                breaks = breaks or remaining[number] < 0
-        (violating if breaks else others).append(pod)
-    return violating, others
+def _protected(pods: Sequence[PodInfo], budgets: Sequence[Budget]) -> set[str]:
+    """The UIDs of those that some budget does not allow to go after the pods before them."""
+    return {pod.uid for budget in budgets for pod in list(filter(budget.covers, pods))[max(budget.allowed, 0) :]}

@@ -7,20 +7,36 @@ happened. Events that arrive while a pod is being scheduled are replayed when it
 
 import heapq
 import itertools
-from collections.abc import Mapping
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Collection, Hashable, Mapping
 from dataclasses import dataclass, field
+from typing import Any, NamedTuple
 
 from sextant.scheduler.framework import Event
+from sextant.scheduler.plugins import BUILT_IN
 from sextant.scheduler.podinfo import PodInfo
 
 INITIAL_BACKOFF_SECONDS = 1.0
 MAX_BACKOFF_SECONDS = 10.0
 LEFTOVER_SECONDS = 300.0
 
-Hints = Mapping[str, frozenset[str]]
-"""Which events may help the pods that a plug-in, named by the key, refused."""
-ANY_EVENT = frozenset(Event)
+EventsByPlugin = Mapping[str, frozenset[str]]
+Hint = Callable[[str, PodInfo], bool]
+"""Whether an event is worth another attempt for a pod, says the plug-in of this name."""
+
+HELPFUL_EVENTS: dict[str, frozenset[str]] = {plugin.name: plugin.events for plugin in BUILT_IN}
+ANY_EVENT: frozenset[str] = frozenset(Event)
 ALWAYS = frozenset({Event.POD_CHANGED, Event.BINDING_FAILED})
+
+
+class BackoffPolicy(NamedTuple):
+    initial: float = INITIAL_BACKOFF_SECONDS
+    maximum: float = MAX_BACKOFF_SECONDS
+    free_attempts: int = 0
+    """After as many refusals or fewer, a helpful event brings a pod back without a pause."""
+
+
+DEFAULT_BACKOFF = BackoffPolicy()
 
 
 @dataclass(slots=True)
@@ -32,120 +48,227 @@ class QueuedPod:
     rejected_by: frozenset[str] = frozenset()
     missed: set[str] = field(default_factory=set)
 
-    def backoff_end(self) -> float:
-        pause = min(INITIAL_BACKOFF_SECONDS * 2.0 ** max(self.attempts - 1, 0), MAX_BACKOFF_SECONDS)
-        return self.failed_at + pause
+    def backoff_end(self, policy: BackoffPolicy = DEFAULT_BACKOFF) -> float:
+        doublings = min(max(self.attempts - 1, 0), 62)
+        return self.failed_at + min(policy.initial * 2.0**doublings, policy.maximum)
 
-    def is_helped_by(self, event: str, hints: Hints) -> bool:
+    def is_helped_by(self, event: str, events: EventsByPlugin = HELPFUL_EVENTS, hint: Hint | None = None) -> bool:
         """Only the plug-ins that rejected the pod are asked; an unknown plug-in may be helped by anything."""
         if not self.rejected_by or event in ALWAYS:
             return True
-        return any(event in hints.get(plugin, ANY_EVENT) for plugin in self.rejected_by)
+        return any(
+            event in events.get(plugin, ANY_EVENT) and (hint is None or hint(plugin, self.pod))
+            for plugin in self.rejected_by
+        )
+
+    @property
+    def likeness(self) -> Hashable:
+        """Pods that share it get the same hints."""
+        return self.pod.template or self.pod.uid, self.pod.claims
+
+
+class _Heap:
+    """Pods in the order of their keys; entries of discarded pods are skipped when they come up."""
+
+    def __init__(self) -> None:
+        self._order = itertools.count()
+        self._entries: list[tuple[tuple[float, ...], int, QueuedPod]] = []
+        self._tickets: dict[str, int] = {}
+
+    def __len__(self) -> int:
+        return len(self._tickets)
+
+    def push(self, queued: QueuedPod, *key: float) -> None:
+        ticket = self._tickets[queued.pod.uid] = next(self._order)
+        heapq.heappush(self._entries, (key, ticket, queued))
+
+    def discard(self, uid: str) -> None:
+        self._tickets.pop(uid, None)
+
+    def first(self) -> QueuedPod | None:
+        while self._entries:
+            _, ticket, queued = self._entries[0]
+            if self._tickets.get(queued.pod.uid) == ticket:
+                return queued
+            heapq.heappop(self._entries)
+        return None
 
 
 class SchedulingQueue:
-    """Every pod is in exactly one place: active, backing off, unschedulable, or in flight."""
+    """Every pod is in exactly one place: active, backing off, unschedulable, in flight, or being bound.
 
-    def __init__(self, hints: Hints) -> None:
-        self._hints = hints
-        self._order = itertools.count()
-        self._active: list[tuple[int, float, int, QueuedPod]] = []
-        self._backoff: list[tuple[float, int, QueuedPod]] = []
-        self._unschedulable: dict[str, QueuedPod] = {}
+    ``entered(queue, cause)`` is told of every move into one of the first three.
+    """
+
+    def __init__(
+        self,
+        events: EventsByPlugin = HELPFUL_EVENTS,
+        backoff: BackoffPolicy = DEFAULT_BACKOFF,
+        entered: Callable[[str, str], None] = lambda _queue, _cause: None,
+    ) -> None:
+        self._events, self._policy, self._entered = events, backoff, entered
+        self._active, self._backoff = _Heap(), _Heap()
+        self._unschedulable: OrderedDict[str, QueuedPod] = OrderedDict()
+        self._refused: dict[frozenset[str], dict[Hashable, dict[str, QueuedPod]]] = {}
+        """The unschedulable pods by who rejected them, by likeness and by UID."""
         self._in_flight: dict[str, QueuedPod] = {}
         self._known: dict[str, QueuedPod] = {}
+        self._groups: dict[str, dict[str, QueuedPod]] = {}
+        self.refusals: Counter[tuple[str, str]] = Counter()
+        """Unschedulable pods by plug-in and profile."""
 
     def __len__(self) -> int:
         return len(self._known)
 
+    def __contains__(self, uid: str) -> bool:
+        return uid in self._known
+
     @property
     def in_flight_count(self) -> int:
         return len(self._in_flight)
+
+    def sizes(self) -> dict[str, int]:
+        return {"active": len(self._active), "backoff": len(self._backoff), "unschedulable": len(self._unschedulable)}
+
+    def members(self, group: str) -> Collection[QueuedPod]:
+        """The pods of a PodGroup that have no node yet."""
+        return self._groups.get(group, {}).values()
 
     def add(self, pod: PodInfo, now: float) -> None:
         """A new pod, or a new state of a known one."""
         known = self._known.get(pod.uid)
         if known is None:
             self._known[pod.uid] = queued = QueuedPod(pod, now)
-            self._activate(queued)
-            return
-        changed, known.pod = known.pod != pod, pod
-        if pod.uid in self._in_flight:
+            self._join_group(queued)
+            self._activate(queued, "UnschedulablePodAdd")
+        elif known.pod != pod:
+            if pod.uid in self._unschedulable:
+                self._activate(known, Event.POD_CHANGED)
+            known.pod = pod
             known.missed.add(Event.POD_CHANGED)
-        elif changed and self._unschedulable.pop(pod.uid, None) is not None:
-            self._activate(known)
 
     def remove(self, uid: str) -> None:
-        """The pod is bound or gone; heaps drop it lazily."""
-        self._known.pop(uid, None)
-        self._unschedulable.pop(uid, None)
-        self._in_flight.pop(uid, None)
+        """The pod is bound or gone."""
+        if queued := self._known.pop(uid, None):
+            self.done(queued)
 
     def pop(self, now: float) -> QueuedPod | None:
         """The next pod to schedule, or None when nothing is due."""
         self.flush(now)
-        while self._active:
-            queued = heapq.heappop(self._active)[3]
-            if self._is_current(queued):
-                queued.attempts += 1
-                queued.missed.clear()
-                self._in_flight[queued.pod.uid] = queued
-                return queued
-        return None
+        if queued := self._active.first():
+            self.take(queued)
+        return queued
+
+    def take(self, queued: QueuedPod) -> None:
+        """Start an attempt for a pod, wherever it waits."""
+        if queued.pod.uid not in self._in_flight:
+            self._leave(queued)
+            queued.attempts += 1
+            queued.missed.clear()
+            self._in_flight[queued.pod.uid] = queued
 
     def done(self, queued: QueuedPod) -> None:
         """The pod was placed; it stays known until it is seen bound, so that a failed binding can bring it back."""
-        self._in_flight.pop(queued.pod.uid, None)
+        self._leave(queued)
+        _discard(self._groups, queued.pod.group, queued.pod.uid)
 
     def failed(self, queued: QueuedPod, rejected_by: frozenset[str], now: float) -> None:
         """The pod was not placed. If something helpful happened meanwhile it backs off, else it waits for an event."""
-        uid = queued.pod.uid
-        self._in_flight.pop(uid, None)
-        if not self._is_current(queued):
+        if not self._returns(queued, rejected_by, now):
             return
-        queued.rejected_by, queued.failed_at = rejected_by, now
-        if any(queued.is_helped_by(event, self._hints) for event in queued.missed):
-            self._back_off(queued)
-        else:
-            self._unschedulable[uid] = queued
+        if any(queued.is_helped_by(event, self._events) for event in queued.missed):
+            self._back_off(queued, "ScheduleAttemptFailure")
+            return
+        self._unschedulable[queued.pod.uid] = queued
+        self._refused.setdefault(rejected_by, {}).setdefault(queued.likeness, {})[queued.pod.uid] = queued
+        self.refusals.update((plugin, queued.pod.scheduler) for plugin in rejected_by)
+        self._entered("unschedulable", "ScheduleAttemptFailure")
 
-    def event(self, name: str, now: float) -> None:
-        """Something changed in the cluster: wake those it may help."""
+    def retry(self, queued: QueuedPod, now: float) -> None:
+        """The attempt ended in an error, whose end no event will announce."""
+        if self._returns(queued, frozenset(), now):
+            self._back_off(queued, "ScheduleAttemptFailure")
+
+    def wake(self, uid: str, cause: str) -> None:
+        """Try one pod again after its back-off."""
+        if queued := self._unschedulable.get(uid):
+            self._back_off(queued, cause)
+        elif queued := self._in_flight.get(uid):
+            queued.missed.add(Event.POD_CHANGED)
+
+    def event(self, name: str, now: float, hint: Hint | None = None) -> None:
+        """Something changed in the cluster: wake those it may help. ``hint`` is asked once for pods that are alike."""
         for queued in self._in_flight.values():
             queued.missed.add(name)
-        for uid, queued in list(self._unschedulable.items()):
-            if queued.is_helped_by(name, self._hints):
-                del self._unschedulable[uid]
-                self._back_off(queued)
+        helped: list[QueuedPod] = []
+        for kinds in self._refused.values():
+            for alike in kinds.values():
+                one = next(iter(alike.values()))
+                if not one.is_helped_by(name, self._events):
+                    break
+                if one.is_helped_by(name, self._events, hint):
+                    helped += alike.values()
+        for queued in helped:
+            self._back_off(queued, name)
         self.flush(now)
 
     def flush(self, now: float) -> None:
         """Move what is due: ended back-offs, and pods that waited five minutes for nothing."""
-        while self._backoff and self._backoff[0][0] <= now:
-            queued = heapq.heappop(self._backoff)[2]
-            if self._is_current(queued):
-                self._activate(queued)
-        # in order of their failure: the first that is not due ends the search
-        while self._unschedulable:
-            uid, queued = next(iter(self._unschedulable.items()))
-            if now - queued.failed_at < LEFTOVER_SECONDS:
-                break
-            del self._unschedulable[uid]
-            self._activate(queued)
+        while (queued := self._backoff.first()) and queued.backoff_end(self._policy) <= now:
+            self._activate(queued, "BackoffComplete")
+        while (queued := self._oldest_refused()) and queued.failed_at + LEFTOVER_SECONDS <= now:
+            self._activate(queued, "UnschedulableTimeout")
 
     def next_due(self) -> float | None:
         """When ``pop`` may have something again without a new event."""
-        if self._active:
-            return 0.0
-        times = [self._backoff[0][0]] if self._backoff else []
-        times += [queued.failed_at + LEFTOVER_SECONDS for queued in itertools.islice(self._unschedulable.values(), 1)]
+        times = [0.0] if self._active else []
+        if queued := self._backoff.first():
+            times.append(queued.backoff_end(self._policy))
+        if queued := self._oldest_refused():
+            times.append(queued.failed_at + LEFTOVER_SECONDS)
         return min(times, default=None)
 
-    def _is_current(self, queued: QueuedPod) -> bool:
-        return self._known.get(queued.pod.uid) is queued
+    def _oldest_refused(self) -> QueuedPod | None:
+        return next(iter(self._unschedulable.values()), None)
 
-    def _activate(self, queued: QueuedPod) -> None:
-        heapq.heappush(self._active, (-queued.pod.priority, queued.added, next(self._order), queued))
+    def _returns(self, queued: QueuedPod, rejected_by: frozenset[str], now: float) -> bool:
+        """Take a pod back from its attempt, unless it was removed meanwhile."""
+        if self._known.get(queued.pod.uid) is not queued:
+            return False
+        self._leave(queued)
+        self._join_group(queued)
+        queued.rejected_by, queued.failed_at = rejected_by, now
+        return True
 
-    def _back_off(self, queued: QueuedPod) -> None:
-        heapq.heappush(self._backoff, (queued.backoff_end(), next(self._order), queued))
+    def _join_group(self, queued: QueuedPod) -> None:
+        if queued.pod.group:
+            self._groups.setdefault(queued.pod.group, {})[queued.pod.uid] = queued
+
+    def _leave(self, queued: QueuedPod) -> None:
+        uid = queued.pod.uid
+        self._active.discard(uid)
+        self._backoff.discard(uid)
+        self._in_flight.pop(uid, None)
+        if self._unschedulable.pop(uid, None):
+            _discard(self._refused[queued.rejected_by], queued.likeness, uid)
+            self.refusals.subtract((plugin, queued.pod.scheduler) for plugin in queued.rejected_by)
+
+    def _activate(self, queued: QueuedPod, cause: str) -> None:
+        self._leave(queued)
+        self._active.push(queued, -queued.pod.priority, max(queued.added, queued.failed_at))
+        self._entered("active", cause)
+
+    def _back_off(self, queued: QueuedPod, cause: str) -> None:
+        if queued.rejected_by and queued.attempts <= self._policy.free_attempts:
+            self._activate(queued, cause)
+            return
+        self._leave(queued)
+        self._backoff.push(queued, queued.backoff_end(self._policy))
+        self._entered("backoff", cause)
+
+
+def _discard(table: dict[Any, dict[str, QueuedPod]], key: Hashable, uid: str) -> None:
+    if key in table:
+        table[key].pop(uid, None)
+        if not table[key]:
+            del table[key]

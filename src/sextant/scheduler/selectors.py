@@ -4,10 +4,13 @@ Upstream: k8s.io/component-helpers/scheduling/corev1 and pkg/scheduler/framework
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from sextant.apimachinery.labels import NOTHING, Requirement, Selector, SelectorError, selector_from_label_selector
+from sextant.foundation.jsonio import JSONMapping
 
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 _OPERATORS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!", "Gt": "gt", "Lt": "lt"}
 
 Taint = tuple[str, str, str]
@@ -28,45 +31,43 @@ class NodeTerm(NamedTuple):
         return all(one.matches(labels) for one in self.labels) and all(one.matches(named) for one in self.fields)
 
 
-def node_term(term: Mapping[str, Any]) -> NodeTerm:
+def node_term(term: JSONMapping) -> NodeTerm:
     labels = tuple(_requirement(one) for one in term.get("matchExpressions") or ())
     return NodeTerm(labels, tuple(_requirement(one) for one in term.get("matchFields") or ()))
 
 
-def node_terms(selector: Mapping[str, Any] | None) -> tuple[NodeTerm, ...] | None:
+def node_terms(selector: JSONMapping | None) -> tuple[NodeTerm, ...] | None:
     """Return the terms of a node selector, of which one must match; None for no selector."""
     return None if selector is None else tuple(map(node_term, selector.get("nodeSelectorTerms") or ()))
 
 
-def _requirement(expression: Mapping[str, Any]) -> Requirement:
+def matches_term(term: JSONMapping, labels: Mapping[str, str], node_name: str) -> bool:
+    """All requirements of a term hold; an empty term matches nothing."""
+    return node_term(term).matches(labels, node_name)
+
+
+def matches_expression(expression: JSONMapping, values: Mapping[str, str]) -> bool:
+    """One requirement of a node selector term against labels (or fields)."""
+    return _requirement(expression).matches(values)
+
+
+def _requirement(expression: JSONMapping) -> Requirement:
+    if expression["operator"] not in _OPERATORS:
+        return Requirement(expression["key"], "in", ())
     values = tuple(sorted(expression.get("values") or ()))
     return Requirement(expression["key"], _OPERATORS[expression["operator"]], values)
 
 
 # ------------------------------------------------------------------------------------------------------------------ taints
-class Toleration(NamedTuple):
-    """Which taints do not keep a pod away."""
-
-    key: str
-    operator: str
-    value: str
-    effect: str
-
-    def covers(self, taint: Taint) -> bool:
-        key, value, effect = taint
-        if (self.effect and self.effect != effect) or (self.key and self.key != key):
-            return False
-        return self.operator == "Exists" or (bool(self.key) and self.value == value)
-
-
-def toleration(document: Mapping[str, Any]) -> Toleration:
-    get = document.get
-    return Toleration(get("key") or "", get("operator") or "Equal", get("value") or "", get("effect") or "")
-
-
-def tolerates(tolerations: Sequence[Toleration], taint: Taint) -> bool:
+def tolerates(tolerations: Sequence[JSONMapping], taint: Taint) -> bool:
     """Whether any toleration covers ``taint``."""
-    return any(one.covers(taint) for one in tolerations)
+    key, value, effect = taint
+    return any(
+        (one.get("effect") or effect) == effect
+        and (one.get("key") or key) == key
+        and (one.get("operator") == "Exists" or (bool(one.get("key")) and (one.get("value") or "") == value))
+        for one in tolerations
+    )
 
 
 # -------------------------------------------------------------------------------------------------------------- other pods
@@ -90,24 +91,24 @@ class AffinityTerm(NamedTuple):
     weight: int = 0
 
 
-def affinity_terms(terms: Iterable[Mapping[str, Any]] | None, namespace: str) -> tuple[AffinityTerm, ...]:
+def affinity_terms(terms: Iterable[JSONMapping] | None, namespace: str) -> tuple[AffinityTerm, ...]:
     return tuple(_affinity_term(term, namespace) for term in terms or ())
 
 
-def weighted_terms(terms: Iterable[Mapping[str, Any]] | None, namespace: str) -> tuple[AffinityTerm, ...]:
+def weighted_terms(terms: Iterable[JSONMapping] | None, namespace: str) -> tuple[AffinityTerm, ...]:
     return tuple(
         _affinity_term(one["podAffinityTerm"], namespace)._replace(weight=int(one["weight"])) for one in terms or ()
     )
 
 
-def _affinity_term(term: Mapping[str, Any], namespace: str) -> AffinityTerm:
+def _affinity_term(term: JSONMapping, namespace: str) -> AffinityTerm:
     named, by_labels = term.get("namespaces") or (), term.get("namespaceSelector")
     namespaces = frozenset(named) if named or by_labels is not None else frozenset({namespace})
     pods = PodTerm(namespaces, label_selector(by_labels), label_selector(term.get("labelSelector")))
     return AffinityTerm(term["topologyKey"], pods)
 
 
-def label_selector(document: Mapping[str, Any] | None) -> Selector:
+def label_selector(document: JSONMapping | None) -> Selector:
     """Return a selector of a stored object; one that cannot be read matches nothing."""
     try:
         return selector_from_label_selector(None if document is None else dict(document))
@@ -127,7 +128,7 @@ class SpreadConstraint(NamedTuple):
     honors_taints: bool = False
 
 
-def spread_constraint(document: Mapping[str, Any], labels: Mapping[str, str]) -> SpreadConstraint:
+def spread_constraint(document: JSONMapping, labels: Mapping[str, str]) -> SpreadConstraint:
     """Read a constraint of a pod with ``labels``; ``matchLabelKeys`` narrow it to pods with the same values."""
     selector = label_selector(document.get("labelSelector"))
     same = [Requirement(key, "=", (labels[key],)) for key in document.get("matchLabelKeys") or () if key in labels]

@@ -32,6 +32,7 @@ from sextant.foundation.lifecycle import running
 from sextant.foundation.registry import Factory, Registry
 from sextant.node.agent import NodeAgent, NodeConfig
 from sextant.node.net.network import NodeNetworkConfig
+from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.scheduler.server import Scheduler
 from sextant.store.local import local_engine
 from sextant.testing.fake_cri import FakeRuntime
@@ -53,6 +54,7 @@ class ClusterOptions:
     fake_node: bool = False
     listen: bool = False
     node_name: str = "node-1"
+    scheduler_config: SchedulerConfig | None = field(default=None, kw_only=True)
     admission_rules: Sequence[Factory[Any, AdmissionRule]] = field(default=(), kw_only=True)
     """Rules to run besides the installed ones."""
     admission_settings: Mapping[str, JSONObject] = field(default_factory=dict, kw_only=True)
@@ -129,7 +131,7 @@ class Cluster:
             )
             workers["controllers"] = manager_on(self._server, config)
         if self.options.scheduler:
-            workers["scheduler"] = Scheduler(self.client("system:kube-scheduler", ()))
+            workers["scheduler"] = Scheduler(self.client("system:kube-scheduler", ()), self.options.scheduler_config)
         if self.options.fake_node:
             workers |= self._fake_node()
         return workers

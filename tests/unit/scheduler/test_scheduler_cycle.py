@@ -14,8 +14,7 @@ from sextant.scheduler.cycle import Decision, schedule
 from sextant.scheduler.plugins import default_filters, default_scores
 from sextant.scheduler.plugins.balanced_allocation import BalancedAllocation
 from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit
-from sextant.scheduler.podinfo import NO_RULES, PodInfo, VolumeNeeds, pod_requests
-from sextant.scheduler.selectors import node_terms
+from sextant.scheduler.podinfo import PodInfo, pod_requests
 
 
 def node(name: str, cpu: str = "4", memory: str = "8Gi", pods: str = "110", **spec: Any) -> dict[str, Any]:
@@ -75,7 +74,7 @@ def test_a_pod_goes_where_its_volumes_are() -> None:
     everywhere, at_b = (
         {"nodeSelectorTerms": [{"matchExpressions": one}]} for one in ([here[0] | {"operator": "Exists"}], here)
     )
-    wanted = replace(pod(), volumes=VolumeNeeds(reachable=(node_terms(everywhere), node_terms(at_b))))
+    wanted = replace(pod(), volume_selectors=(everywhere, at_b))
     assert decide(wanted, columns).node == "b"
     columns.remove_node("b")
     assert decide(wanted, columns).message == (
@@ -218,7 +217,7 @@ def test_least_allocated_equals_integer_arithmetic(allocatable: int, used: int, 
     columns = Columns()
     columns.set_node({"metadata": {"name": "n"}, "status": {"allocatable": {"memory": str(allocatable), "pods": "10"}}})
     columns.column(columns.nonzero, "memory")[0] = used
-    info = PodInfo("d", "p", "p", 0, {}, {"memory": wanted}, {}, NO_RULES, (), ())
+    info = PodInfo("d", "p", "p", 0, {}, {"memory": wanted}, {}, {}, (), ())
     expected = 0 if used + wanted > allocatable else (allocatable - used - wanted) * 100 // allocatable
     assert NodeResourcesFit().score(info, columns, columns.live)[0] == expected
 
@@ -228,7 +227,7 @@ def test_balanced_allocation_equals_the_plain_formula(cpu: int, memory: int, wan
     columns = Columns()
     allocatable = {"cpu": f"{cpu}m", "memory": str(memory), "pods": "10"}
     columns.set_node({"metadata": {"name": "n"}, "status": {"allocatable": allocatable}})
-    info = PodInfo("d", "p", "p", 0, {"cpu": want_cpu, "memory": want_memory}, {}, {}, NO_RULES, (), ())
+    info = PodInfo("d", "p", "p", 0, {"cpu": want_cpu, "memory": want_memory}, {}, {}, {}, (), ())
     fractions = min(want_cpu / cpu, 1), min(want_memory / memory, 1)
     evenness = int((1 - abs(fractions[0] - fractions[1]) / 2) * 100)
     expected = 50 + int((50 + evenness - 100) / 2)

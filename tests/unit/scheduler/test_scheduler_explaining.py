@@ -1,9 +1,9 @@
-"""Reasons per node, and answers to "what if"."""
+"""Reasons per node."""
 
 from typing import Any
 
 from sextant.scheduler.columns import Columns
-from sextant.scheduler.explaining import drain, judge
+from sextant.scheduler.explain.verdicts import judge
 from sextant.scheduler.plugins import default_filters, default_scores
 from sextant.scheduler.podinfo import PodInfo
 
@@ -32,15 +32,3 @@ def test_each_node_says_what_speaks_for_it_and_against_it() -> None:
     assert [one.node for one in verdicts] == ["c", "b", "a"]
     assert verdicts[0].total > verdicts[1].total > 0
     assert (verdicts[2].refused_by, verdicts[2].reason) == ("NodeResourcesFit", "Insufficient cpu")
-
-
-def test_draining_says_where_pods_go_and_changes_nothing() -> None:
-    columns = columns_of("a", "b")
-    columns.add_pod(pod("one", "2"), "a")
-    columns.add_pod(pod("two", "3"), "a")
-    columns.add_pod(pod("agent", "1", owner="DaemonSet"), "a")
-    moves = drain(["a"], columns, default_filters(), default_scores())
-    assert {(one.pod.name, one.source, one.target) for one in moves} == {("one", "a", "b"), ("two", "a", "")}
-    assert next(one.reason for one in moves if not one.target).startswith("0/1 nodes are available: 1 Insufficient cpu")
-    assert columns.pod("one") is not None
-    assert columns.node_count == 2

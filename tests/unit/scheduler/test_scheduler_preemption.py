@@ -4,10 +4,11 @@ from typing import Any
 
 from sextant.apimachinery.labels import selector_from_set
 from sextant.scheduler.columns import Columns
-from sextant.scheduler.cycle import schedule
+from sextant.scheduler.config.arguments import DefaultPreemptionArgs
+from sextant.scheduler.cycle import availability, schedule
 from sextant.scheduler.plugins import default_filters, default_scores
 from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.preemption import Budget, Outcome, preempt
+from sextant.scheduler.preemption import Budget, Outcome, Search
 
 
 def node(name: str, cpu: str = "4", **labels: str) -> dict[str, Any]:
@@ -42,7 +43,7 @@ def displace(wanted: PodInfo, columns: Columns, *budgets: Budget) -> Outcome:
     decision = schedule(wanted, columns, filters, default_scores(), lambda _count: 0)
     assert decision.node is None
     before = {name: column.copy() for name, column in columns.requested.items()}
-    outcome = preempt(wanted, columns, filters, decision, budgets, lambda _count: 0)
+    outcome = Search(wanted, columns, filters, budgets).run(decision, lambda _count: 0, DefaultPreemptionArgs())
     assert all((columns.requested[name] == column).all() for name, column in before.items())
     return outcome
 
@@ -59,14 +60,16 @@ def test_only_as_many_leave_as_must_and_the_least_important() -> None:
 
 def test_equals_are_left_alone() -> None:
     outcome = displace(pod("new", 5), cluster([node("a")], {"a": [pod("x", 5), pod("y", 7)]}))
-    assert outcome.message == ("preemption: 0/1 nodes are available: 1 No preemption victims found for incoming pod.")
+    assert availability(outcome.node_count, outcome.reasons) == (
+        "0/1 nodes are available: 1 No preemption victims found for incoming pod."
+    )
 
 
 def test_nodes_that_the_pod_may_not_use_are_not_cleared() -> None:
     columns = cluster([node("a"), node("b", disk="ssd")], {"a": [pod("x", 0, "4")], "b": [pod("y", 9, "4")]})
     outcome = displace(pod("new", 5, nodeSelector={"disk": "ssd"}), columns)
-    assert outcome.message == (
-        "preemption: 0/2 nodes are available: 1 No preemption victims found for incoming pod, "
+    assert availability(outcome.node_count, outcome.reasons) == (
+        "0/2 nodes are available: 1 No preemption victims found for incoming pod, "
         "1 Preemption is not helpful for scheduling."
     )
 
@@ -104,6 +107,6 @@ def test_whoever_is_disliked_leaves_though_there_is_room() -> None:
 def test_room_that_was_cleared_is_kept_for_whom_it_was_cleared() -> None:
     columns = cluster([node("a")], {})
     waiting, filters, scores = pod("vip", 5, "3"), default_filters(), default_scores()
-    small = schedule(pod("small", 0, "1"), columns, filters, scores, lambda _count: 0, [(waiting, "a")])
-    large = schedule(pod("large", 0, "2"), columns, filters, scores, lambda _count: 0, [(waiting, "a")])
+    small = schedule(pod("small", 0, "1"), columns, filters, scores, lambda _count: 0, {"a": {waiting.uid: waiting}})
+    large = schedule(pod("large", 0, "2"), columns, filters, scores, lambda _count: 0, {"a": {waiting.uid: waiting}})
     assert (small.node, large.node) == ("a", None)

@@ -1,51 +1,17 @@
 """The scheduler on a real API server, with nodes that are only documents."""
 
-import asyncio
-from collections.abc import Callable
+from functools import partial
 from typing import Any
 
-from sextant.client.resources import CORE_EVENTS, NODES, PERSISTENTVOLUMECLAIMS, PODS, PRIORITYCLASSES, STORAGECLASSES
-from sextant.client.rest import DeleteOptions, RestClient
-from sextant.foundation.clock import SystemClock
-from sextant.testing.cluster import Cluster, ClusterOptions
+import pytest
+from tests.unit.scheduler.clusters import OPTIONS, add_node, bound, pod, refusal, scheduling, told, until
 
-OPTIONS = ClusterOptions(controllers=("serviceaccount-controller",))
-
-
-async def add_node(client: RestClient, name: str, cpu: str = "4", **labels: str) -> None:
-    labels = {"kubernetes.io/hostname": name, **labels}
-    amounts = {"cpu": cpu, "memory": "8Gi", "pods": "110"}
-    node = {"metadata": {"name": name, "labels": labels}, "status": {"allocatable": amounts, "capacity": amounts}}
-    created = await client.create(NODES, node)
-    created["status"] = node["status"]
-    created = await client.update_status(NODES, created)
-    # what the node life cycle does when a kubelet says that it is ready
-    created["spec"]["taints"] = []
-    await client.update(NODES, created)
-
-
-def pod(name: str, cpu: str = "1", labels: dict[str, str] | None = None, **spec: Any) -> dict[str, Any]:
-    container = {"name": "c", "image": "i", "resources": {"requests": {"cpu": cpu}}}
-    meta = {"name": name, "namespace": "default", "labels": labels or {}}
-    return {"metadata": meta, "spec": {"containers": [container], "automountServiceAccountToken": False, **spec}}
-
-
-async def until(client: RestClient, holds: Callable[[dict[str, dict[str, Any]]], bool]) -> dict[str, dict[str, Any]]:
-    """Wait until the pods, by name, are as wanted; those that shall go are ended as a kubelet would."""
-    async with asyncio.timeout(20):
-        while True:
-            pods = {one["metadata"]["name"]: one for one in (await client.list(PODS, "default"))["items"]}
-            for name, one in pods.items():
-                if "deletionTimestamp" in one["metadata"]:
-                    await client.delete(PODS, name, "default", options=DeleteOptions(grace_seconds=0))
-            if holds(pods):
-                return pods
-            await SystemClock().sleep(0.05)
-
-
-def told(pod: dict[str, Any]) -> str:
-    conditions = (pod.get("status") or {}).get("conditions") or ()
-    return next((one.get("message", "") for one in conditions if one["type"] == "PodScheduled"), "")
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import PODGROUPS, PODS
+from sextant.client.rest import DeleteOptions
+from sextant.foundation.instruments import PROCESS
+from sextant.foundation.jsonio import JSONObject
+from sextant.testing.cluster import Cluster
 
 
 async def test_replicas_that_dislike_each_other_get_a_node_each() -> None:
@@ -71,32 +37,83 @@ async def test_replicas_that_dislike_each_other_get_a_node_each() -> None:
 
 
 async def test_a_more_important_pod_takes_the_place_of_another() -> None:
-    async with Cluster(OPTIONS) as cluster:
-        client = cluster.client()
-        await client.create(PRIORITYCLASSES, {"metadata": {"name": "high"}, "value": 1000})
-        await add_node(client, "a", cpu="2")
-        await client.create(PODS, pod("low", "2"))
-        await until(client, lambda found: "nodeName" in found["low"]["spec"])
-        await client.create(PODS, pod("vip", "2", priorityClassName="high"))
-        pods = await until(client, lambda found: "nodeName" in found["vip"]["spec"])
-        assert set(pods) == {"vip"}
-        events = {one["reason"] for one in (await client.list(CORE_EVENTS, "default"))["items"]}
-        assert "Preempted" in events
+    async with scheduling("a") as client:
+        await client.create(PODS, pod("low", "4", terminationGracePeriodSeconds=30))
+        await bound(client, "low")
+        await client.create(PODS, pod("vip", "4", priorityClassName="high"))
+        pods = await until(client, lambda found: "deletionTimestamp" in found["low"]["metadata"] and told(found["vip"]))
+        assert pods["vip"]["status"]["nominatedNodeName"] == "a"
+        assert "PreemptionByScheduler" in {one.get("reason") for one in pods["low"]["status"]["conditions"]}
+        await client.delete(PODS, "low", "default", options=DeleteOptions(grace_seconds=0))
+        assert await bound(client, "vip") == ["a"]
+    lines = PROCESS.lines()
+    assert 'scheduler_cache_size{type="nodes"} 1' in lines
+    assert "scheduler_preemption_victims_count 0" not in lines
 
 
-async def test_a_pod_waits_for_its_claim_and_says_so() -> None:
-    volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
-    async with Cluster(OPTIONS) as cluster:
-        client = cluster.client()
-        await add_node(client, "a")
-        await client.create(PODS, pod("p", volumes=volumes))
-        pods = await until(client, lambda found: told(found["p"]) != "")
-        assert told(pods["p"]).startswith('0/1 nodes are available: persistentvolumeclaim "data" not found.')
-        kind = {"provisioner": "example.com/disk", "volumeBindingMode": "WaitForFirstConsumer"}
-        await client.create(STORAGECLASSES, {"metadata": {"name": "standard"}, **kind})
-        spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-        claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": {**spec, "storageClassName": "standard"}}
-        await client.create(PERSISTENTVOLUMECLAIMS, claim)
-        await until(client, lambda found: "nodeName" in found["p"]["spec"])
-        bound = await client.get(PERSISTENTVOLUMECLAIMS, "data", "default")
-        assert bound["metadata"]["annotations"]["volume.kubernetes.io/selected-node"] == "a"
+async def test_a_gated_pod_waits_until_its_gate_is_removed() -> None:
+    async with scheduling("a") as client:
+        await client.create(PODS, pod("gated", schedulingGates=[{"name": "example.com/hold"}]))
+        await client.create(PODS, pod("later"))
+        pods = await until(client, lambda found: "nodeName" in found["later"]["spec"])
+        assert "nodeName" not in pods["gated"]["spec"]
+        await client.patch(PODS, "gated", {"spec": {"schedulingGates": None}}, "default")
+        assert await bound(client, "gated") == ["a"]
+
+
+def group(count: int, **spec: Any) -> JSONObject:
+    return {
+        "metadata": {"name": "g", "namespace": "default"},
+        "spec": {"schedulingPolicy": {"gang": {"minCount": count}}, **spec},
+    }
+
+
+member = partial(pod, cpu="4", schedulingGroup={"podGroupName": "g"})
+
+
+async def test_a_gang_is_placed_whole_or_not_at_all() -> None:
+    async with scheduling("a") as client:
+        for name in "xy":
+            await client.create(PODS, member(name))
+        await refusal(client, "y", 'waiting for pod group "default/g"')
+        with pytest.raises(StatusError, match="minCount: Invalid value: 0"):
+            await client.create(PODGROUPS, group(0))
+        await client.create(PODGROUPS, group(2))
+        await refusal(client, "x", "minCount is 2 and 1 pod(s) fit")
+        await client.create(PODS, pod("single", "4"))
+        assert await bound(client, "single") == ["a"], "a waiting gang holds no room"
+        for name in "bc":
+            await add_node(client, name)
+        assert sorted(await bound(client, "x", "y")) == ["b", "c"]
+        await until(
+            client,
+            lambda found: [one["reason"] for one in found["g"]["status"]["conditions"]] == ["Scheduled"],
+            PODGROUPS,
+        )
+
+
+async def test_a_gang_preempts_only_if_all_of_it_fits_then() -> None:
+    async with scheduling("a", "b") as client:
+        await client.create(PODS, pod("low", "4", nodeName="a"))
+        await client.create(PODS, pod("equal", "4", nodeName="b", priorityClassName="high"))
+        await client.create(PODGROUPS, group(2))
+        for name in "xy":
+            await client.create(PODS, member(name, priorityClassName="high"))
+        await refusal(client, "y", "0 pod(s) fit")
+        assert await bound(client, "low") == ["a"]
+        await client.delete(PODS, "equal", "default")
+        assert sorted(await bound(client, "x", "y")) == ["a", "b"]
+
+
+async def test_a_gang_stays_in_one_domain_and_leaves_together() -> None:
+    async with scheduling() as client:
+        for name, rack in ("a1", "b2", "c2"):
+            await add_node(client, name, rack=rack)
+        await client.create(
+            PODGROUPS, group(2, schedulingConstraints={"topology": [{"key": "rack"}]}, disruptionMode={"all": {}})
+        )
+        for name in "xy":
+            await client.create(PODS, member(name))
+        assert sorted(await bound(client, "x", "y")) == ["b", "c"]
+        await client.create(PODS, pod("vip", priorityClassName="high", nodeSelector={"rack": "2"}))
+        await until(client, lambda found: set(found) == {"vip"})

@@ -130,6 +130,8 @@ ROLES: dict[str, tuple[str, ...]] = {
         f"{READ} | core | nodes",
         f"delete {READ} | core | pods",
         "create | core | bindings pods/binding",
+        f"{READ} | scheduling.k8s.io | podgroups",
+        "patch update | scheduling.k8s.io | podgroups/status",
         "patch update | core | pods/status",
         f"{READ} | core | replicationcontrollers services",
         f"{READ} | apps extensions | replicasets",

@@ -4,7 +4,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from sextant.api.strategies import batch, cluster, config, fixed, network, policy, rbac, service, trust, workloads
+from sextant.api.strategies import (
+    batch,
+    cluster,
+    config,
+    fixed,
+    network,
+    podgroups,
+    policy,
+    rbac,
+    service,
+    trust,
+    workloads,
+)
 from sextant.api.strategies.pod import PodStrategy
 
 if TYPE_CHECKING:
@@ -17,6 +29,7 @@ STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     **config.STRATEGIES,
     **fixed.STRATEGIES,
     **network.STRATEGIES,
+    **podgroups.STRATEGIES,
     **policy.STRATEGIES,
     **rbac.STRATEGIES,
     **service.STRATEGIES,

@@ -1,10 +1,17 @@
 """``sextant explain`` and ``sextant whatif``: the scheduler's reasons, and its answers to "what if"."""
 
-from typing import Any
+from pathlib import Path
 
 import click
 
 from sextant.cli.options import Connection, ResourceCommand, connection_options
+
+config_option = click.option(
+    "--scheduler-config",
+    "config",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="The KubeSchedulerConfiguration to judge by.  [default: the default profile]",
+)
 
 
 @click.group()
@@ -15,8 +22,9 @@ def explain() -> None:
 @explain.command(cls=ResourceCommand)
 @click.argument("name", metavar="POD")
 @click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="The form of the answer.")
+@config_option
 @connection_options
-def pod(name: str, connection: Connection, output: str) -> int:
+def pod(name: str, connection: Connection, output: str, config: Path | None) -> int:
     """Say for each node what speaks for it and against it, for a pod that waits or that runs.
 
     \b
@@ -27,7 +35,7 @@ def pod(name: str, connection: Connection, output: str) -> int:
     from sextant.cli import session
     from sextant.cli.reasons import explain_pod
 
-    return session.run(connection, lambda opened: explain_pod(opened, name.removeprefix("pod/"), output))
+    return session.run(connection, lambda opened: explain_pod(opened, name.removeprefix("pod/"), output, config))
 
 
 @click.group()
@@ -37,8 +45,9 @@ def whatif() -> None:
 
 @whatif.command("drain", cls=ResourceCommand)
 @click.argument("nodes", nargs=-1, required=True, metavar="NODE...")
+@config_option
 @connection_options
-def drain(nodes: tuple[str, ...], connection: Connection) -> int:
+def drain(nodes: tuple[str, ...], connection: Connection, config: Path | None) -> int:
     """Say where the pods of these nodes would go.
 
     \b
@@ -48,7 +57,7 @@ def drain(nodes: tuple[str, ...], connection: Connection) -> int:
     from sextant.cli import session
     from sextant.cli.reasons import whatif_drain
 
-    return session.run(connection, lambda opened: whatif_drain(opened, nodes))
+    return session.run(connection, lambda opened: whatif_drain(opened, nodes, config))
 
 
 @whatif.command("add-nodes", cls=ResourceCommand)
@@ -56,8 +65,9 @@ def drain(nodes: tuple[str, ...], connection: Connection) -> int:
 @click.option(
     "--like", default="", metavar="NODE", help="The node that the new ones are like.  [default: the first one]"
 )
+@config_option
 @connection_options
-def add_nodes(count: int, connection: Connection, like: str) -> int:
+def add_nodes(count: int, connection: Connection, like: str, config: Path | None) -> int:
     """Say which waiting pods would find a place on N more nodes.
 
     \b
@@ -67,23 +77,24 @@ def add_nodes(count: int, connection: Connection, like: str) -> int:
     from sextant.cli import session
     from sextant.cli.reasons import whatif_add_nodes
 
-    return session.run(connection, lambda opened: whatif_add_nodes(opened, count, like))
+    return session.run(connection, lambda opened: whatif_add_nodes(opened, count, like, config))
 
 
 @whatif.command("apply", cls=ResourceCommand)
-@click.option(
-    "-f", "--filename", "files", multiple=True, required=True, metavar="FILE", help="Manifests; - is standard input."
-)
+@click.argument("paths", nargs=-1, metavar="[FILE]...")
+@click.option("-f", "--filename", "files", multiple=True, metavar="FILE", help="Manifests; - is standard input.")
+@config_option
 @connection_options
-def apply(connection: Connection, files: tuple[str, ...]) -> int:
+def apply(paths: tuple[str, ...], connection: Connection, files: tuple[str, ...], config: Path | None) -> int:
     """Say where the pods of manifests would go: of Pods, and of what makes pods from a template.
 
     \b
     Example:
-      sextant whatif apply -f app.yaml
+      sextant whatif apply app.yaml
     """
     from sextant.cli import session
     from sextant.cli.reasons import whatif_apply
 
-    given: Any = files
-    return session.run(connection, lambda opened: whatif_apply(opened, given))
+    if not paths and not files:
+        raise click.UsageError("name a file, or - for standard input")
+    return session.run(connection, lambda opened: whatif_apply(opened, (*paths, *files), config))

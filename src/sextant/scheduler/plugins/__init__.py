@@ -1,50 +1,58 @@
-"""The built-in plug-ins, one file each, in upstream's order.
+"""The built-in filters and scores, one file each."""
 
-Not there yet, and therefore not enforced: dynamic resources, limits of volumes per node.
-"""
+from collections.abc import Mapping, Sequence
 
-from collections.abc import Iterable, Mapping, Sequence
-
-from sextant.scheduler.framework import FilterPlugin, ScorePlugin, helpful_events
+from sextant.scheduler.config.arguments import (
+    BalancedAllocationArgs,
+    InterPodAffinityArgs,
+    NodeAffinityArgs,
+    NodeResourcesFitArgs,
+    PodTopologySpreadArgs,
+    Section,
+    VolumeBindingArgs,
+)
+from sextant.scheduler.framework import Plugin
 from sextant.scheduler.plugins.balanced_allocation import BalancedAllocation
+from sextant.scheduler.plugins.dynamic_resources import DynamicResources
 from sextant.scheduler.plugins.image_locality import ImageLocality
 from sextant.scheduler.plugins.inter_pod_affinity import InterPodAffinity
 from sextant.scheduler.plugins.node_affinity import NodeAffinity
+from sextant.scheduler.plugins.node_declared_features import NodeDeclaredFeatures
 from sextant.scheduler.plugins.node_name import NodeName
 from sextant.scheduler.plugins.node_ports import NodePorts
 from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from sextant.scheduler.plugins.node_unschedulable import NodeUnschedulable
+from sextant.scheduler.plugins.node_volume_limits import NodeVolumeLimits
 from sextant.scheduler.plugins.taint_toleration import TaintToleration
 from sextant.scheduler.plugins.topology_spread import TopologySpread
 from sextant.scheduler.plugins.volume_binding import VolumeBinding
+from sextant.scheduler.plugins.volume_restrictions import VolumeRestrictions
+from sextant.scheduler.plugins.volume_zone import VolumeZone
+
+BUILT_IN: Mapping[type[Plugin], type[Section] | None] = {
+    NodeName: None,
+    NodeUnschedulable: None,
+    TaintToleration: None,
+    NodeAffinity: NodeAffinityArgs,
+    NodePorts: None,
+    NodeResourcesFit: NodeResourcesFitArgs,
+    VolumeRestrictions: None,
+    NodeVolumeLimits: None,
+    VolumeBinding: VolumeBindingArgs,
+    VolumeZone: None,
+    TopologySpread: PodTopologySpreadArgs,
+    InterPodAffinity: InterPodAffinityArgs,
+    DynamicResources: None,
+    BalancedAllocation: BalancedAllocationArgs,
+    ImageLocality: None,
+    NodeDeclaredFeatures: None,
+}
+"""In upstream's order, with the type of their arguments."""
 
 
-def default_filters() -> Sequence[FilterPlugin]:
-    return (
-        NodeName(),
-        NodeUnschedulable(),
-        TaintToleration(),
-        NodeAffinity(),
-        NodePorts(),
-        NodeResourcesFit(),
-        VolumeBinding(),
-        TopologySpread(),
-        InterPodAffinity(),
-    )
+def default_filters() -> Sequence[Plugin]:
+    return tuple(plugin for kind in BUILT_IN if (plugin := kind()).implements("filter") or plugin.implements("refuse"))
 
 
-def default_scores() -> Sequence[ScorePlugin]:
-    return (
-        TaintToleration(),
-        NodeAffinity(),
-        NodeResourcesFit(),
-        TopologySpread(),
-        InterPodAffinity(),
-        BalancedAllocation(),
-        ImageLocality(),
-    )
-
-
-def hints_of(filters: Iterable[FilterPlugin]) -> Mapping[str, frozenset[str]]:
-    """Return which events may help the pods that each filter refused."""
-    return {plugin.name: helpful_events(plugin) for plugin in filters}
+def default_scores() -> Sequence[Plugin]:
+    return tuple(plugin for kind in BUILT_IN if (plugin := kind()).implements("score"))

@@ -1,42 +1,55 @@
-"""NodeResourcesBalancedAllocation: prefer nodes that the pod makes more even in CPU and memory, not less."""
+"""NodeResourcesBalancedAllocation: prefer nodes that the pod makes more even in the use of their resources, not less."""
 
-from collections.abc import Mapping
+from collections.abc import Sequence
 
 import numpy as np
 
 from sextant.scheduler.columns import Columns, Mask, Numbers
-from sextant.scheduler.framework import MAX_NODE_SCORE
+from sextant.scheduler.config.arguments import BalancedAllocationArgs
+from sextant.scheduler.framework import ALL_SLOTS, MAX_NODE_SCORE, Plugin, Scope, Slots
+from sextant.scheduler.plugins.scoring import is_scored
 from sextant.scheduler.podinfo import PodInfo
 
 RESOURCES = ("cpu", "memory")
 HALF = MAX_NODE_SCORE // 2
 
 
-class BalancedAllocation:
+class BalancedAllocation(Plugin):
     name = "NodeResourcesBalancedAllocation"
-    weight = 1
+
+    def __init__(self, args: BalancedAllocationArgs | None = None) -> None:
+        self._resources = tuple(one.name for one in (args or BalancedAllocationArgs()).resources) or RESOURCES
+
+    def score_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.LOCAL if any(map(pod.requests.get, self._resources)) else Scope.NONE
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
-        """Half of 100 for a pod that changes nothing, more where it evens out; a best-effort pod scores 0 everywhere."""
-        del feasible
-        if not any(pod.requests.get(resource) for resource in RESOURCES):
+        """75 for a pod that changes nothing, more where it evens out; a best-effort pod scores 0 everywhere."""
+        if self.score_scope(pod, columns) is Scope.NONE:
             return np.zeros(columns.capacity)
-        gained = _evenness(columns, pod.requests) - _evenness(columns, {})
-        scores: Numbers = HALF + np.trunc((HALF + gained) / 2)
-        return scores
+        return self.score_at(pod, columns, ALL_SLOTS)
+
+    def score_at(self, pod: PodInfo, columns: Columns, at: Slots) -> Numbers:
+        offered, before, after = [], [], []
+        for resource in self._resources:
+            if is_scored(resource, pod):
+                allocatable = columns.column(columns.allocatable, resource)[at]
+                used, divisor = columns.column(columns.requested, resource)[at], np.maximum(allocatable, 1.0)
+                offered.append(allocatable > 0)
+                before.append(np.minimum(used, allocatable) / divisor)
+                after.append(np.minimum(used + pod.requests.get(resource, 0), allocatable) / divisor)
+        return HALF + np.floor((HALF + _evenness(after, offered) - _evenness(before, offered)) * 0.5)
 
 
-def _evenness(columns: Columns, added: Mapping[str, int]) -> Numbers:
-    """Return 100 where CPU and memory are equally used, 50 where one is full and the other empty."""
-    cpu, memory = (_fraction(columns, resource, added.get(resource, 0)) for resource in RESOURCES)
-    both = (columns.column(columns.allocatable, "cpu") > 0) & (columns.column(columns.allocatable, "memory") > 0)
-    spread = np.where(both, np.abs((cpu - memory) / 2), 0.0)
-    evenness: Numbers = np.trunc((1 - spread) * MAX_NODE_SCORE)
-    return evenness
-
-
-def _fraction(columns: Columns, resource: str, added: int) -> Numbers:
-    allocatable = columns.column(columns.allocatable, resource)
-    used = columns.column(columns.requested, resource) + added
-    fraction: Numbers = np.minimum(np.divide(used, allocatable, out=np.zeros_like(used), where=allocatable > 0), 1.0)
-    return fraction
+def _evenness(fractions: Sequence[Numbers], offered: Sequence[Mask]) -> Numbers:
+    """100 less the standard deviation, in percent, of the used fractions of the resources that a node has."""
+    if len(fractions) == 2:
+        deviation = abs(fractions[0] - fractions[1]) * 0.5 * (offered[0] & offered[1])
+    else:
+        rows, counted = np.array(fractions), np.array(offered)
+        count = np.maximum(counted.sum(axis=0), 1)
+        of_many = np.sqrt(((rows - rows.sum(axis=0) / count) ** 2 * counted).sum(axis=0) / count)
+        # upstream's formula for two rounds differently
+        of_two = (rows.max(axis=0) - np.where(counted, rows, 1.0).min(axis=0)) * 0.5
+        deviation = np.where(count == 2, of_two, of_many)
+    return np.floor((1.0 - deviation) * MAX_NODE_SCORE)

@@ -3,7 +3,7 @@
 import numpy as np
 
 from sextant.scheduler.columns import Columns, Mask, Numbers
-from sextant.scheduler.framework import MAX_NODE_SCORE
+from sextant.scheduler.framework import MAX_NODE_SCORE, Plugin, Scope
 from sextant.scheduler.podinfo import PodInfo
 
 MEBIBYTE = 1024 * 1024
@@ -11,24 +11,17 @@ LEAST_BYTES = 23 * MEBIBYTE
 MOST_BYTES = 1000 * MEBIBYTE
 
 
-class ImageLocality:
+class ImageLocality(Plugin):
     name = "ImageLocality"
-    weight = 1
+
+    def score_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.NODES if any(image in columns.images for image in pod.images) else Scope.NONE
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
         """From 0 for at most 23 MiB there to 100 for 1000 MiB per container, counted down where few nodes have an image."""
-        scores = np.zeros(columns.capacity)
-        present = [image for image in pod.images if columns.image_nodes.get(image, 0) > 0]
-        if not present:
-            return scores
-        most = MOST_BYTES * len(pod.images)
-        for index in np.flatnonzero(feasible):
-            slot = columns.slots[index]
-            assert slot is not None, "a feasible slot holds a node"
-            there = sum(
-                int(slot.images[image] * (columns.image_nodes[image] / columns.node_count))
-                for image in present
-                if image in slot.images
-            )
-            scores[index] = MAX_NODE_SCORE * (min(max(there, LEAST_BYTES), most) - LEAST_BYTES) // (most - LEAST_BYTES)
-        return scores
+        present = np.zeros(columns.capacity)
+        for image in pod.images:
+            if nodes := len(columns.images.slots(image)):
+                present += np.floor(columns.images.per_node(image) * (nodes / columns.node_count))
+        most = MOST_BYTES * max(len(pod.images), 1)
+        return np.floor(MAX_NODE_SCORE * (present.clip(LEAST_BYTES, most) - LEAST_BYTES) / (most - LEAST_BYTES))

@@ -3,24 +3,39 @@
 Required terms filter: those of the pod, and the anti-affinity of pods that are there already. Preferred terms of both sides score.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
 import numpy as np
 
-from sextant.scheduler.census import Question, question_of
 from sextant.scheduler.columns import Columns, Mask, Numbers
-from sextant.scheduler.framework import MAX_NODE_SCORE, Event, Rejection
+from sextant.scheduler.columns.census import Question, question_of
+from sextant.scheduler.config.arguments import InterPodAffinityArgs
+from sextant.scheduler.framework import MAX_NODE_SCORE, Change, Event, Plugin, Rejection, Scope
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.selectors import AffinityTerm
 
-HARD_AFFINITY_WEIGHT = 1
-"""What it counts that a pod there is required to be near pods like the new one."""
 
-
-class InterPodAffinity:
+class InterPodAffinity(Plugin):
     name = "InterPodAffinity"
     weight = 2
     events = frozenset({Event.NODE, Event.POD_PLACED, Event.POD_DELETED, Event.NAMESPACE})
+
+    def __init__(self, args: InterPodAffinityArgs | None = None) -> None:
+        self._args = args or InterPodAffinityArgs()
+
+    def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.CLUSTER if pod.near or pod.away or any(_bans(pod, columns)) else Scope.NONE
+
+    def score_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.CLUSTER if any(self._wishes(pod, columns)) else Scope.NONE
+
+    def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
+        other = change.pod
+        if other is None:
+            return True
+        if change.event is Event.POD_PLACED:
+            return _means(pod.near, other, columns)
+        return _means((*pod.near, *pod.away), other, columns) or _means(other.away, pod, columns)
 
     def filter(self, pod: PodInfo, columns: Columns) -> Sequence[Rejection]:
         far = _far_from_friends(pod, columns) if pod.near else np.zeros(columns.capacity, dtype=np.bool_)
@@ -28,9 +43,8 @@ class InterPodAffinity:
         for term in pod.away:
             close |= _domains_with(_matching((term,), columns), term.topology_key, columns)
         unwelcome = np.zeros(columns.capacity, dtype=np.bool_)
-        for kind, term, owners in columns.census.terms_about(pod, columns.namespaces.labels_of(pod.namespace)):
-            if kind.is_required and not kind.is_near:
-                unwelcome |= _domains_of(owners, term.topology_key, columns) > 0
+        for key, owners in _bans(pod, columns):
+            unwelcome |= _domains_with(owners, key, columns)
         return (
             Rejection("node(s) didn't match pod affinity rules", far, resolvable=False),
             Rejection("node(s) didn't match pod anti-affinity rules", close & ~far),
@@ -40,18 +54,39 @@ class InterPodAffinity:
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
         """The sum of all wishes for a node, scaled between the worst and the best feasible one."""
         wishes = np.zeros(columns.capacity)
-        for sign, terms in ((1, pod.rather_near), (-1, pod.rather_away)):
-            for term in terms:
-                wishes += sign * term.weight * _spread_out(_matching((term,), columns), term.topology_key, columns)
-        for kind, term, owners in columns.census.terms_about(pod, columns.namespaces.labels_of(pod.namespace)):
-            weight = term.weight if not kind.is_required else HARD_AFFINITY_WEIGHT if kind.is_near else 0
-            if weight:
-                wishes += (1 if kind.is_near else -1) * weight * _domains_of(owners, term.topology_key, columns)
-        lowest, highest = wishes[feasible].min(), wishes[feasible].max()
+        for weight, key, counts in self._wishes(pod, columns):
+            wishes += weight * _spread_out(counts, key, columns)
+        among = wishes[feasible]
+        lowest, highest = among.min(), among.max()
         if highest == lowest:
             return np.zeros(columns.capacity)
         scores: Numbers = np.trunc(MAX_NODE_SCORE * ((wishes - lowest) / (highest - lowest)))
         return scores
+
+    def _wishes(self, pod: PodInfo, columns: Columns) -> Iterator[tuple[int, str, Numbers]]:
+        """Yield weight, topology key and pods per node: of the pod's own terms, then of other pods' terms about it."""
+        if self._args.ignore_preferred_terms_of_existing_pods and not (pod.rather_near or pod.rather_away):
+            return
+        for sign, terms in ((1, pod.rather_near), (-1, pod.rather_away)):
+            for term in terms:
+                yield sign * term.weight, term.topology_key, _matching((term,), columns)
+        for kind, term, owners in columns.census.terms_about(pod, columns.namespaces.labels_of(pod.namespace)):
+            if not kind.is_required:
+                yield term.weight if kind.is_near else -term.weight, term.topology_key, owners
+            elif kind.is_near:
+                yield self._args.hard_pod_affinity_weight, term.topology_key, owners
+
+
+def _bans(pod: PodInfo, columns: Columns) -> Iterator[tuple[str, Numbers]]:
+    """Yield topology key and pods per node of other pods' required anti-affinity to this one."""
+    for kind, term, owners in columns.census.terms_about(pod, columns.namespaces.labels_of(pod.namespace)):
+        if kind.is_required and not kind.is_near:
+            yield term.topology_key, owners
+
+
+def _means(terms: Sequence[AffinityTerm], pod: PodInfo, columns: Columns) -> bool:
+    namespace_labels = columns.namespaces.labels_of(pod.namespace)
+    return any(term.pods.matches(pod.namespace, namespace_labels, pod.labels) for term in terms)
 
 
 def _far_from_friends(pod: PodInfo, columns: Columns) -> Mask:
@@ -90,13 +125,3 @@ def _spread_out(counts: Numbers, key: str, columns: Columns) -> Numbers:
 def _domains_with(counts: Numbers, key: str, columns: Columns) -> Mask:
     mask: Mask = _spread_out(counts, key, columns) > 0
     return mask
-
-
-def _domains_of(owners: Mapping[int, int], key: str, columns: Columns) -> Numbers:
-    """Return for each node how many of the pods on the slots of ``owners`` share its domain."""
-    ids = columns.label(key).ids
-    slots = np.fromiter(owners.keys(), np.int64, len(owners))
-    counts = np.fromiter(owners.values(), np.float64, len(owners))
-    domains: Numbers = np.bincount(ids[slots], counts, int(ids.max()) + 1).astype(np.float64, copy=False)
-    domains[0] = 0
-    return domains[ids]

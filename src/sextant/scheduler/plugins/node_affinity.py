@@ -1,42 +1,58 @@
-"""NodeAffinity: node selector and required terms filter, preferred terms score."""
+"""NodeAffinity: node selector and required terms filter, preferred terms score. A profile may add terms of its own."""
 
 from collections.abc import Sequence
 
+import msgspec
 import numpy as np
 
 from sextant.apimachinery.labels import Requirement
 from sextant.scheduler.columns import Columns, Mask, Numbers
-from sextant.scheduler.framework import MAX_NODE_SCORE, Event, Rejection
+from sextant.scheduler.config.arguments import NodeAffinityArgs
+from sextant.scheduler.framework import Change, Event, Plugin, Rejection, Scope
+from sextant.scheduler.plugins.scoring import normalized
 from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.selectors import NodeTerm
+from sextant.scheduler.selectors import PREFERRED, REQUIRED, NodeTerm, node_term, node_terms
 
 
-class NodeAffinity:
+class NodeAffinity(Plugin):
     name = "NodeAffinity"
     weight = 2
     events = frozenset({Event.NODE})
 
+    def __init__(self, args: NodeAffinityArgs | None = None) -> None:
+        added = msgspec.to_builtins((args or NodeAffinityArgs()).added_affinity)
+        self._enforced, self._preferred = node_terms(added[REQUIRED]), added[PREFERRED]
+
+    def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.NODES if pod.node_selector or pod.node_affinity or self._enforced is not None else Scope.NONE
+
     def filter(self, pod: PodInfo, columns: Columns) -> Sequence[Rejection]:
-        if not pod.node_selector and pod.node_rules.required is None:
-            return ()
-        misfits = ~eligible(pod, columns)
-        return (Rejection("node(s) didn't match Pod's node affinity/selector", misfits, resolvable=False),)
+        allowed = columns.matching(self._enforced)
+        return (
+            Rejection("node(s) didn't match scheduler-enforced node affinity", ~allowed, resolvable=False),
+            Rejection(
+                "node(s) didn't match Pod's node affinity/selector", allowed & ~eligible(pod, columns), resolvable=False
+            ),
+        )
+
+    def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
+        return change.node in columns.slot_of and bool(eligible(pod, columns)[columns.slot_of[change.node]])
+
+    def score_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.NODES if self._preferred or pod.node_affinity.get(PREFERRED) else Scope.NONE
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
         """The sum of the weights of matching preferred terms, scaled so that the best node has 100."""
-        scores = np.zeros(columns.capacity)
-        for weight, term in pod.node_rules.preferred:
-            scores += weight * columns.matching((term,))
-        highest = scores[feasible].max(initial=0) if pod.node_rules.preferred else 0
-        return np.floor(MAX_NODE_SCORE * scores / highest) if highest else scores
+        sums = np.zeros(columns.capacity)
+        for one in (*self._preferred, *(pod.node_affinity.get(PREFERRED) or ())):
+            sums += float(one["weight"]) * columns.matching((node_term(one.get("preference") or {}),))
+        return normalized(sums, feasible)
 
 
 def eligible(pod: PodInfo, columns: Columns) -> Mask:
     """Return the nodes that the pod's selector and required terms allow. Not to be changed."""
-    mask = columns.live
+    mask = columns.matching(node_terms(pod.node_affinity.get(REQUIRED)))
     if pod.node_selector:
         wanted = tuple(Requirement(key, "=", (value,)) for key, value in pod.node_selector.items())
-        mask = columns.matching((NodeTerm(wanted, ()),))
-    if pod.node_rules.required is not None:
-        mask = mask & columns.matching(pod.node_rules.required)
+        mask = mask & columns.matching((NodeTerm(wanted, ()),))
     return mask

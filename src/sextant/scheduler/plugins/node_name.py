@@ -3,13 +3,16 @@
 from collections.abc import Sequence
 
 from sextant.scheduler.columns import Columns
-from sextant.scheduler.framework import Event, Rejection
+from sextant.scheduler.framework import Event, Plugin, Rejection, Scope
 from sextant.scheduler.podinfo import PodInfo
 
 
-class NodeName:
+class NodeName(Plugin):
     name = "NodeName"
     events = frozenset({Event.NODE})
+
+    def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.NODES if pod.node_name else Scope.NONE
 
     def filter(self, pod: PodInfo, columns: Columns) -> Sequence[Rejection]:
         if not pod.node_name:

@@ -1,22 +1,34 @@
 """NodePorts: two pods cannot hold the same host port."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
-from sextant.scheduler.columns import Columns, NodeSlot
-from sextant.scheduler.framework import Event, Rejection
-from sextant.scheduler.podinfo import PodInfo
+import numpy as np
+
+from sextant.scheduler.columns import Columns
+from sextant.scheduler.framework import Change, Event, Plugin, Rejection, Scope
+from sextant.scheduler.podinfo import WILDCARD_ADDRESS, PodInfo
 
 
-class NodePorts:
+class NodePorts(Plugin):
     name = "NodePorts"
     events = frozenset({Event.NODE, Event.POD_DELETED})
 
+    def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.LOCAL if pod.host_ports else Scope.NONE
+
     def filter(self, pod: PodInfo, columns: Columns) -> Sequence[Rejection]:
-        if not pod.host_ports:
-            return ()
-        taken = columns.where(index for index, slot in columns.indexed_slots() if slot.ports and _clash(pod, slot))
+        taken = np.zeros(columns.capacity, dtype=np.bool_)
+        for port in pod.host_ports:
+            if port.address == WILDCARD_ADDRESS:
+                taken |= columns.held.per_node(("port", port.protocol, port.port)) > 0
+            else:
+                taken |= (
+                    columns.held.per_node(port) + columns.held.per_node(replace(port, address=WILDCARD_ADDRESS)) > 0
+                )
         return (Rejection("node(s) didn't have free ports for the requested pod ports", taken),)
 
-
-def _clash(pod: PodInfo, slot: NodeSlot) -> bool:
-    return any(wanted.conflicts(port) for wanted in pod.host_ports for port in slot.ports)
+    def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
+        return change.pod is None or any(
+            one.conflicts(freed) for one in pod.host_ports for freed in change.pod.host_ports
+        )

@@ -1,43 +1,98 @@
-"""NodeResourcesFit: requests must fit; emptier nodes score higher (LeastAllocated over CPU and memory)."""
+"""NodeResourcesFit: requests must fit; nodes score by how full the pod would leave them."""
 
 from collections.abc import Sequence
 
 import numpy as np
 
 from sextant.scheduler.columns import PODS, Columns, Mask, Numbers
-from sextant.scheduler.framework import MAX_NODE_SCORE, Event, Rejection
+from sextant.scheduler.config.arguments import NodeResourcesFitArgs
+from sextant.scheduler.framework import ALL_SLOTS, Change, Event, Plugin, Rejection, Scope, Slots
+from sextant.scheduler.plugins.scoring import DEFAULT_RESOURCES, is_scored, shape_table, utilization
 from sextant.scheduler.podinfo import PodInfo
 
 SCORED = ("cpu", "memory")
+"""The resources that are scored by their non-zero requests."""
 
 
-class NodeResourcesFit:
+class NodeResourcesFit(Plugin):
     name = "NodeResourcesFit"
-    weight = 1
     events = frozenset({Event.NODE, Event.POD_DELETED})
 
+    def __init__(self, args: NodeResourcesFitArgs | None = None) -> None:
+        self._args = args or NodeResourcesFitArgs()
+        strategy = self._args.scoring_strategy
+        self._packs = strategy.type == "MostAllocated"
+        self._weights = {one.name: float(one.weight or 1) for one in strategy.resources or DEFAULT_RESOURCES}
+        is_shaped = strategy.type == "RequestedToCapacityRatio"
+        self._shape = shape_table(strategy.requested_to_capacity_ratio.shape) if is_shaped else None
+
+    def needs(self, pod: PodInfo) -> dict[str, int]:
+        """What must be free on a node."""
+        return {PODS: 1} | {name: value for name, value in pod.requests.items() if value and not self._ignores(name)}
+
+    def _ignores(self, resource: str) -> bool:
+        group, is_extended, _ = resource.partition("/")
+        return bool(is_extended) and (
+            resource in self._args.ignored_resources or group in self._args.ignored_resource_groups
+        )
+
+    def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.LOCAL
+
+    score_scope = filter_scope
+
     def filter(self, pod: PodInfo, columns: Columns) -> Sequence[Rejection]:
-        full = columns.column(columns.requested, PODS) + 1 > columns.column(columns.allocatable, PODS)
-        rejections = [Rejection("Too many pods", full & columns.live)]
-        for resource, needed in pod.requests.items():
-            if needed:
-                allocatable = columns.column(columns.allocatable, resource)
-                short = columns.column(columns.requested, resource) + needed > allocatable
-                rejections.append(Rejection(f"Insufficient {resource}", short & columns.live))
+        rejections = []
+        for resource, needed in self.needs(pod).items():
+            allocatable = columns.column(columns.allocatable, resource)
+            short = (columns.column(columns.requested, resource) + needed > allocatable) & columns.live
+            if resource != PODS and (too_small := short & (allocatable < needed)).any():
+                rejections.append(Rejection(shortage(resource), too_small, resolvable=False))
+                short &= ~too_small
+            rejections.append(Rejection(shortage(resource), short))
         return rejections
 
-    def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
-        """Whole-number mean of (allocatable - requested) * 100 / allocatable.
+    def passes(self, pod: PodInfo, columns: Columns, at: Slots) -> Mask:
+        passing = columns.live[at]
+        for resource, needed in self.needs(pod).items():
+            used = columns.column(columns.requested, resource)[at] + needed
+            passing = passing & (used <= columns.column(columns.allocatable, resource)[at])
+        return passing
 
-        ``floor((a - r) * 100 / a)`` in doubles equals Go's integer division for every quantity below 2^43.
-        """
-        del feasible
-        total, weights = np.zeros(columns.capacity), np.zeros(columns.capacity)
-        for resource in SCORED:
-            allocatable = columns.column(columns.allocatable, resource)
-            used = columns.column(columns.nonzero, resource) + pod.nonzero.get(resource, 0)
-            offered = allocatable > 0
-            free = np.where(used > allocatable, 0.0, allocatable - used)
-            total[offered] += np.floor(free[offered] * MAX_NODE_SCORE / allocatable[offered])
-            weights[offered] += 1
-        return np.floor(total / np.maximum(weights, 1))
+    def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
+        """Only if the pod fits that node now, or might after preemption."""
+        slot = columns.slot_of.get(change.node)
+        if slot is None:
+            return False
+        may_preempt = columns.lowest_priority[slot] < pod.priority
+        return all(
+            needed + (0 if may_preempt else columns.column(columns.requested, resource)[slot])
+            <= columns.column(columns.allocatable, resource)[slot]
+            for resource, needed in self.needs(pod).items()
+        )
+
+    def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
+        return self.score_at(pod, columns, ALL_SLOTS)
+
+    def score_at(self, pod: PodInfo, columns: Columns, at: Slots) -> Numbers:
+        """The weighted mean over the resources that a node has."""
+        total = weights = columns.live[at] * 0.0
+        for resource, weight in self._weights.items():
+            if is_scored(resource, pod):
+                table = columns.nonzero if resource in SCORED else columns.requested
+                used = columns.column(table, resource)[at] + pod.nonzero.get(resource, 0)
+                scores, counted = self._of_resource(used, columns.column(columns.allocatable, resource)[at])
+                total, weights = total + weight * scores, weights + weight * counted
+        mean: Numbers = total / np.maximum(weights, 1.0)
+        return np.floor(mean if self._shape is None else mean + 0.5)
+
+    def _of_resource(self, used: Numbers, allocatable: Numbers) -> tuple[Numbers, Mask]:
+        """The scores, and where they count for the mean."""
+        if self._shape is not None:
+            scores = self._shape[utilization(used, allocatable).astype(np.intp)] * (allocatable > 0)
+            return scores, scores > 0
+        return utilization(used if self._packs else np.maximum(allocatable - used, 0.0), allocatable), allocatable > 0
+
+
+def shortage(resource: str) -> str:
+    return "Too many pods" if resource == PODS else f"Insufficient {resource}"

@@ -3,18 +3,24 @@
 from collections.abc import Sequence
 
 from sextant.scheduler.columns import Columns
-from sextant.scheduler.framework import Event, Rejection
+from sextant.scheduler.framework import Change, Event, Plugin, Rejection, Scope
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.selectors import tolerates
 
 TAINT = ("node.kubernetes.io/unschedulable", "", "NoSchedule")
 
 
-class NodeUnschedulable:
+class NodeUnschedulable(Plugin):
     name = "NodeUnschedulable"
     events = frozenset({Event.NODE})
+
+    def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.NODES if columns.cordoned.any() else Scope.NONE
 
     def filter(self, pod: PodInfo, columns: Columns) -> Sequence[Rejection]:
         if not columns.cordoned.any() or tolerates(pod.tolerations, TAINT):
             return ()
         return (Rejection("node(s) were unschedulable", columns.cordoned, resolvable=False),)
+
+    def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
+        return change.node in columns.slot_of and not columns.cordoned[columns.slot_of[change.node]]

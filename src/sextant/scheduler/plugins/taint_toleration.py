@@ -1,47 +1,54 @@
 """TaintToleration: NoSchedule and NoExecute taints filter, PreferNoSchedule taints lower the score."""
 
 from collections.abc import Sequence
-
-import numpy as np
+from functools import partial
 
 from sextant.scheduler.columns import Columns, Mask, Numbers
-from sextant.scheduler.framework import MAX_NODE_SCORE, Event, Rejection
+from sextant.scheduler.framework import MAX_NODE_SCORE, Change, Event, Plugin, Rejection, Scope
+from sextant.scheduler.plugins.scoring import normalized
 from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.selectors import Taint, Toleration, tolerates
+from sextant.scheduler.selectors import Taint, tolerates
 
 HARD_EFFECTS = frozenset({"NoSchedule", "NoExecute"})
+SOFT_EFFECTS = frozenset({"PreferNoSchedule"})
 
 
-class TaintToleration:
+class TaintToleration(Plugin):
     name = "TaintToleration"
     weight = 3
     events = frozenset({Event.NODE})
 
+    def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return _scope(columns, HARD_EFFECTS)
+
     def filter(self, pod: PodInfo, columns: Columns) -> Sequence[Rejection]:
-        misfits = ~tolerated(pod, columns)
-        return (Rejection("node(s) had untolerated taint(s)", misfits, resolvable=False),) if misfits.any() else ()
+        return (Rejection("node(s) had untolerated taint(s)", ~tolerated(pod, columns), resolvable=False),)
+
+    def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
+        slot = columns.slot_of.get(change.node)
+        return slot is not None and not _count(pod, HARD_EFFECTS, columns.node(slot).taints)
+
+    def score_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return _scope(columns, SOFT_EFFECTS)
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
         """100 for no intolerable soft taint, 0 for the most, in whole steps between."""
-        # upstream asks only the tolerations that may mean a soft taint
-        soft = tuple(one for one in pod.tolerations if one.effect in ("", "PreferNoSchedule"))
-        counts = columns.taints.judge(("soft", soft), lambda taints: _soft(soft, taints))
-        highest = counts[feasible].max(initial=0)
-        if not highest:
-            return np.full(columns.capacity, float(MAX_NODE_SCORE))
-        scores: Numbers = MAX_NODE_SCORE - np.floor(MAX_NODE_SCORE * counts / highest)
-        return scores
+        return MAX_NODE_SCORE - normalized(_untolerated(pod, columns, SOFT_EFFECTS), feasible)
 
 
 def tolerated(pod: PodInfo, columns: Columns) -> Mask:
     """Return the nodes without a hard taint that the pod does not tolerate."""
-    mask: Mask = columns.taints.judge(("hard", pod.tolerations), lambda taints: _hard(pod.tolerations, taints)) == 0
-    return mask
+    return _untolerated(pod, columns, HARD_EFFECTS) < 1
 
 
-def _hard(tolerations: Sequence[Toleration], taints: Sequence[Taint]) -> int:
-    return sum(taint[2] in HARD_EFFECTS and not tolerates(tolerations, taint) for taint in taints)
+def _scope(columns: Columns, effects: frozenset[str]) -> Scope:
+    occurs = any(effect in effects for taints in columns.taints.values for _, _, effect in taints)
+    return Scope.NODES if occurs else Scope.NONE
 
 
-def _soft(tolerations: Sequence[Toleration], taints: Sequence[Taint]) -> int:
-    return sum(taint[2] == "PreferNoSchedule" and not tolerates(tolerations, taint) for taint in taints)
+def _untolerated(pod: PodInfo, columns: Columns, effects: frozenset[str]) -> Numbers:
+    return columns.taints.judge((effects, repr(pod.tolerations)), partial(_count, pod, effects))
+
+
+def _count(pod: PodInfo, effects: frozenset[str], taints: Sequence[Taint]) -> int:
+    return sum(taint[2] in effects and not tolerates(pod.tolerations, taint) for taint in taints)

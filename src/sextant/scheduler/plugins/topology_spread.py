@@ -5,32 +5,55 @@ Hard constraints filter, soft ones score. A pod without constraints of its own i
 
 from collections.abc import Sequence
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant.apimachinery.labels import Selector
-from sextant.scheduler.census import Question
 from sextant.scheduler.columns import Columns, Mask, Numbers
-from sextant.scheduler.framework import MAX_NODE_SCORE, Event, Rejection
+from sextant.scheduler.columns.census import Question
+from sextant.scheduler.config.arguments import DefaultConstraint, PodTopologySpreadArgs
+from sextant.scheduler.framework import MAX_NODE_SCORE, Change, Event, Plugin, Rejection, Scope
 from sextant.scheduler.plugins.node_affinity import eligible
 from sextant.scheduler.plugins.taint_toleration import tolerated
 from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.selectors import SpreadConstraint
+from sextant.scheduler.selectors import SpreadConstraint, spread_constraint
 
 HOSTNAME = "kubernetes.io/hostname"
 ZONE = "topology.kubernetes.io/zone"
 UNEVEN = "node(s) didn't match pod topology spread constraints"
-Ids = NDArray[np.int32]
+Ids = NDArray[np.intp]
 UNLABELLED = f"{UNEVEN} (missing required label)"
+SYSTEM_DEFAULTS = (DefaultConstraint(3, HOSTNAME, "ScheduleAnyway"), DefaultConstraint(5, ZONE, "ScheduleAnyway"))
 
 
-class TopologySpread:
+class TopologySpread(Plugin):
     name = "PodTopologySpread"
     weight = 2
     events = frozenset({Event.NODE, Event.POD_PLACED, Event.POD_DELETED})
 
+    def __init__(self, args: PodTopologySpreadArgs | None = None) -> None:
+        args = args or PodTopologySpreadArgs()
+        self._has_system_defaults = args.defaulting_type == "System"
+        defaults = SYSTEM_DEFAULTS if self._has_system_defaults else args.default_constraints
+        self._defaults = [spread_constraint(one, {}) for one in msgspec.to_builtins(defaults)]
+
+    def _constraints(self, pod: PodInfo, *, hard: bool) -> list[SpreadConstraint]:
+        if pod.spread or not pod.siblings.requirements:
+            return [one for one in pod.spread if one.is_hard == hard]
+        return [one._replace(selector=pod.siblings) for one in self._defaults if one.is_hard == hard]
+
+    def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
+        other = change.pod
+        if other is None or not pod.spread:
+            return True
+        return other.namespace == pod.namespace and any(one.selector.matches(other.labels) for one in pod.spread)
+
+    def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.CLUSTER if self._constraints(pod, hard=True) else Scope.NONE
+
     def filter(self, pod: PodInfo, columns: Columns) -> Sequence[Rejection]:
-        constraints = [one for one in pod.spread if one.is_hard]
+        constraints = self._constraints(pod, hard=True)
         if not constraints:
             return ()
         labelled = _labelled(constraints, columns)
@@ -43,18 +66,21 @@ class TopologySpread:
             present = np.bincount(ids[counted], minlength=len(domains)) > 0
             fewest = domains[present].min() if np.count_nonzero(present) >= constraint.min_domains else 0
             itself = constraint.selector.matches(pod.labels)
-            skewed = domains[ids] + itself - fewest > constraint.max_skew
+            skewed = (domains + itself - fewest > constraint.max_skew)[ids]
             # of several faults a node tells the first
             unlabelled |= (ids == 0) & ~uneven
             uneven |= skewed & ~unlabelled
         return Rejection(UNLABELLED, unlabelled, resolvable=False), Rejection(UNEVEN, uneven)
 
+    def score_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.CLUSTER if self._constraints(pod, hard=False) else Scope.NONE
+
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
         """The fewer pods of the kind lie in a node's domains the higher, scaled so that the emptiest has 100."""
-        constraints = [one for one in pod.spread or pod.default_spread if not one.is_hard]
+        constraints = self._constraints(pod, hard=False)
         if not constraints:
             return np.zeros(columns.capacity)
-        labelled = _labelled(constraints, columns) if pod.spread else columns.live
+        labelled = _labelled(constraints, columns) if pod.spread or not self._has_system_defaults else columns.live
         scored = feasible & labelled
         raw = np.zeros(columns.capacity)
         for constraint in constraints:
@@ -62,20 +88,11 @@ class TopologySpread:
         raw = np.floor(raw + 0.5)
         if not scored.any():
             return np.zeros(columns.capacity)
-        lowest, highest = raw[scored].min(), raw[scored].max()
+        among = raw[scored]
+        lowest, highest = among.min(), among.max()
         if not highest:
             return np.where(scored, float(MAX_NODE_SCORE), 0.0)
         return np.where(scored, np.floor(MAX_NODE_SCORE * (highest + lowest - raw) / highest), 0.0)
-
-
-def default_constraints(selector: Selector) -> tuple[SpreadConstraint, ...]:
-    """Return upstream's soft constraints for a pod that has none, ``selector`` being that of its service and controller."""
-    if selector.empty or selector.nothing:
-        return ()
-    return (
-        SpreadConstraint(3, HOSTNAME, selector, is_hard=False),
-        SpreadConstraint(5, ZONE, selector, is_hard=False),
-    )
 
 
 def _crowd(constraint: SpreadConstraint, pod: PodInfo, columns: Columns, labelled: Mask, scored: Mask) -> Numbers:
@@ -119,6 +136,4 @@ def _matching(selector: Selector, pod: PodInfo, columns: Columns) -> Numbers:
 
 def _per_domain(selector: Selector, pod: PodInfo, columns: Columns, ids: Ids, counted: Mask) -> Numbers:
     """Return how many pods of the kind lie in each domain, by the id of the label's value."""
-    size = int(ids.max(initial=0)) + 1
-    counts = _matching(selector, pod, columns)[counted]
-    return np.bincount(ids[counted], weights=counts, minlength=size).astype(np.float64, copy=False)
+    return np.bincount(ids, weights=_matching(selector, pod, columns) * counted).astype(np.float64, copy=False)

@@ -1,39 +1,107 @@
-"""VolumeBinding, VolumeZone and VolumeRestrictions: a pod goes where its volumes are, or where they can be made."""
+"""VolumeBinding: a pod goes where its volumes are, where free ones suit its claims, or where they can be provisioned."""
 
 from collections.abc import Sequence
 
 import numpy as np
+from numpy.typing import NDArray
 
-from sextant.scheduler.columns import Columns, Mask
-from sextant.scheduler.framework import Event, Rejection
+from sextant.scheduler.columns import Columns, Mask, Numbers
+from sextant.scheduler.config.arguments import ShapePoint, VolumeBindingArgs
+from sextant.scheduler.framework import Event, Plugin, Rejection, Scope
+from sextant.scheduler.plugins.scoring import shape_table, utilization
 from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.selectors import NodeTerm
+from sextant.scheduler.selectors import node_terms
+from sextant.scheduler.volumeneeds import Offer, UnboundClaim
+
+MOST_ROOM_LEFT = (ShapePoint(0, 10), ShapePoint(100, 0))
+NO_OFFER = -1
 
 
-class VolumeBinding:
+class VolumeBinding(Plugin):
     name = "VolumeBinding"
-    events = frozenset({Event.NODE, Event.VOLUME, Event.POD_DELETED})
+    events = frozenset({Event.NODE, Event.VOLUME})
+
+    def __init__(self, args: VolumeBindingArgs | None = None) -> None:
+        self.args = args or VolumeBindingArgs()
+        self._shape = shape_table(self.args.shape or MOST_ROOM_LEFT)
 
     def refuse(self, pod: PodInfo) -> str:
         return pod.volumes.refusal
 
+    def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.NODES if pod.volume_selectors or pod.volumes.unbound else Scope.NONE
+
+    score_scope = filter_scope
+
     def filter(self, pod: PodInfo, columns: Columns) -> Sequence[Rejection]:
-        needs = pod.volumes
-        if not (needs.reachable or needs.bindable or needs.zones):
-            return ()
-        apart = _misfits(needs.reachable, columns)
-        unbound = _misfits(needs.bindable, columns)
-        elsewhere = _misfits(needs.zones, columns) & ~apart & ~unbound
+        apart, unbindable, full = np.zeros((3, columns.capacity), dtype=np.bool_)
+        for selector in pod.volume_selectors:
+            apart |= ~columns.matching(node_terms(selector))
+        for claim, chosen in _match(pod, columns):
+            lacking = (chosen == NO_OFFER) & ~unbindable & ~full
+            unbindable |= lacking & ~columns.matching(claim.provisionable)
+            if claim.pools is not None:
+                full |= lacking & ~unbindable & (_first_offer(claim.pools, columns, {}) == NO_OFFER)
         return (
             Rejection("node(s) didn't match PersistentVolume's node affinity", apart, resolvable=False),
-            Rejection("node(s) didn't find available persistent volumes to bind", unbound, resolvable=False),
-            Rejection("node(s) had no available volume zone", elsewhere, resolvable=False),
+            Rejection("node(s) didn't find available persistent volumes to bind", unbindable, resolvable=False),
+            Rejection("node(s) did not have enough free storage", full, resolvable=False),
         )
 
+    def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
+        """By how much of the chosen volumes the claims use; on a node without any, how much of the pools."""
+        if not pod.volumes.unbound:
+            return np.zeros(columns.capacity)
+        matched = _match(pod, columns)
+        has_volumes = np.any([chosen != NO_OFFER for _, chosen in matched], axis=0)
+        total, classes = np.zeros((2, columns.capacity))
+        for storage_class in {claim.storage_class for claim, _ in matched}:
+            requested, capacity = np.zeros((2, columns.capacity))
+            for claim, chosen in matched:
+                if claim.storage_class == storage_class:
+                    pools = claim.pools or ()
+                    size = np.where(
+                        has_volumes, _sizes(claim.volumes)[chosen], _sizes(pools)[_first_offer(pools, columns, {})]
+                    )
+                    requested += claim.size * (size > 0)
+                    capacity = capacity * has_volumes + size
+            total += self._shape[utilization(requested, capacity).astype(np.intp)] * (capacity > 0)
+            classes += capacity > 0
+        scores: Numbers = np.floor(total / np.maximum(classes, 1) + 0.5)
+        return scores
 
-def _misfits(needs: Sequence[tuple[NodeTerm, ...]], columns: Columns) -> Mask:
-    """Return the nodes that one of ``needs`` leaves out."""
-    misfits = np.zeros(columns.capacity, dtype=np.bool_)
-    for terms in needs:
-        misfits |= ~columns.matching(terms)
-    return misfits
+
+def volumes_on(node: str, pod: PodInfo, columns: Columns) -> dict[str, str]:
+    """For each unbound claim the volume that it gets on ``node``; ``""`` where one is to be provisioned."""
+    slot = columns.slot_of[node]
+    return {
+        claim.name: "" if chosen[slot] == NO_OFFER else claim.volumes[chosen[slot]].name
+        for claim, chosen in _match(pod, columns)
+    }
+
+
+def _match(pod: PodInfo, columns: Columns) -> list[tuple[UnboundClaim, NDArray[np.intp]]]:
+    """On every node each claim, the smallest first, takes the smallest volume that is left."""
+    taken: dict[str, list[int]] = {}
+    claims = sorted(pod.volumes.unbound, key=lambda claim: claim.size)
+    return [(claim, _first_offer(claim.volumes, columns, taken)) for claim in claims]
+
+
+def _first_offer(offers: Sequence[Offer], columns: Columns, taken: dict[str, list[int]]) -> NDArray[np.intp]:
+    """The index of the first offer that each node reaches; ``taken`` has, and gets, the slots where an offer is used up."""
+    chosen = np.full(columns.capacity, NO_OFFER, dtype=np.intp)
+    unserved = columns.live.copy()
+    for number, offer in enumerate(offers):
+        reaching = columns.matching(offer.place) & unserved
+        reaching[taken.setdefault(offer.name, [])] = False
+        slots = reaching.nonzero()[0]
+        chosen[slots], unserved[slots] = number, False
+        taken[offer.name] += slots.tolist()
+        if not unserved.any():
+            break
+    return chosen
+
+
+def _sizes(offers: Sequence[Offer]) -> Numbers:
+    """By index; the last, for ``NO_OFFER``, is 0."""
+    return np.array([*(one.size for one in offers), 0], dtype=np.float64)

@@ -6,17 +6,15 @@ arrays, however many pods there are.
 
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
 from typing import Generic, NamedTuple, TypeVar
 
 import numpy as np
-from numpy.typing import NDArray
 
 from sextant.apimachinery.labels import Selector
+from sextant.scheduler.columns.tally import Numbers, Tally
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.selectors import AffinityTerm, PodTerm
 
-Numbers = NDArray[np.float64]
 T = TypeVar("T")
 
 MAX_QUESTIONS = 512
@@ -27,31 +25,31 @@ class SelectorIndex(Generic[T]):
     """Finds the selectors that match some labels without trying each: by one value that a selector demands."""
 
     def __init__(self) -> None:
-        self._by_pair: dict[tuple[str, str], dict[T, Selector]] = {}
-        self._others: dict[T, Selector] = {}
+        self._homes: dict[tuple[str, str] | None, dict[T, Selector]] = {}
 
     def add(self, selector: Selector, item: T) -> None:
-        for home in self._homes(selector):
-            home[item] = selector
+        for pair in _demanded(selector) or (None,):
+            self._homes.setdefault(pair, {})[item] = selector
 
     def discard(self, selector: Selector, item: T) -> None:
-        for home in self._homes(selector):
-            home.pop(item, None)
+        for pair in _demanded(selector) or (None,):
+            del self._homes[pair][item]
+            if not self._homes[pair]:
+                del self._homes[pair]
 
     def matching(self, labels: Mapping[str, str]) -> Iterator[T]:
-        for pair in labels.items():
-            for item, selector in self._by_pair.get(pair, {}).items():
+        for pair in (None, *labels.items()):
+            for item, selector in self._homes.get(pair, {}).items():
                 if selector.matches(labels):
                     yield item
-        for item, selector in self._others.items():
-            if selector.matches(labels):
-                yield item
 
-    def _homes(self, selector: Selector) -> list[dict[T, Selector]]:
-        demanded = next((one for one in selector.requirements if one.operator in ("=", "==", "in")), None)
-        if demanded is None:
-            return [self._others]
-        return [self._by_pair.setdefault((demanded.key, value), {}) for value in demanded.values]
+
+def _demanded(selector: Selector) -> set[tuple[str, str]]:
+    """Return labels of which a pod must have one to match; none if the selector demands no value."""
+    for one in selector.requirements:
+        if one.operator in ("=", "==", "in"):
+            return {(one.key, value) for value in one.values}
+    return set()
 
 
 class Question(NamedTuple):
@@ -81,20 +79,6 @@ class _Carried(NamedTuple):
     term: AffinityTerm
 
 
-@dataclass(slots=True)
-class _Owners:
-    """The pods per slot that carry one term; few terms are carried on many nodes, so this is no array."""
-
-    by_slot: dict[int, int] = field(default_factory=dict)
-
-    def add(self, slot: int, sign: int) -> None:
-        count = self.by_slot.get(slot, 0) + sign
-        if count:
-            self.by_slot[slot] = count
-        else:
-            self.by_slot.pop(slot, None)
-
-
 class Census:
     """Follows the pods of ``Columns``, which tells it of each that is counted or no longer counted."""
 
@@ -103,40 +87,63 @@ class Census:
         self._pods: dict[str, tuple[PodInfo, int]] = {}
         self._answers: OrderedDict[Question, Numbers] = OrderedDict()
         self._questions: SelectorIndex[Question] = SelectorIndex()
-        self._owners: dict[_Carried, _Owners] = {}
+        self._labelled: dict[tuple[str, str], set[str]] = {}
+        self._owners = Tally(capacity)
+        self.terms_version = 0
+        """Rises when a pod brings an affinity term that no other has."""
         self._carried: SelectorIndex[_Carried] = SelectorIndex()
 
-    def fork(self, pods: dict[str, tuple[PodInfo, int]]) -> "Census":
+    def __len__(self) -> int:
+        return len(self._pods)
+
+    def fork(self) -> "Census":
         """Return a census of the same pods that counts anew what it is asked."""
         twin = Census(self._capacity)
-        twin._pods = pods
-        for carried, owners in self._owners.items():
-            twin._owners[carried] = _Owners(dict(owners.by_slot))
-            twin._carried.add(carried.term.pods.selector, carried)
+        for pod, slot in self._pods.values():
+            twin.add(pod, slot)
         return twin
 
-    def follow(self, pods: dict[str, tuple[PodInfo, int]]) -> None:
-        """Look pods up in this table, which the owner keeps."""
-        self._pods = pods
-
     def grow(self, capacity: int) -> None:
+        self._owners.grow(capacity)
         added = capacity - self._capacity
         self._capacity = capacity
         for question, counts in self._answers.items():
             self._answers[question] = np.concatenate([counts, np.zeros(added)])
 
-    def count(self, pod: PodInfo, slot: int, sign: int) -> None:
+    def find(self, uid: str) -> tuple[PodInfo, int] | None:
+        """A pod and its slot."""
+        return self._pods.get(uid)
+
+    def add(self, pod: PodInfo, slot: int) -> None:
+        self._pods[pod.uid] = (pod, slot)
+        for pair in pod.labels.items():
+            self._labelled.setdefault(pair, set()).add(pod.uid)
+        self._count(pod, slot, 1)
+
+    def refresh(self, pod: PodInfo) -> int:
+        """Replace a pod by one that counts alike; return its slot."""
+        slot = self._pods[pod.uid][1]
+        self._pods[pod.uid] = (pod, slot)
+        return slot
+
+    def remove(self, uid: str) -> None:
+        pod, slot = self._pods.pop(uid)
+        for pair in pod.labels.items():
+            self._labelled[pair].remove(uid)
+            if not self._labelled[pair]:
+                del self._labelled[pair]
+        self._count(pod, slot, -1)
+
+    def _count(self, pod: PodInfo, slot: int, sign: int) -> None:
         for question in self._questions.matching(pod.labels):
             if question.matches(pod):
                 self._answers[question][slot] += sign
         for carried in _carried_by(pod):
-            owners = self._owners.get(carried)
-            if owners is None:
-                owners = self._owners[carried] = _Owners()
+            if carried not in self._owners:
                 self._carried.add(carried.term.pods.selector, carried)
-            owners.add(slot, sign)
-            if not owners.by_slot:
-                del self._owners[carried]
+                self.terms_version += 1
+            self._owners.add(carried, slot, sign)
+            if carried not in self._owners:
                 self._carried.discard(carried.term.pods.selector, carried)
 
     def per_node(self, question: Question) -> Numbers:
@@ -146,7 +153,9 @@ class Census:
             self._answers.move_to_end(question)
             return counts
         counts = np.zeros(self._capacity)
-        for pod, slot in self._pods.values():
+        pairs = _demanded(question.parts[0][1])
+        for uid in (uid for pair in pairs for uid in self._labelled.get(pair, ())) if pairs else self._pods:
+            pod, slot = self._pods[uid]
             if question.matches(pod):
                 counts[slot] += 1
         self._answers[question] = counts
@@ -158,11 +167,11 @@ class Census:
 
     def terms_about(
         self, pod: PodInfo, namespace_labels: Mapping[str, str]
-    ) -> Iterator[tuple[TermKind, AffinityTerm, dict[int, int]]]:
+    ) -> Iterator[tuple[TermKind, AffinityTerm, Numbers]]:
         """Yield what pods on nodes ask about pods like ``pod``, with how many of them ask it on which slots."""
         for carried in self._carried.matching(pod.labels):
             if carried.term.pods.matches(pod.namespace, namespace_labels, pod.labels):
-                yield carried.kind, carried.term, self._owners[carried].by_slot
+                yield carried.kind, carried.term, self._owners.per_node(carried)
 
 
 def _carried_by(pod: PodInfo) -> Iterable[_Carried]:
@@ -193,6 +202,7 @@ class NamespaceFinder:
     def __init__(self) -> None:
         self._labels: dict[str, Mapping[str, str]] = {}
         self._selected: dict[Selector, frozenset[str]] = {}
+        self.version = 0
 
     def set(self, name: str, labels: Mapping[str, str] | None) -> None:
         """Take in a namespace's labels; None: it is gone."""
@@ -201,6 +211,7 @@ class NamespaceFinder:
         else:
             self._labels[name] = labels
         self._selected.clear()
+        self.version += 1
 
     def labels_of(self, name: str) -> Mapping[str, str]:
         return self._labels.get(name, {})

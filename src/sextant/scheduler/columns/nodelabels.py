@@ -1,6 +1,6 @@
 """Labels and taints of nodes as small integers: a rule is judged once for each distinct value, not once for each node."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Generic, TypeVar
 
 import numpy as np
@@ -11,6 +11,8 @@ from sextant.apimachinery.labels import Requirement
 MISSING = 0
 """The id of "this node has no such label"."""
 
+MAX_TABLES = 512
+
 V = TypeVar("V")
 
 
@@ -20,7 +22,7 @@ class ValueColumn(Generic[V]):
     __slots__ = ("_id_of", "_tables", "ids", "values")
 
     def __init__(self, capacity: int, missing: V) -> None:
-        self.ids: NDArray[np.int32] = np.zeros(capacity, dtype=np.int32)
+        self.ids: NDArray[np.intp] = np.zeros(capacity, dtype=np.intp)
         self.values: list[V] = [missing]
         self._id_of: dict[V, int] = {missing: MISSING}
         self._tables: dict[object, NDArray[np.float64]] = {}
@@ -36,15 +38,22 @@ class ValueColumn(Generic[V]):
         self.ids[slot] = MISSING
 
     def grow(self, added: int) -> None:
-        self.ids = np.concatenate([self.ids, np.zeros(added, dtype=np.int32)])
+        self.ids = np.concatenate([self.ids, np.zeros(added, dtype=np.intp)])
 
     def fork(self) -> "ValueColumn[V]":
         twin: ValueColumn[V] = ValueColumn(0, self.values[0])
         twin.ids, twin.values, twin._id_of = self.ids.copy(), self.values.copy(), self._id_of.copy()
         return twin
 
+    def among(self, values: Iterable[V]) -> NDArray[np.bool_]:
+        """Return which slots have one of ``values``."""
+        table = np.zeros(len(self.values), dtype=np.bool_)
+        table[[self._id_of[value] for value in values if value in self._id_of]] = True
+        return table[self.ids]
+
     def judge(self, key: object, rule: Callable[[V], float]) -> NDArray[np.float64]:
         """Return ``rule(value)`` for every slot; ``key`` names the rule, whose verdicts are kept."""
+        key = key, getattr(rule, "__code__", None)  # two plug-ins may choose the same name
         table = self._tables.get(key)
         known = 0 if table is None else len(table)
         if table is None or known < len(self.values):
@@ -56,12 +65,15 @@ class ValueColumn(Generic[V]):
         return judged
 
 
-MAX_TABLES = 4096
 LabelColumn = ValueColumn[str | None]
 
 
 def satisfying(column: LabelColumn, requirement: Requirement) -> NDArray[np.bool_]:
     """Return which slots have a label, or lack it, as ``requirement`` wants."""
+    if requirement.operator in ("=", "in"):
+        return column.among(requirement.values)
+    if requirement.operator == "notin":
+        return ~column.among(requirement.values)
 
     def holds(value: str | None) -> float:
         labels: Mapping[str, str] = {} if value is None else {requirement.key: value}

@@ -1,0 +1,60 @@
+"""Sums per slot under many keys, most of which occur on few nodes: host ports, images, volumes, affinity terms."""
+
+from collections.abc import Hashable, Mapping
+
+import numpy as np
+from numpy.typing import NDArray
+
+Numbers = NDArray[np.float64]
+
+DENSE_FROM = 32
+"""A key that occurs on this many slots keeps its array once it was asked for."""
+
+
+class Tally:
+    """Sparse sums; a key whose sums are all zero takes no memory."""
+
+    def __init__(self, capacity: int) -> None:
+        self._capacity = capacity
+        self._sparse: dict[Hashable, dict[int, int]] = {}
+        self._dense: dict[Hashable, Numbers] = {}
+
+    def __contains__(self, key: Hashable) -> bool:
+        return key in self._sparse
+
+    def add(self, key: Hashable, slot: int, amount: int) -> int:
+        """Add ``amount`` and return the slot's new sum."""
+        sums = self._sparse.setdefault(key, {})
+        total = sums[slot] = sums.get(slot, 0) + amount
+        if (dense := self._dense.get(key)) is not None:
+            dense[slot] = total
+        if not total:
+            del sums[slot]
+        if not sums:
+            del self._sparse[key]
+            self._dense.pop(key, None)
+        return total
+
+    def slots(self, key: Hashable) -> Mapping[int, int]:
+        """The sums that are not zero."""
+        return self._sparse.get(key, {})
+
+    def per_node(self, key: Hashable) -> Numbers:
+        """The sum of every slot. Not to be changed."""
+        dense = self._dense.get(key)
+        if dense is None:
+            sums = self.slots(key)
+            dense = np.zeros(self._capacity)
+            dense[list(sums)] = list(sums.values())
+            if len(sums) >= DENSE_FROM:
+                self._dense[key] = dense
+        return dense
+
+    def grow(self, capacity: int) -> None:
+        self._capacity = capacity
+        self._dense.clear()
+
+    def fork(self) -> "Tally":
+        twin = Tally(self._capacity)
+        twin._sparse = {key: dict(sums) for key, sums in self._sparse.items()}
+        return twin

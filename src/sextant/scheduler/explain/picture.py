@@ -1,0 +1,54 @@
+"""A private copy of a cluster's state, read once through the API, on which anything may be tried."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+from sextant.client.resources import NODES, PODS
+from sextant.client.rest import RestClient
+from sextant.scheduler.config.settings import SchedulerConfig
+from sextant.scheduler.framework import Change
+from sextant.scheduler.live.placer import Placer
+from sextant.scheduler.podinfo import PodInfo
+from sextant.scheduler.profiles import profiles_of
+
+
+class Picture:
+    def __init__(self, client: RestClient, config: SchedulerConfig) -> None:
+        # reserving may have effects outside the scheduler
+        profiles = {name: replace(one, reservers=()) for name, one in profiles_of(config, client).items()}
+        self.placer = Placer(client, self, profiles, config.configuration.extenders, lambda _count: 0)
+        self.snapshot = self.placer.snapshot
+        self.waiting: dict[str, PodInfo] = {}
+
+    def waits(self, pod: PodInfo) -> None:
+        self.waiting[pod.uid] = pod
+        if pod.nominated_node:
+            self.placer.nominations.add(pod, pod.nominated_node)
+
+    def settled(self, uid: str, node: str) -> None:
+        self.waiting.pop(uid, None)
+        self.placer.nominations.remove(uid, node)
+
+    def happened(self, change: Change) -> None:
+        """No pod is tried again."""
+
+    def group_changed(self, key: str) -> None:
+        """No pod is tried again."""
+
+
+@asynccontextmanager
+async def picture_of(client: RestClient, config: SchedulerConfig | None = None) -> AsyncIterator[Picture]:
+    """Read the cluster. The picture does not follow it afterwards."""
+    for resource in (NODES, PODS):
+        await client.list(resource, limit=1)  # informers would try a refusing or absent server again and again
+    picture = Picture(client, config or SchedulerConfig())
+    async with asyncio.TaskGroup() as group:
+        following = group.create_task(picture.snapshot.informers.run())
+        await picture.snapshot.fill()
+        following.cancel()
+    try:
+        yield picture
+    finally:
+        await picture.placer.close()

@@ -1,0 +1,181 @@
+"""The pods that manifests would make, as controllers and admission would make them."""
+
+import math
+import uuid
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from sextant.apimachinery.meta import clone, controller_of, key_of
+from sextant.client.cache.indexer import NAMESPACE_INDEX
+from sextant.client.resources import (
+    CRONJOBS,
+    DAEMONSETS,
+    DEPLOYMENTS,
+    JOBS,
+    PERSISTENTVOLUMECLAIMS,
+    PERSISTENTVOLUMES,
+    PODGROUPS,
+    PODS,
+    PRIORITYCLASSES,
+    REPLICASETS,
+    REPLICATIONCONTROLLERS,
+    SERVICES,
+    STATEFULSETS,
+    STORAGECLASSES,
+    ResourceType,
+)
+from sextant.client.rest import RestClient, WriteOptions
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler.live.snapshot import Snapshot
+from sextant.scheduler.plugins.node_affinity import eligible
+from sextant.scheduler.plugins.taint_toleration import tolerated
+from sextant.scheduler.podinfo import PodInfo
+
+MAX_REPLICAS = 150_000
+_WORKLOADS = {
+    one.kind: one
+    for one in (PODS, DEPLOYMENTS, REPLICASETS, STATEFULSETS, DAEMONSETS, REPLICATIONCONTROLLERS, JOBS, CRONJOBS)
+}
+_NEEDED_BY_PODS = {
+    one.kind: one for one in (PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, STORAGECLASSES, PODGROUPS, SERVICES)
+}
+_DAEMON_TOLERATIONS = [
+    {"key": f"node.kubernetes.io/{state}", "operator": "Exists"}
+    for state in ("unschedulable", "disk-pressure", "memory-pressure", "pid-pressure")
+]
+
+
+class Rehearsal:
+    """Objects are created as dry runs, so they are validated and get defaults, limits and priorities; ``snapshot`` takes them in."""
+
+    def __init__(self, snapshot: Snapshot, client: RestClient, namespace: str) -> None:
+        self._snapshot, self._client, self._namespace = snapshot, client, namespace
+        self._priorities: dict[str, JSONObject] = {}
+
+    async def pods_of(self, documents: Sequence[JSONObject]) -> list[PodInfo]:
+        for document in documents:
+            if document["kind"] == PRIORITYCLASSES.kind:
+                self._priorities[key_of(document)] = {
+                    "priority": document.get("value"),
+                    "preemptionPolicy": document.get("preemptionPolicy"),
+                }
+            elif resource := _among(_NEEDED_BY_PODS, document):
+                await self._add(resource, document)
+        pods: list[PodInfo] = []
+        for document in documents:
+            if resource := _among(_WORKLOADS, document):
+                pods += await self._pods(
+                    self._located(resource, document) if resource is PODS else await self._admitted(resource, document)
+                )
+        return pods
+
+    def _located(self, resource: ResourceType, document: JSONObject) -> JSONObject:
+        meta = document.get("metadata") or {}
+        place = {"namespace": meta.get("namespace") or self._namespace} if resource.namespaced else {}
+        return {
+            **document,
+            "metadata": {**meta, **place, "name": meta.get("name") or f"{meta.get('generateName', '')}x"},
+        }
+
+    async def _admitted(self, resource: ResourceType, document: JSONObject) -> JSONObject:
+        """The dry run has another name, as the object may exist, and the default namespace if its own does not."""
+        meta = self._located(resource, document)["metadata"]
+        trial = {
+            "generateName": f"{meta['name'][:40].rstrip('.')}-",
+            "labels": meta.get("labels"),
+            "annotations": meta.get("annotations"),
+        }
+        if resource.namespaced:
+            trial["namespace"] = (
+                meta["namespace"] if self._snapshot.columns.namespaces.labels_of(meta["namespace"]) else "default"
+            )
+        made = await self._client.create(resource, {**document, "metadata": trial}, options=WriteOptions(dry_run=True))
+        return {**made, "metadata": {**made["metadata"], **meta, "labels": made["metadata"].get("labels") or {}}}
+
+    async def _add(self, resource: ResourceType, document: JSONObject) -> None:
+        store = self._snapshot.informers.informer(resource).store
+        if store.get(key_of(self._located(resource, document))) is None:
+            store.put(await self._admitted(resource, document))
+
+    async def _pods(self, workload: JSONObject) -> list[PodInfo]:
+        kind, meta, spec = workload["kind"], workload["metadata"], workload.get("spec") or {}
+        spec = spec["jobTemplate"]["spec"] if kind == "CronJob" else spec
+        self._remove_present(workload)
+        claims = spec.get("volumeClaimTemplates") or ()
+        model = await self._model(workload if kind == "Pod" else spec["template"], meta, claims)
+        owner = {"kind": "ReplicaSet" if kind == "Deployment" else kind, "name": meta["name"], "controller": True}
+        if owner["kind"] in self._snapshot.owners:
+            self._snapshot.owners[owner["kind"]].put(workload)
+        if kind == "DaemonSet":
+            model["spec"]["tolerations"] = [*model["spec"].get("tolerations", ()), *_DAEMON_TOLERATIONS]
+        pods = []
+        for suffix, node in self._instances(kind, spec, PodInfo.of(model)):
+            pod = clone(model)
+            pod["metadata"] |= {"name": meta["name"] + suffix, "uid": str(uuid.uuid4()), "ownerReferences": [owner]}
+            pod["spec"].pop("nodeName", None)
+            await self._add_claims(pod, claims)
+            self._snapshot.pods.put(pod)
+            info = PodInfo.of(pod, self._snapshot.pod_fields)
+            pods.append(replace(info, node_name=node, template=b"") if node else info)
+        return pods
+
+    async def _model(self, template: JSONObject, owner: JSONObject, claims: Sequence[JSONObject]) -> JSONObject:
+        """One admitted pod. Its account and its priority class may be in the manifests, where the server cannot see them."""
+        spec = {
+            key: value for key, value in (template.get("spec") or {}).items() if not key.startswith("serviceAccount")
+        }
+        priority = self._priorities.get(spec.get("priorityClassName", ""), {})
+        if priority:
+            del spec["priorityClassName"]
+        names = [one["metadata"]["name"] for one in claims]
+        spec["volumes"] = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in names] + [
+            one for one in spec.get("volumes") or () if one.get("name") not in names
+        ]
+        meta = {**(template.get("metadata") or {}), "name": owner["name"], "namespace": owner["namespace"]}
+        model = await self._admitted(PODS, {"metadata": meta, "spec": spec})
+        model["spec"] |= priority
+        return model
+
+    def _instances(self, kind: str, spec: JSONObject, model: PodInfo) -> list[tuple[str, str]]:
+        """For each pod the end of its name, and its node where that is fixed."""
+        columns = self._snapshot.columns
+        if kind == "Pod":
+            return [("", model.node_name)]
+        if kind == "DaemonSet":
+            wanted = eligible(model, columns) & tolerated(model, columns)
+            return [(f"-{node.name}", node.name) for slot, node in columns.indexed_slots() if wanted[slot]]
+        count = spec.get("replicas", min(spec.get("parallelism", 1), spec.get("completions", math.inf)))
+        if count > MAX_REPLICAS:
+            raise SextantError(f"{kind} {model.key} has {count} pods; at most {MAX_REPLICAS} can be tried")
+        return [(f"-{number}", model.node_name) for number in range(count)]
+
+    async def _add_claims(self, pod: JSONObject, templates: Sequence[JSONObject]) -> None:
+        meta, volumes = pod["metadata"], pod["spec"].get("volumes", ())
+        specs = {
+            f"{meta['name']}-{one['name']}": one["ephemeral"]["volumeClaimTemplate"]["spec"]
+            for one in volumes
+            if "ephemeral" in one
+        }
+        for name in specs:
+            self._snapshot.storage.claims.remove(f"{meta['namespace']}/{name}")
+        for template, volume in zip(templates, volumes, strict=False):
+            name = volume["persistentVolumeClaim"]["claimName"] = f"{volume['name']}-{meta['name']}"
+            specs[name] = template["spec"]
+        owned = {"namespace": meta["namespace"], "ownerReferences": [{"uid": meta["uid"], "controller": True}]}
+        for name, spec in specs.items():
+            await self._add(PERSISTENTVOLUMECLAIMS, {"metadata": {"name": name, **owned}, "spec": spec})
+
+    def _remove_present(self, workload: JSONObject) -> None:
+        meta = workload["metadata"]
+        for pod in self._snapshot.pods.by_index(NAMESPACE_INDEX, meta["namespace"]):
+            owner = controller_of(pod) or {"kind": "Pod", "name": pod["metadata"]["name"]}
+            if revision := pod["metadata"].get("labels", {}).get("pod-template-hash"):
+                owner = {"kind": "Deployment", "name": owner["name"].removesuffix(f"-{revision}")}
+            if (owner["kind"], owner["name"]) == (workload["kind"], meta["name"]):
+                self._snapshot.columns.remove_pod(pod["metadata"]["uid"])
+
+
+def _among(resources: Mapping[str, ResourceType], document: JSONObject) -> ResourceType | None:
+    found = resources.get(document["kind"])
+    return found if found and found.api_version == document.get("apiVersion") else None

@@ -1,0 +1,84 @@
+"""Why a pod went where it is, or why it goes nowhere."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+
+import numpy as np
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler.columns import Columns
+from sextant.scheduler.cycle import NOBODY, Nominated, begin, run_filters
+from sextant.scheduler.framework import Plugin
+from sextant.scheduler.live.placer import Placer
+from sextant.scheduler.podinfo import PodInfo
+
+
+@dataclass(slots=True)
+class NodeVerdict:
+    """What the plug-ins say of one node: who refused it and why, or what each gave it."""
+
+    node: str
+    refused_by: str = ""
+    reason: str = ""
+    scores: dict[str, int] = field(default_factory=dict)
+    """Weighted, by plug-in."""
+
+    @property
+    def total(self) -> int:
+        return sum(self.scores.values())
+
+
+@dataclass(slots=True)
+class Explanation:
+    node: str
+    """Where the pod is, if anywhere."""
+    summary: str
+    verdicts: list[NodeVerdict]
+
+
+def judge(
+    pod: PodInfo, columns: Columns, filters: Sequence[Plugin], scores: Sequence[Plugin], nominated: Nominated = NOBODY
+) -> list[NodeVerdict]:
+    """Return a verdict for each node, the best first; refused nodes come last."""
+    begin(pod, columns, (*filters, *scores))
+    verdicts = {index: NodeVerdict(slot.name) for index, slot in columns.indexed_slots()}
+    found = run_filters(pod, columns, filters, nominated)
+    for name, rejection in found.rejections:
+        for index in np.flatnonzero(rejection.nodes).tolist():
+            verdict = verdicts[index]
+            verdict.refused_by, verdict.reason = name, ", ".join(filter(None, (verdict.reason, rejection.reason)))
+    feasible = np.flatnonzero(found.feasible).tolist()
+    for plugin in scores if feasible else ():
+        weighted = (plugin.weight * plugin.score(pod, columns, found.feasible)).tolist()
+        for index in feasible:
+            verdicts[index].scores[plugin.name] = int(weighted[index])
+    return sorted(verdicts.values(), key=lambda one: (bool(one.refused_by), -one.total, one.node))
+
+
+async def explain(document: JSONObject, placer: Placer) -> Explanation:
+    """Judge a pod as if it were placed now, with all others where they are."""
+    node, columns = document["spec"].get("nodeName", ""), placer.snapshot.columns
+    pod = replace(PodInfo.of(document, placer.snapshot.pod_fields), node_name="")
+    profile = placer.profiles.get(pod.scheduler)
+    if profile is None:
+        return Explanation(
+            node, f'is left to the scheduler "{pod.scheduler}" (profiles here: {", ".join(placer.profiles)})', []
+        )
+    answers = await placer.consult(pod)
+    with columns.trying(removed=[pod]):
+        verdicts = judge(
+            placer.complete(pod),
+            columns,
+            (*profile.filters, *answers),
+            (*profile.scores, *answers),
+            placer.nominations.by_node,
+        )
+    return Explanation(node, f"is on {node}" if node else _waits_for(pod), verdicts)
+
+
+def _waits_for(pod: PodInfo) -> str:
+    if pod.gates:
+        return f"waits for its scheduling gates: {', '.join(pod.gates)}"
+    if pod.nominated_node:
+        return f"waits for preempted pods to leave {pod.nominated_node}"
+    return f"waits with its pod group {pod.group}" if pod.group else "waits for a node"

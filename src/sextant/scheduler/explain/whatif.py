@@ -1,0 +1,124 @@
+"""What would happen if nodes went or came, or manifests were applied. Each question changes the picture that it is given."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from sextant.apimachinery.meta import key_of
+from sextant.client.rest import RestClient
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler.columns import CsiState
+from sextant.scheduler.explain.picture import Picture
+from sextant.scheduler.explain.rehearsal import Rehearsal
+from sextant.scheduler.live.placer import Placer
+from sextant.scheduler.plugins.topology_spread import HOSTNAME
+from sextant.scheduler.podinfo import PodInfo
+from sextant.scheduler.profiles import PREEMPTION
+
+
+class WhatIfError(SextantError):
+    """The question cannot be asked of this cluster."""
+
+
+@dataclass(frozen=True, slots=True)
+class Move:
+    """Where a pod would go; ``target`` is empty where it would find no node, for ``reason``."""
+
+    pod: PodInfo
+    source: str
+    target: str
+    reason: str = ""
+
+
+async def drain(picture: Picture, names: Sequence[str]) -> list[Move]:
+    """Cordon the nodes and place their pods again; those of daemon sets and static pods stay."""
+    snapshot = picture.snapshot
+    leaving: list[PodInfo] = []
+    for name in dict.fromkeys(names):
+        node = _node(picture, name)
+        snapshot.columns.set_node({**node, "spec": {**node.get("spec", {}), "unschedulable": True}})
+        there = snapshot.columns.node(snapshot.columns.slot_of[name]).pods.values()
+        leaving += (pod for pod in there if pod.controller[0] not in ("DaemonSet", "Node") and not pod.is_leaving)
+    for pod in leaving:
+        document = snapshot.document(pod)
+        snapshot.pods.put({**document, "spec": {**document["spec"], "nodeName": ""}})
+        snapshot.columns.remove_pod(pod.uid)
+    sources = {pod.uid: pod.node_name for pod in leaving}
+    moves = await place_all(picture, [replace(pod, node_name="") for pod in leaving])
+    return [replace(one, source=sources[one.pod.uid]) for one in moves]
+
+
+async def add_nodes(picture: Picture, count: int, like: str = "") -> list[Move]:
+    """Add copies of a node, each with the pods of its daemon sets, and place the waiting pods."""
+    columns = picture.snapshot.columns
+    model = _node(picture, like or min(columns.slot_of, default=""))
+    slot = columns.node(columns.slot_of[key_of(model)])
+    taints = [
+        one for one in model.get("spec", {}).get("taints", ()) if not one["key"].startswith("node.kubernetes.io/")
+    ]
+    for name in (f"{slot.name}-new-{number + 1}" for number in range(count)):
+        node = {
+            **model,
+            "metadata": {**model["metadata"], "name": name, "labels": {**slot.labels, HOSTNAME: name}},
+            "spec": {"taints": taints},
+        }
+        picture.snapshot.nodes.put(node)
+        columns.set_node(node, CsiState(slot.csi.limits))
+        for pod in slot.pods.values():
+            if pod.controller[0] == "DaemonSet":
+                columns.add_pod(replace(pod, uid=f"{pod.uid}@{name}"), name)
+    return await place_all(picture, picture.waiting.values())
+
+
+async def apply(picture: Picture, client: RestClient, documents: Sequence[JSONObject], namespace: str) -> list[Move]:
+    """Place the pods of manifests. They replace the pods that a workload of the same name has now."""
+    return await place_all(picture, await Rehearsal(picture.snapshot, client, namespace).pods_of(documents))
+
+
+async def place_all(picture: Picture, pods: Iterable[PodInfo]) -> list[Move]:
+    """Place pods as the scheduler would: the most important first, gangs together, with preemption."""
+    moves: list[Move] = []
+    units: dict[str, list[PodInfo]] = {}
+    for pod in sorted(pods, key=lambda one: -one.priority):
+        if why := _held_back(picture, pod):
+            moves.append(Move(pod, "", "", why))
+        else:
+            units.setdefault(pod.group or pod.uid, []).append(pod)
+    for unit in units.values():
+        moves += await _place(picture.placer, unit)
+    return moves
+
+
+async def _place(placer: Placer, pods: Sequence[PodInfo]) -> list[Move]:
+    stages = placer.profiles[pods[0].scheduler].stages
+    group = placer.snapshot.group(pods[0].group)
+    placements = await placer.place_gang(pods, group) if group else [await placer.place(pods[0])]
+    moves = {pod.uid: Move(pod, "", one.node or "", "" if one.node else one.message) for pod, one in placements}
+    if pods[0].may_preempt and PREEMPTION in stages and not any(one.target for one in moves.values()):
+        room = (
+            placer.gang_victims(pods, group)
+            if group
+            else [(placements[0].pod, (await placer.victims(*placements[0])).victims)]
+        )
+        for pod, victims in room:
+            if victims:
+                for victim in victims.pods:
+                    placer.snapshot.columns.remove_pod(victim.uid)
+                placer.snapshot.assume(pod, victims.node)
+                names = ", ".join(one.key for one in victims.pods)
+                moves[pod.uid] = Move(pod, "", victims.node, names and f"preempts {names}")
+    return list(moves.values())
+
+
+def _held_back(picture: Picture, pod: PodInfo) -> str:
+    if pod.scheduler not in picture.placer.profiles:
+        return f'no profile is called "{pod.scheduler}"'
+    if pod.group and not picture.snapshot.group(pod.group):
+        return f'pod group "{pod.group}" not found'
+    return f"waiting for scheduling gates: {', '.join(pod.gates)}" if pod.gates else ""
+
+
+def _node(picture: Picture, name: str) -> JSONObject:
+    if node := picture.snapshot.nodes.get(name):
+        return node
+    raise WhatIfError(f'nodes "{name}" not found')

@@ -1,0 +1,101 @@
+"""The parts of pods and nodes that the scheduler keeps: its own, and those that plug-ins name by dotted paths."""
+
+from collections.abc import Iterable
+from typing import Any
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+
+_POD_META = (
+    "name",
+    "namespace",
+    "uid",
+    "resourceVersion",
+    "generation",
+    "labels",
+    "deletionTimestamp",
+    "ownerReferences",
+)
+_POD_SPEC = (
+    "affinity",
+    "hostNetwork",
+    "hostUsers",
+    "nodeName",
+    "nodeSelector",
+    "overhead",
+    "preemptionPolicy",
+    "priority",
+    "resourceClaims",
+    "resources",
+    "schedulerName",
+    "schedulingGates",
+    "schedulingGroup",
+    "tolerations",
+    "topologySpreadConstraints",
+)
+_POD_STATUS = ("phase", "nominatedNodeName", "startTime", "resources", "allocatedResources")
+_CONTAINER = ("name", "image", "resources", "ports", "restartPolicy", "restartPolicyRules")
+_CONDITIONS = frozenset({"PodScheduled", "DisruptionTarget", "PodResizePending"})
+_NODE_LOCAL_VOLUMES = frozenset({"projected", "configMap", "secret", "emptyDir", "downwardAPI", "hostPath"})
+
+NODE_FIELDS = (
+    "metadata.labels",
+    "spec.taints",
+    "spec.unschedulable",
+    "status.allocatable",
+    "status.images",
+    "status.declaredFeatures",
+)
+
+
+def values_at(document: JSONMapping, paths: Iterable[str]) -> JSONObject:
+    """Return the values by path; a path that leads nowhere is left out."""
+    found = {}
+    for path in paths:
+        value: Any = document
+        for key in path.split("."):
+            value = value.get(key) if isinstance(value, dict) else None
+        if value is not None:
+            found[path] = value
+    return found
+
+
+def trimmed_pod(pod: JSONObject, paths: Iterable[str] = ()) -> JSONObject:
+    """The cache's view of a pod: a fraction of the whole, stable under a second pass."""
+    spec, status = pod["spec"], pod.get("status") or {}
+    kept_spec, kept_status = _only(spec, _POD_SPEC), _only(status, _POD_STATUS)
+    kept_spec["volumes"] = [one for one in spec.get("volumes") or () if _NODE_LOCAL_VOLUMES.isdisjoint(one)]
+    kept_status["conditions"] = [one for one in status.get("conditions") or () if one["type"] in _CONDITIONS]
+    for key in ("containers", "initContainers"):
+        kept_spec[key] = [_trimmed_container(one) for one in spec.get(key) or ()]
+    for key in ("containerStatuses", "initContainerStatuses"):
+        if status.get(key):
+            kept_status[key] = [_only(one, ("name", "resources", "allocatedResources")) for one in status[key]]
+    kept = {"metadata": _only(pod["metadata"], _POD_META), "spec": kept_spec, "status": kept_status}
+    return _with_paths(kept, pod, paths)
+
+
+def trimmed(document: JSONObject, paths: Iterable[str]) -> JSONObject:
+    """An object's identity and the given paths."""
+    identity = _only(document["metadata"], ("name", "namespace", "uid", "resourceVersion"))
+    return _with_paths({"metadata": identity}, document, paths)
+
+
+def _with_paths(kept: JSONObject, whole: JSONObject, paths: Iterable[str]) -> JSONObject:
+    for path, value in values_at(whole, paths).items():
+        *parents, last = path.split(".")
+        place = kept
+        for key in parents:
+            place = place.setdefault(key, {})
+        place[last] = value
+    return kept
+
+
+def _trimmed_container(container: JSONObject) -> JSONObject:
+    kept = _only(container, _CONTAINER)
+    if mounts := [one for one in container.get("volumeMounts") or () if one.get("bindMountOptions")]:
+        kept["volumeMounts"] = mounts
+    return kept
+
+
+def _only(document: JSONMapping, keys: Iterable[str]) -> JSONObject:
+    return {key: document[key] for key in keys if key in document}

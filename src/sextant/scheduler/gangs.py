@@ -1,0 +1,78 @@
+"""Gangs: the pods of a PodGroup get their nodes together or not at all. Pure."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from sextant.foundation.jsonio import JSONMapping
+from sextant.scheduler.columns import Columns
+from sextant.scheduler.podinfo import PodInfo
+from sextant.scheduler.preemption import Victims
+
+
+class PodGroup(NamedTuple):
+    min_count: int = 1
+    topology_key: str = ""
+    """All its pods share one value of this label."""
+    leaves_together: bool = False
+
+    @classmethod
+    def of(cls, document: JSONMapping) -> "PodGroup":
+        spec = document["spec"]
+        topology = (spec.get("schedulingConstraints") or {}).get("topology")
+        gang = spec["schedulingPolicy"].get("gang")
+        return cls(
+            gang["minCount"] if gang else 1,
+            topology[0]["key"] if topology else "",
+            "all" in (spec.get("disruptionMode") or ()),
+        )
+
+
+def placed_count(group: str, columns: Columns) -> int:
+    return sum(columns.held.slots(("group", group)).values())
+
+
+def placed_members(group: str, columns: Columns) -> list[PodInfo]:
+    return [
+        pod
+        for slot in columns.held.slots(("group", group))
+        for pod in columns.node(slot).pods.values()
+        if pod.group == group
+    ]
+
+
+def confinements(pods: Sequence[PodInfo], key: str, columns: Columns) -> Iterator[Sequence[PodInfo]]:
+    """Yield the pods confined to each domain that their group may use: that of its placed pods, else any."""
+    if not key:
+        yield pods
+        return
+    column = columns.label(key)
+    settled = list(columns.held.slots(("group", pods[0].group)))
+    for number in np.unique(column.ids[settled] if settled else column.ids):
+        value = column.values[number]
+        if value is not None and all(pod.node_selector.get(key, value) == value for pod in pods):
+            mark = f"{key}={value}".encode()
+            yield [
+                replace(
+                    pod, node_selector={**pod.node_selector, key: value}, template=pod.template and pod.template + mark
+                )
+                for pod in pods
+            ]
+
+
+def make_room(
+    pods: Iterable[PodInfo], needed: int, columns: Columns, room_for: Callable[[PodInfo], Victims | None]
+) -> list[tuple[PodInfo, Victims]]:
+    """Find nodes for ``needed`` of the pods, and who would have to leave them; nothing if there is no room for as many."""
+    found: list[tuple[PodInfo, Victims]] = []
+    with ExitStack() as trial:
+        for pod in pods:
+            if victims := room_for(pod):
+                trial.enter_context(columns.trying([(pod, victims.node)], victims.pods))
+                found.append((pod, victims))
+                if len(found) >= needed:
+                    return found
+    return []

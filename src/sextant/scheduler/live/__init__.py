@@ -1,0 +1,1 @@
+"""The scheduler on a running cluster: caches in, attempts, bindings and reports out."""

@@ -1,0 +1,320 @@
+"""The scheduler's loop: take a pod from the queue, place it, then bind it or make room for it.
+
+Attempts are serial; bindings run concurrently. A pod is counted against its node (assumed) before its binding is
+written; a failed binding takes that back and wakes the others.
+"""
+
+import asyncio
+import itertools
+import random
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+
+from sextant.client.resources import PODGROUPS
+from sextant.client.rest import RestClient
+from sextant.foundation.clock import timeout
+from sextant.foundation.component import Host
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.tasks import TaskSet
+from sextant.scheduler.config.settings import SchedulerConfig
+from sextant.scheduler.cycle import Decision, availability
+from sextant.scheduler.framework import Change, Event
+from sextant.scheduler.gangs import PodGroup, placed_count, placed_members
+from sextant.scheduler.live import metrics
+from sextant.scheduler.live.extenders import ExtenderError
+from sextant.scheduler.live.placer import Placement, Placer
+from sextant.scheduler.live.writing import API_ERRORS, Report, Writer
+from sextant.scheduler.plugins.volume_binding import VolumeBinding
+from sextant.scheduler.podinfo import PodInfo
+from sextant.scheduler.preemption import Victims
+from sextant.scheduler.profiles import GANGS, GATES, PREEMPTION, Profile
+from sextant.scheduler.queue import BackoffPolicy, QueuedPod, SchedulingQueue
+from sextant.scheduler.thirdparty import PluginError
+from sextant.scheduler.volumes.binding import VolumeBinder, VolumeError
+
+TURN_SECONDS = 0.005
+"""For how long attempts follow each other before other tasks run."""
+FREE_ATTEMPTS = 3
+
+
+class Dispatcher:
+    def __init__(
+        self, client: RestClient, host: Host, tasks: TaskSet, config: SchedulerConfig, profiles: Mapping[str, Profile]
+    ) -> None:
+        self._host, self._tasks, self._now, self._profiles = host, tasks, host.clock.monotonic, profiles
+        file = config.configuration
+        ties = random.Random(config.seed)  # noqa: S311 - breaks ties, guards no secret
+        self.placer = Placer(client, self, profiles, file.extenders, ties.randrange)
+        self._snapshot, self._nominations = self.placer.snapshot, self.placer.nominations
+        self._columns = self._snapshot.columns
+        events: dict[str, frozenset[str]] = {GANGS: frozenset()}
+        for plugin in self.placer.plugins:
+            events[plugin.name] = events.get(plugin.name, frozenset()) | plugin.events
+        backoff = BackoffPolicy(file.pod_initial_backoff_seconds, file.pod_max_backoff_seconds, FREE_ATTEMPTS)
+        self._queue = SchedulingQueue(events, backoff, metrics.entered)
+        self._writer = Writer(client, host, tasks, profiles, config.concurrent_binds)
+        self._volumes = VolumeBinder(client, self._snapshot.storage, self._columns)
+        self._wake = asyncio.Event()
+        self._gated: set[str] = set()
+        self._assumed: set[str] = set()
+        self._preparing: dict[str, asyncio.Timeout] = {}
+        self._doomed: set[str] = set()
+        """Victims, from the decision until they are gone; the cache shows their deletion only later."""
+
+    async def start(self) -> None:
+        self._tasks.spawn(self._snapshot.informers.run(), name="informers")
+        await self._snapshot.fill()
+        self._writer.start()
+        self._tasks.spawn(self._run(), name="cycle")
+
+    # ---------------------------------------------------------------------------------------------- events of the cluster
+    def happened(self, change: Change) -> None:
+        self._queue.event(change.event, self._now(), partial(self._helps, change))
+        self._wake.set()
+        if change.pod is None:
+            self._volumes.notify()
+        elif change.event is Event.POD_PLACED and change.pod.node_name:
+            self.group_changed(change.pod.group)
+
+    def waits(self, pod: PodInfo) -> None:
+        profile = self._profiles.get(pod.scheduler)
+        if profile is None:
+            return
+        self._wake.set()
+        if pod.gates and GATES in profile.stages:
+            self._gated.add(pod.uid)
+            return
+        self._gated.discard(pod.uid)
+        if pod.nominated_node and pod.uid not in self._queue:
+            self._nominations.add(pod, pod.nominated_node)
+        self._queue.add(pod, self._now())
+
+    def settled(self, uid: str, node: str) -> None:
+        self._queue.remove(uid)
+        self._gated.discard(uid)
+        self._assumed.discard(uid)
+        self._nominations.remove(uid, node)
+        if not node:
+            self._doomed.discard(uid)
+        if preparation := self._preparing.pop(uid, None):
+            preparation.reschedule(0)
+        self._wake.set()
+
+    def group_changed(self, key: str) -> None:
+        for member in itertools.islice(self._queue.members(key), 1):
+            self._wake_pod(member.pod, "PodGroupUpdate")
+
+    def _wake_pod(self, pod: PodInfo, cause: str = "ForceActivate") -> None:
+        self._queue.wake(pod.uid, cause)
+        self._wake.set()
+
+    def _helps(self, change: Change, name: str, pod: PodInfo) -> bool:
+        plugin = self._profiles[pod.scheduler].plugins.get(name)
+        try:
+            return plugin is None or plugin.helps(pod, change, self._columns)
+        except PluginError:
+            self._host.logger.exception("pod %s", pod.key)
+            return True
+
+    # ----------------------------------------------------------------------------------------------------------- attempts
+    async def _run(self) -> None:
+        while True:
+            turn_end = self._now() + TURN_SECONDS
+            while (now := self._now()) < turn_end and (queued := self._queue.pop(now)):
+                await self._attempt(queued, now)
+            self._measure()
+            self._wake.clear()
+            due = self._queue.next_due()
+            if due is not None and due <= now:
+                await self._host.clock.sleep(0)
+                continue
+            with suppress(TimeoutError):
+                async with timeout(self._host.clock, None if due is None else due - now):
+                    await self._wake.wait()
+
+    def _measure(self) -> None:
+        for queue, size in (*self._queue.sizes().items(), ("gated", len(self._gated))):
+            metrics.PENDING.set(size, queue)
+        for labels, count in self._queue.refusals.items():
+            metrics.UNSCHEDULABLE.set(count, *labels)
+        metrics.CACHE_SIZE.set(self._columns.node_count, "nodes")
+        metrics.CACHE_SIZE.set(len(self._columns.census), "pods")
+        metrics.CACHE_SIZE.set(len(self._assumed), "assumed_pods")
+
+    async def _attempt(self, queued: QueuedPod, began: float) -> None:
+        is_grouped = queued.pod.group and GANGS in self._profiles[queued.pod.scheduler].stages
+        try:
+            await (self._attempt_gang if is_grouped else self._attempt_pod)(queued, began)
+        except Exception as error:
+            # whatever is wrong with one pod, the others are still placed
+            self._host.logger.exception(
+                "scheduling %s failed", queued.pod.key, exc_info=not isinstance(error, ExtenderError)
+            )
+            for member in list(self._queue.members(queued.pod.group)) if is_grouped else [queued]:
+                self._errored(member, error, began)
+
+    async def _attempt_pod(self, queued: QueuedPod, began: float) -> None:
+        pod, decision = await self.placer.place(queued.pod)
+        metrics.ALGORITHM_SECONDS.observe(self._now() - began)
+        if decision.node:
+            self._commit(queued, pod, decision.node, began)
+            return
+        message = decision.message
+        if decision.node_count and PREEMPTION in self._profiles[pod.scheduler].stages:
+            with metrics.timed("PostFilter", pod.scheduler, self._host.clock):
+                message += f" preemption: {self._ineligible(pod, decision) or await self._make_room(pod, decision)}"
+        self._refused(queued, decision.plugins, message, began)
+
+    async def _attempt_gang(self, queued: QueuedPod, began: float) -> None:
+        key = queued.pod.group
+        group = self._snapshot.group(key)
+        if group is None or len(self._queue.members(key)) + placed_count(key, self._columns) < group.min_count:
+            awaited = f"minCount ({group.min_count}) pods of " if group else ""
+            self._refused(queued, frozenset({GANGS}), f'waiting for {awaited}pod group "{key}" to appear', began)
+            return
+        members = list(self._queue.members(key))
+        for member in members:
+            self._queue.take(member)
+        placements = await self.placer.place_gang([one.pod for one in members], group)
+        left = [one for one in placements if not one.decision.node]
+        if left and PREEMPTION in self._profiles[queued.pod.scheduler].stages and len(left) == len(members):
+            self._make_room_for_gang(left, group)
+        for member, (_, decision) in zip(members, placements, strict=True):
+            if decision.node:
+                self._queue.done(member)
+            else:
+                self._refused(member, decision.plugins, decision.message, began)
+        for member, (pod, decision) in zip(members, placements, strict=True):
+            if decision.node:
+                self._commit(member, pod, decision.node, began)
+        is_placed = len(left) < len(members)
+        if is_placed:
+            self.group_changed(key)  # those that are left may preempt
+        if document := self._snapshot.groups.get(key):
+            self._writer.report(
+                PODGROUPS,
+                document,
+                Report("Scheduled", "") if is_placed else Report("Unschedulable", left[0].decision.message),
+            )
+
+    def _refused(self, queued: QueuedPod, plugins: frozenset[str], message: str, began: float) -> None:
+        self._queue.failed(queued, plugins, self._now())
+        metrics.attempted(queued.pod.scheduler, "unschedulable", self._now() - began)
+        self._explain(queued.pod, "Unschedulable", message)
+
+    def _errored(self, queued: QueuedPod, error: Exception, began: float) -> None:
+        self._queue.retry(queued, self._now())
+        metrics.attempted(queued.pod.scheduler, "error", self._now() - began)
+        self._explain(queued.pod, "SchedulerError", one_sentence(error))
+
+    def _explain(self, pod: PodInfo, reason: str, message: str) -> None:
+        if pod.uid in self._queue:
+            self._writer.explain(
+                pod, self._snapshot.document(pod), Report(reason, message, self._nominations.node_of(pod.uid))
+            )
+
+    # --------------------------------------------------------------------------------------------------------- preemption
+    def _ineligible(self, pod: PodInfo, decision: Decision) -> str:
+        if not pod.may_preempt:
+            return "not eligible due to preemptionPolicy=Never."
+        slot = self._columns.slot_of.get(self._nominations.node_of(pod.uid))
+        if slot is None or (decision.helpless is not None and decision.helpless[slot]):
+            return ""
+        if any(
+            one.priority < pod.priority and (one.is_preempted or one.uid in self._doomed)
+            for one in self._columns.node(slot).pods.values()
+        ):
+            return "not eligible due to a terminating pod on the nominated node."
+        return ""
+
+    async def _make_room(self, pod: PodInfo, decision: Decision) -> str:
+        metrics.PREEMPTIONS.inc()
+        outcome = await self.placer.victims(pod, decision)
+        victims = outcome.victims
+        if victims is None or pod.uid not in self._queue:
+            self._nominations.remove(pod.uid)
+            return availability(outcome.node_count, outcome.reasons)
+        self._preempt(pod, victims)
+        return f"found a potential placement for pod on node {victims.node}, preempting {len(victims.pods)} victims"
+
+    def _make_room_for_gang(self, failed: Sequence[Placement], group: PodGroup) -> None:
+        if any(self._ineligible(*one) for one in failed):
+            return
+        metrics.PREEMPTIONS.inc()
+        for pod, _ in failed:
+            self._nominations.remove(pod.uid)
+        for pod, victims in self.placer.gang_victims([one.pod for one in failed], group):
+            self._preempt(pod, victims)
+
+    def _preempt(self, pod: PodInfo, victims: Victims) -> None:
+        """Keep the room for ``pod``; less important pods that waited for the same node have to look again."""
+        for other in self._nominations.outranked_by(pod, victims.node):
+            self._nominations.remove(other.uid)
+            self._wake_pod(other)
+        self._nominations.add(pod, victims.node)
+        leaving = list(victims.pods)
+        for key in {one.group for one in victims.pods}:
+            if (group := self._snapshot.group(key)) and group.leaves_together:
+                leaving += (one for one in placed_members(key, self._columns) if one.priority < pod.priority)
+        metrics.VICTIMS.observe(len({one.uid for one in leaving}))
+        for victim in leaving:
+            if victim.uid not in self._doomed:
+                self._doomed.add(victim.uid)
+                self._tasks.spawn(self._evict(victim, pod, victims.node), name="preempt")
+
+    async def _evict(self, victim: PodInfo, pod: PodInfo, node: str) -> None:
+        try:
+            await self._writer.evict(victim, pod, node)
+        except API_ERRORS as error:
+            self._host.logger.warning("%s was not preempted: %s", victim.key, error)
+            self._doomed.discard(victim.uid)
+            self._wake_pod(pod)
+
+    # ------------------------------------------------------------------------------------------------------------ binding
+    def _commit(self, queued: QueuedPod, pod: PodInfo, node: str, began: float) -> None:
+        self._queue.done(queued)
+        self._assumed.add(pod.uid)
+        self._nominations.remove(pod.uid, node)
+        self.happened(Change(Event.POD_PLACED, node, pod))
+        self._tasks.spawn(self._bind(queued, pod, node, began), name="bind")
+
+    async def _bind(self, queued: QueuedPod, pod: PodInfo, node: str, began: float) -> None:
+        extender = next((one for one in self.placer.extenders if one.config.bind_verb and one.is_interested(pod)), None)
+        if pod.uid not in self._queue:
+            self._release(pod, node)
+            return
+        try:
+            if pod.volumes.unbound or self._profiles[pod.scheduler].pre_binders:
+                await self._prepare(pod, node)
+            with metrics.timed("Bind", pod.scheduler, self._host.clock):
+                await self._writer.bind(pod, node, extender)
+        except (*API_ERRORS, PluginError, ExtenderError, VolumeError) as error:
+            if await self._writer.node_of(pod) != node:
+                self._host.logger.warning("binding %s to %s failed: %s", pod.key, node, one_sentence(error))
+                self._release(pod, node)
+                self._errored(queued, error, began)
+                return
+        metrics.attempted(pod.scheduler, "scheduled", self._now() - began)
+        metrics.scheduled(queued.attempts, self._now() - queued.added)
+
+    async def _prepare(self, pod: PodInfo, node: str) -> None:
+        """Bind volumes and run ``pre_bind``; ``settled`` ends the wait for a pod that is gone."""
+        profile, clock = self._profiles[pod.scheduler], self._host.clock
+        volumes, promises = profile.plugins.get(VolumeBinding.name), self._snapshot.storage.promises.get(pod.uid)
+        try:
+            with metrics.timed("PreBind", pod.scheduler, clock):
+                async with asyncio.timeout(None) as self._preparing[pod.uid]:
+                    if promises and isinstance(volumes, VolumeBinding):
+                        await self._volumes.bind(promises, clock, volumes.args.bind_timeout_seconds)
+                    for plugin in profile.pre_binders:
+                        await plugin.pre_bind(pod, node)
+        finally:
+            self._preparing.pop(pod.uid, None)
+
+    def _release(self, pod: PodInfo, node: str) -> None:
+        self._assumed.discard(pod.uid)
+        self.placer.unreserve(pod, node)
+        self.happened(Change(Event.POD_DELETED, node, pod))
+        if pod.volumes.unbound:
+            self.happened(Change(Event.VOLUME))

@@ -1,0 +1,177 @@
+"""Choosing nodes and victims with a pod's profile and the extenders. It writes nothing to the API.
+
+Only a call to an extender suspends; the columns may have changed after it.
+"""
+
+import logging
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from typing import NamedTuple
+
+from sextant.apimachinery.meta import key_of
+from sextant.client.rest import RestClient
+from sextant.scheduler.config.file import ExtenderConfig
+from sextant.scheduler.cycle import Decision, TieBreak, begin, run_filters, schedule
+from sextant.scheduler.gangs import PodGroup, confinements, make_room, placed_count
+from sextant.scheduler.live.extenders import Answer, Extender, ask, tolerating
+from sextant.scheduler.live.nominations import Nominations
+from sextant.scheduler.live.snapshot import Listener, Snapshot
+from sextant.scheduler.plugins.node_affinity import NodeAffinity
+from sextant.scheduler.podinfo import PodInfo
+from sextant.scheduler.preemption import Outcome, Search, Victims, importance
+from sextant.scheduler.profiles import Profile
+from sextant.scheduler.ranking import Ranker
+from sextant.scheduler.thirdparty import PluginError
+
+_log = logging.getLogger("sextant.scheduler")
+
+
+class Placement(NamedTuple):
+    pod: PodInfo
+    decision: Decision
+
+
+class Placer:
+    def __init__(
+        self,
+        client: RestClient,
+        listener: Listener,
+        profiles: Mapping[str, Profile],
+        extenders: Sequence[ExtenderConfig],
+        tie_break: TieBreak,
+    ) -> None:
+        self.profiles = profiles
+        self.plugins = [plugin for profile in profiles.values() for plugin in profile.plugins.values()]
+        self.extenders = [Extender(one, client.clock) for one in extenders]
+        self.snapshot = Snapshot(client, listener, self.plugins, whole=bool(extenders))
+        self.nominations = Nominations(listener.happened)
+        self._columns, self._tie_break = self.snapshot.columns, tie_break
+        self._rankers = {name: Ranker(self._columns, one.filters, one.scores) for name, one in profiles.items()}
+
+    async def close(self) -> None:
+        for extender in self.extenders:
+            await extender.close()
+
+    def complete(self, pod: PodInfo) -> PodInfo:
+        nominated = self.nominations.node_of(pod.uid)
+        return self.snapshot.complete(
+            pod if nominated == pod.nominated_node else replace(pod, nominated_node=nominated)
+        )
+
+    async def place(self, pod: PodInfo) -> Placement:
+        """Choose a node and assume the pod there."""
+        answers = await self.consult(pod) if self.extenders else ()
+        pod, profile = self.complete(pod), self.profiles[pod.scheduler]
+        if not answers:
+            decision = self._rankers[pod.scheduler].decide(pod, self._tie_break, self.nominations.by_node)
+        else:
+            filters, scores = (*profile.filters, *answers), (*profile.scores, *answers)
+            decision = schedule(pod, self._columns, filters, scores, self._tie_break, self.nominations.by_node)
+        if decision.node and not self.snapshot.document(pod)["spec"].get("nodeName"):
+            self._reserve(pod, decision.node)
+        return Placement(pod, decision)
+
+    def _reserve(self, pod: PodInfo, node: str) -> None:
+        self.snapshot.assume(pod, node)
+        try:
+            for plugin in self.profiles[pod.scheduler].reservers:
+                plugin.reserve(pod, node)
+        except PluginError:
+            self.unreserve(pod, node)
+            raise
+
+    def unreserve(self, pod: PodInfo, node: str) -> None:
+        """Undo ``place``."""
+        self.snapshot.retract(pod)
+        for plugin in reversed(self.profiles[pod.scheduler].reservers):
+            try:
+                plugin.unreserve(pod, node)
+            except PluginError:
+                _log.exception("pod %s", pod.key)
+
+    async def place_gang(self, pods: Sequence[PodInfo], group: PodGroup) -> list[Placement]:
+        """Place enough of the pods to reach the group's minimum, or none."""
+        placed = placed_count(pods[0].group, self._columns)
+        refusal = f'no node has a suitable label "{group.topology_key}"'
+        plugins = {NodeAffinity.name}
+        tried: list[Placement] = []
+        for confined in confinements(pods, group.topology_key, self._columns):
+            with ExitStack() as undo:
+                tried = []
+                for pod in confined:
+                    tried.append(one := await self.place(pod))
+                    if one.decision.node:
+                        undo.callback(self.unreserve, one.pod, one.decision.node)
+                failed = [one.decision for one in tried if not one.decision.node]
+                fitting = len(tried) - len(failed)
+                if fitting >= max(group.min_count - placed, 1):
+                    undo.pop_all()
+                    return tried
+            plugins.update(*(one.plugins for one in failed))
+            why = f"; for the others, {failed[0].message.rstrip('.')}" if failed else ""
+            refusal = (
+                f"pod group is unschedulable: minCount is {group.min_count} and {placed + fitting} pod(s) fit{why}"
+            )
+        return [
+            Placement(pod, Decision(None, self._columns.node_count, 0, plugins=frozenset(plugins), refusal=refusal))
+            for pod in pods
+        ]
+
+    async def consult(self, pod: PodInfo) -> list[Answer]:
+        """Ask the extenders, in order, about the nodes that the filters and the earlier extenders leave."""
+        extenders = [
+            one
+            for one in self.extenders
+            if one.is_interested(pod) and (one.config.filter_verb or one.config.prioritize_verb)
+        ]
+        if not extenders:
+            return []
+        pod, filters = self.complete(pod), self.profiles[pod.scheduler].filters
+        with self._columns.trying(removed=[pod]):
+            begin(pod, self._columns, filters)
+            slots = run_filters(pod, self._columns, filters, self.nominations.by_node).feasible.nonzero()[0].tolist()
+        nodes = {
+            key_of(node): node for slot in slots if (node := self.snapshot.nodes.get(self._columns.node(slot).name))
+        }
+        return await ask(extenders, self.snapshot.document(pod), nodes)
+
+    async def victims(self, pod: PodInfo, decision: Decision) -> Outcome:
+        """Whom to preempt for a pod that failed with ``decision``."""
+        outcome = self._preempt(pod, decision)
+        for extender in self.extenders:
+            if outcome.candidates and extender.config.preempt_verb and extender.is_interested(pod):
+                with tolerating(extender.config.ignorable):
+                    accepted = await extender.preempt(
+                        self.snapshot.document(pod), outcome.candidates, self.snapshot.document
+                    )
+                    outcome.candidates = [
+                        Victims(one.node, pods, one.violations)
+                        for one in outcome.candidates
+                        if (pods := self._counted(accepted.get(one.node, ()), one.node))
+                    ]
+        return outcome
+
+    def gang_victims(self, pods: Sequence[PodInfo], group: PodGroup) -> list[tuple[PodInfo, Victims]]:
+        """Whom to preempt so that a gang reaches its minimum. Extenders cannot be asked about a state that is only tried."""
+        if any(one.is_interested(pod) for one in self.extenders for pod in pods):
+            return []
+        needed = group.min_count - placed_count(pods[0].group, self._columns)
+        for confined in confinements(pods, group.topology_key, self._columns):
+            found = make_room(map(self.complete, confined), needed, self._columns, self._room_for)
+            if any(victims.pods for _, victims in found):
+                return found
+        return []
+
+    def _room_for(self, pod: PodInfo) -> Victims | None:
+        decision = self._rankers[pod.scheduler].decide(pod, self._tie_break, self.nominations.by_node)
+        return Victims(decision.node, (), 0) if decision.node else self._preempt(pod, decision).victims
+
+    def _preempt(self, pod: PodInfo, decision: Decision) -> Outcome:
+        profile = self.profiles[pod.scheduler]
+        search = Search(pod, self._columns, profile.filters, self.snapshot.budgets(), self.nominations.by_node)
+        return search.run(decision, self._tie_break, profile.preemption)
+
+    def _counted(self, uids: Iterable[str], node: str) -> tuple[PodInfo, ...]:
+        found = filter(None, map(self._columns.census.find, uids))
+        return tuple(sorted((pod for pod, slot in found if slot == self._columns.slot_of.get(node)), key=importance))

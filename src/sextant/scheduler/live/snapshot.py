@@ -1,0 +1,274 @@
+"""The scheduler's picture of the cluster: columns kept current by informers, and what completes a pod before it is placed."""
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Protocol
+
+from sextant.apimachinery.labels import Requirement, Selector
+from sextant.apimachinery.meta import key_of
+from sextant.apimachinery.status import StatusError
+from sextant.client.cache.factory import InformerFactory
+from sextant.client.cache.indexer import Indexer, split_key
+from sextant.client.cache.informer import EventHandler, drop_managed_fields, last_state
+from sextant.client.resources import (
+    CSINODES,
+    NAMESPACES,
+    NODES,
+    PERSISTENTVOLUMECLAIMS,
+    PERSISTENTVOLUMES,
+    PODDISRUPTIONBUDGETS,
+    PODGROUPS,
+    PODS,
+    REPLICASETS,
+    REPLICATIONCONTROLLERS,
+    SERVICES,
+    STATEFULSETS,
+    VOLUMEATTACHMENTS,
+    ResourceType,
+)
+from sextant.client.rest import RestClient
+from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler.columns import Columns, CsiState
+from sextant.scheduler.fields import NODE_FIELDS, trimmed, trimmed_pod, values_at
+from sextant.scheduler.framework import Change, Event, Plugin
+from sextant.scheduler.gangs import PodGroup
+from sextant.scheduler.plugins.volume_binding import volumes_on
+from sextant.scheduler.podinfo import PodInfo, is_final
+from sextant.scheduler.preemption import Budget
+from sextant.scheduler.selectors import label_selector
+from sextant.scheduler.volumeneeds import VolumeNeeds
+from sextant.scheduler.volumes.storage import Promise, Storage, claim_of
+
+SPREAD_OWNERS = {
+    "ReplicaSet": REPLICASETS,
+    "StatefulSet": STATEFULSETS,
+    "ReplicationController": REPLICATIONCONTROLLERS,
+}
+
+Follower = Callable[[JSONObject | None, JSONObject | None], None]
+"""Is told an object's old and new state; None where there is none."""
+
+
+class Listener(Protocol):
+    def happened(self, change: Change) -> None: ...
+
+    def waits(self, pod: PodInfo) -> None:
+        """A pod without a node appeared or changed."""
+
+    def settled(self, uid: str, node: str) -> None:
+        """A pod is bound; without ``node`` it is gone."""
+
+    def group_changed(self, key: str) -> None: ...
+
+
+class Snapshot:
+    """Objects are trimmed to what ``plugins`` read, unless they are needed ``whole``."""
+
+    def __init__(self, client: RestClient, listener: Listener, plugins: Sequence[Plugin], *, whole: bool) -> None:
+        self._listener = listener
+        self.pod_fields = sorted({path for plugin in plugins for path in plugin.pod_fields})
+        node_fields = sorted({path for plugin in plugins for path in plugin.node_fields})
+        self._node_paths = (*NODE_FIELDS, *node_fields)
+        self.columns = Columns(node_fields)
+        self.informers = informers = InformerFactory(client)
+        self.storage = Storage(informers)
+        self.pods = informers.informer(
+            PODS, transform=drop_managed_fields if whole else partial(trimmed_pod, paths=self.pod_fields)
+        ).store
+        self.nodes = informers.informer(
+            NODES, transform=drop_managed_fields if whole else partial(trimmed, paths=self._node_paths)
+        ).store
+        self.groups = Indexer()
+        selector_only = partial(trimmed, paths=("spec.selector",))
+        self.owners = {
+            kind: informers.informer(one, transform=selector_only).store for kind, one in SPREAD_OWNERS.items()
+        }
+        self.services = informers.informer(SERVICES, transform=selector_only).store
+        self.services.add_index("selects", _first_selected)
+        self._budgets = informers.informer(PODDISRUPTIONBUDGETS).store
+        self._csi_nodes = informers.informer(CSINODES).store
+        self._attachments = informers.informer(VOLUMEATTACHMENTS).store
+        self._attachments.add_index("node", lambda one: [one["spec"]["nodeName"]])
+
+    async def fill(self) -> None:
+        """Return when the columns show the cluster; ``informers`` must be running. What pods refer to is read first."""
+        followers: dict[ResourceType, Follower] = {
+            NAMESPACES: self._namespace,
+            NODES: self._node,
+            CSINODES: self._csi,
+            VOLUMEATTACHMENTS: self._csi,
+        }
+        followers |= {one.resource: self._volume for one in self.storage.informers}
+        await self.informers.wait_synced()
+        if await _is_served(self.informers.client, PODGROUPS):
+            self.groups = self.informers.informer(PODGROUPS).store
+            followers[PODGROUPS] = self._group
+        for resource, follower in (followers | {PODS: self._pod}).items():
+            registration = self.informers.informer(resource).add_handler(_handler(follower))
+            await self.informers.wait_synced()
+            await registration.wait_synced()
+
+    # --------------------------------------------------------------------------------------------------- pods to be placed
+    def document(self, pod: PodInfo) -> JSONObject:
+        """The pod as it is cached; only its identity if it is gone."""
+        found = self.pods.get(pod.key)
+        if found and found["metadata"]["uid"] == pod.uid:
+            return found
+        return {"metadata": {"namespace": pod.namespace, "name": pod.name, "uid": pod.uid}, "spec": {}}
+
+    def complete(self, pod: PodInfo) -> PodInfo:
+        """Add what the cluster knows of a pod now: where its volumes are, and among which pods it is spread by default."""
+        if pod.claims:
+            pod = self.storage.complete(pod)
+        siblings = () if pod.spread else self._siblings(pod)
+        return replace(pod, siblings=Selector(siblings)) if siblings else pod
+
+    def assume(self, pod: PodInfo, node: str) -> None:
+        """Count a pod, and set its volumes aside, before it is bound."""
+        if pod.volumes.unbound:
+            chosen = volumes_on(node, pod, self.columns).items()
+            self.storage.promises[pod.uid] = {
+                f"{pod.namespace}/{claim}": Promise(volume, node) for claim, volume in chosen
+            }
+        self.columns.add_pod(pod, node)
+
+    def retract(self, pod: PodInfo) -> None:
+        """Undo ``assume``, unless the pod has been seen bound since."""
+        self.storage.promises.pop(pod.uid, None)
+        if not self.document(pod)["spec"].get("nodeName"):
+            self.columns.remove_pod(pod.uid)
+
+    def group(self, key: str) -> PodGroup | None:
+        document = self.groups.get(key)
+        return PodGroup.of(document) if document else None
+
+    def budgets(self) -> Iterator[Budget]:
+        for one in self._budgets.list():
+            status = one.get("status") or {}
+            yield Budget(
+                one["metadata"]["namespace"],
+                label_selector(one["spec"].get("selector")),
+                status.get("disruptionsAllowed") or 0,
+                frozenset(status.get("disruptedPods") or ()),
+            )
+
+    def _siblings(self, pod: PodInfo) -> tuple[Requirement, ...]:
+        """Return what the services of a pod and its controller select, together."""
+        wanted: dict[str, str] = {}
+        for key, value in pod.labels.items():
+            for service in self.services.by_index("selects", f"{pod.namespace}/{key}={value}"):
+                if _selector_of(service).items() <= pod.labels.items():
+                    wanted |= _selector_of(service)
+        kind, name = pod.controller
+        owned: tuple[Requirement, ...] = ()
+        if kind in self.owners and (owner := self.owners[kind].get(f"{pod.namespace}/{name}")):
+            if kind == "ReplicationController":
+                wanted |= _selector_of(owner)
+            else:
+                owned = label_selector(_selector_of(owner)).requirements
+        return (*(Requirement(key, "=", (value,)) for key, value in sorted(wanted.items())), *owned)
+
+    # ------------------------------------------------------------------------------------------------------------- events
+    def _pod(self, old: JSONObject | None, new: JSONObject | None) -> None:
+        if old and (new is None or is_final(new) or old["metadata"]["uid"] != new["metadata"]["uid"]):
+            self._recount(old["metadata"]["uid"], None)
+        if new is None or is_final(new):
+            return
+        pod = PodInfo.of(new, self.pod_fields)
+        if pod.node_name:
+            self._recount(pod.uid, self._with_attachments(pod))
+        elif pod.is_leaving:
+            self._recount(pod.uid, None)
+        else:
+            self._listener.waits(pod)
+
+    def _recount(self, uid: str, pod: PodInfo | None) -> None:
+        before, slot = self.columns.census.find(uid) or (None, 0)
+        node = self.columns.node(slot).name if before else ""
+        self._listener.settled(uid, pod.node_name if pod else "")
+        if self.storage.promises.pop(uid, None):
+            self._listener.happened(Change(Event.VOLUME))
+        if pod and before and node == pod.node_name and pod.footprint == before.footprint:
+            self.columns.refresh_pod(pod)
+            return
+        self.columns.remove_pod(uid)
+        if pod:
+            self.columns.add_pod(pod, pod.node_name)
+            self._listener.happened(Change(Event.POD_PLACED, pod.node_name, pod))
+        if before:
+            self._listener.happened(Change(Event.POD_DELETED, node, before))
+
+    def _with_attachments(self, pod: PodInfo) -> PodInfo:
+        return replace(pod, volumes=VolumeNeeds(attached=self.storage.attached(pod))) if pod.claims else pod
+
+    def _volume(self, _old: JSONObject | None, new: JSONObject | None) -> None:
+        if new and new["kind"] in (PERSISTENTVOLUMES.kind, PERSISTENTVOLUMECLAIMS.kind):
+            namespace, name = split_key(claim_of(new) if new["kind"] == PERSISTENTVOLUMES.kind else key_of(new))
+            for node in [self.columns.node(slot) for slot in self.columns.held.slots(("claim", namespace, name))]:
+                for pod in [one for one in node.pods.values() if name in one.claims]:
+                    self.columns.add_pod(self._with_attachments(pod), node.name)
+        self._listener.happened(Change(Event.VOLUME))
+
+    def _node(self, old: JSONObject | None, new: JSONObject | None) -> None:
+        if not old or not new or values_at(old, self._node_paths) != values_at(new, self._node_paths):
+            self._set_node(key_of(new or old or {}))
+
+    def _csi(self, old: JSONObject | None, new: JSONObject | None) -> None:
+        changed = new or old or {}
+        self._set_node(changed.get("spec", {}).get("nodeName") or key_of(changed))
+
+    def _set_node(self, name: str) -> None:
+        if node := self.nodes.get(name):
+            self.columns.set_node(node, self._csi_state(name))
+        else:
+            self.columns.remove_node(name)
+        self._listener.happened(Change(Event.NODE, name))
+
+    def _csi_state(self, node: str) -> CsiState:
+        drivers = (self._csi_nodes.get(node) or {}).get("spec", {}).get("drivers") or ()
+        volumes = (
+            one["spec"]["source"].get("persistentVolumeName", "") for one in self._attachments.by_index("node", node)
+        )
+        return CsiState(
+            tuple((one["name"], (one.get("allocatable") or {}).get("count", math.inf)) for one in drivers),
+            frozenset(one for name in volumes for one in self.storage.csi_volume(name)),
+        )
+
+    def _namespace(self, old: JSONObject | None, new: JSONObject | None) -> None:
+        name, labels = key_of(new or old or {}), new["metadata"].get("labels") if new else None
+        if labels != self.columns.namespaces.labels_of(name):
+            self.columns.namespaces.set(name, labels)
+            self._listener.happened(Change(Event.NAMESPACE))
+
+    def _group(self, old: JSONObject | None, new: JSONObject | None) -> None:
+        if new and (not old or old["spec"] != new["spec"]):
+            self._listener.group_changed(key_of(new))
+
+
+def _handler(follower: Follower) -> EventHandler:
+    return EventHandler(
+        lambda new, _initial: follower(None, new), follower, lambda gone: follower(last_state(gone), None)
+    )
+
+
+async def _is_served(client: RestClient, resource: ResourceType) -> bool:
+    """A kube-apiserver on which a resource is switched off also withholds the permission to read it."""
+    try:
+        await client.list(resource, limit=1)
+    except StatusError as error:
+        if error.code not in (403, 404):
+            raise
+        return False
+    return True
+
+
+def _selector_of(document: JSONObject) -> JSONObject:
+    return document.get("spec", {}).get("selector") or {}
+
+
+def _first_selected(service: JSONObject) -> list[str]:
+    return [
+        f"{service['metadata']['namespace']}/{key}={value}" for key, value in sorted(_selector_of(service).items())[:1]
+    ]

@@ -1,0 +1,162 @@
+"""What the scheduler writes to the API: bindings, reasons for waiting, evictions of less important pods."""
+
+import asyncio
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from sextant.apimachinery.meta import key_of, rfc3339
+from sextant.apimachinery.status import StatusError
+from sextant.client.cache.indexer import split_key
+from sextant.client.events import EventRecorder
+from sextant.client.resources import PODS, ResourceType
+from sextant.client.response_status import is_conflict, is_not_found
+from sextant.client.rest import STRATEGIC_PATCH, DeleteOptions, RestClient
+from sextant.foundation.component import Host
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.tasks import TaskSet
+from sextant.scheduler.live.extenders import Extender
+from sextant.scheduler.podinfo import PodInfo
+from sextant.wire.http.messages import TransportError
+
+API_ERRORS = (StatusError, TransportError, TimeoutError)
+CONCURRENT_REPORTS = 8
+MAX_CONFLICTS = 5
+GROUP_SCHEDULED = "PodGroupInitiallyScheduled"
+
+
+class Report(NamedTuple):
+    """Why a pod or a PodGroup waits, or that it no longer does."""
+
+    reason: str
+    message: str
+    nominated_node: str = ""
+
+
+class Writer:
+    """Writes with bounded concurrency, so that the store can commit many bindings at once."""
+
+    def __init__(
+        self, client: RestClient, host: Host, tasks: TaskSet, profiles: Iterable[str], concurrent_binds: int
+    ) -> None:
+        self._client, self._host, self._tasks = client, host, tasks
+        self._events = {name: EventRecorder(client, name) for name in profiles}
+        self._binds, self._reporters = asyncio.Semaphore(concurrent_binds), asyncio.Semaphore(CONCURRENT_REPORTS)
+        self._reports: dict[str, Report] = {}
+
+    def start(self) -> None:
+        for recorder in self._events.values():
+            self._tasks.spawn(recorder.run(), name="events")
+
+    async def bind(self, pod: PodInfo, node: str, extender: Extender | None) -> None:
+        binding: JSONObject = {
+            "apiVersion": "v1",
+            "kind": "Binding",
+            "metadata": {"name": pod.name, "namespace": pod.namespace, "uid": pod.uid},
+            "target": {"apiVersion": "v1", "kind": "Node", "name": node},
+        }
+        async with self._binds:
+            if extender:
+                await extender.bind(pod, node)
+            else:
+                await self._client.post_subresource(PODS, pod.name, "binding", binding, pod.namespace)
+        self._events[pod.scheduler].normal(_reference(pod), "Scheduled", f"Successfully assigned {pod.key} to {node}")
+
+    async def node_of(self, pod: PodInfo) -> str:
+        """Ask until the server answers: a binding whose reply was lost may have been written."""
+        while True:
+            try:
+                found = await self._client.get(PODS, pod.name, pod.namespace)
+            except API_ERRORS as error:
+                if is_not_found(error):
+                    return ""
+                self._host.logger.warning("cannot tell whether %s is bound: %s", pod.key, one_sentence(error))
+                await self._host.clock.sleep(1)
+            else:
+                return str(found["spec"].get("nodeName", "")) if found["metadata"]["uid"] == pod.uid else ""
+
+    def explain(self, pod: PodInfo, document: JSONObject, report: Report) -> None:
+        """Tell why a pod waits: a FailedScheduling event and the PodScheduled condition."""
+        self._events[pod.scheduler].warning(_reference(pod), "FailedScheduling", report.message)
+        self.report(PODS, document, report)
+
+    def report(self, resource: ResourceType, document: JSONObject, report: Report) -> None:
+        """Write a condition soon. Of several reports that wait for their turn, only the last is written."""
+        uid = document["metadata"]["uid"]
+        if uid not in self._reports:
+            self._tasks.spawn(self._keep_reporting(resource, document), name="report")
+        self._reports[uid] = report
+
+    async def _keep_reporting(self, resource: ResourceType, document: JSONObject) -> None:
+        """Writes are conditional, so that a late report never marks a bound pod as unschedulable."""
+        uid, (namespace, name) = document["metadata"]["uid"], split_key(key_of(document))
+        written, conflicts = None, 0
+        try:
+            async with self._reporters:
+                while (report := self._reports[uid]) is not written and (
+                    status := self._news(resource, document, report)
+                ):
+                    patch = {
+                        "metadata": {"uid": uid, "resourceVersion": document["metadata"].get("resourceVersion", "")},
+                        "status": status,
+                    }
+                    try:
+                        document, written = await self._patch_status(resource, namespace, name, patch), report
+                    except StatusError as error:
+                        conflicts += 1
+                        if not is_conflict(error) or conflicts > MAX_CONFLICTS:
+                            raise
+                        document = await self._client.get(resource, name, namespace)
+        except API_ERRORS as error:
+            self._host.logger.info("the status of %s/%s was not written: %s", namespace, name, error)
+        finally:
+            del self._reports[uid]
+
+    def _news(self, resource: ResourceType, document: JSONObject, report: Report) -> JSONObject:
+        """The part of the status that the report changes. What has been scheduled stays so."""
+        kind, status = "PodScheduled" if resource is PODS else GROUP_SCHEDULED, document.get("status") or {}
+        old: JSONObject = next((one for one in status.get("conditions") or () if one["type"] == kind), {})
+        told = (old.get("reason"), old.get("message", ""), status.get("nominatedNodeName", ""))
+        if old.get("status") == "True" or document["spec"].get("nodeName") or told == report:
+            return {}
+        condition = self._condition(kind, str(report.reason == "Scheduled"), report.reason, report.message)
+        if old.get("status") == condition["status"]:
+            del condition["lastTransitionTime"]
+        if generation := document["metadata"].get("generation"):
+            condition["observedGeneration"] = generation
+        nomination = {"nominatedNodeName": report.nominated_node or None} if resource is PODS else {}
+        return {"conditions": [condition], **nomination}
+
+    async def evict(self, victim: PodInfo, preemptor: PodInfo, node: str) -> None:
+        """Delete a pod, which says first, in its conditions, that it was preempted."""
+        text = f"{preemptor.scheduler}: preempting to accommodate a higher priority pod"
+        condition = self._condition("DisruptionTarget", "True", "PreemptionByScheduler", text)
+        try:
+            async with self._binds:
+                await self._patch_status(
+                    PODS,
+                    victim.namespace,
+                    victim.name,
+                    {"metadata": {"uid": victim.uid}, "status": {"conditions": [condition]}},
+                )
+                await self._client.delete(PODS, victim.name, victim.namespace, options=DeleteOptions(uid=victim.uid))
+        except StatusError as error:
+            if not is_not_found(error):
+                raise
+        else:
+            self._events[preemptor.scheduler].normal(
+                _reference(victim), "Preempted", f"Preempted by pod {preemptor.uid} on node {node}"
+            )
+
+    def _condition(self, kind: str, status: str, reason: str, message: str) -> JSONObject:
+        now = rfc3339(self._host.clock.now())
+        return {"type": kind, "status": status, "reason": reason, "message": message, "lastTransitionTime": now}
+
+    async def _patch_status(self, resource: ResourceType, namespace: str, name: str, patch: JSONObject) -> JSONObject:
+        return await self._client.patch(
+            resource, name, patch, namespace, content_type=STRATEGIC_PATCH, subresource="status"
+        )
+
+
+def _reference(pod: PodInfo) -> JSONObject:
+    return {"apiVersion": "v1", "kind": "Pod", "namespace": pod.namespace, "name": pod.name, "uid": pod.uid}

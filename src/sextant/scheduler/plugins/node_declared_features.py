@@ -1,0 +1,21 @@
+"""NodeDeclaredFeatures: a pod that needs a recent feature of the kubelet goes to a node that declares it."""
+
+from collections.abc import Sequence
+
+from sextant.scheduler.columns import Columns
+from sextant.scheduler.framework import Event, Plugin, Rejection, Scope
+from sextant.scheduler.podinfo import PodInfo
+
+
+class NodeDeclaredFeatures(Plugin):
+    name = "NodeDeclaredFeatures"
+    events = frozenset({Event.NODE})
+
+    def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
+        return Scope.NODES if pod.features else Scope.NONE
+
+    def filter(self, pod: PodInfo, columns: Columns) -> Sequence[Rejection]:
+        if not pod.features:
+            return ()
+        lacking = columns.features.judge(pod.features, pod.features.issubset) == 0
+        return (Rejection("node(s) didn't match Pod's required features", lacking, resolvable=False),)

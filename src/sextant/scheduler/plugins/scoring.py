@@ -1,0 +1,41 @@
+"""Arithmetic that several scores share. ``floor(a * 100 / b)`` in doubles equals Go's integer division below 2^43."""
+
+import itertools
+from collections.abc import Sequence
+
+import numpy as np
+
+from sextant.scheduler.columns import Mask, Numbers
+from sextant.scheduler.config.arguments import ResourceWeight, ShapePoint
+from sextant.scheduler.framework import MAX_NODE_SCORE
+from sextant.scheduler.podinfo import PodInfo
+
+DEFAULT_RESOURCES = (ResourceWeight("cpu"), ResourceWeight("memory"))
+_ALWAYS_SCORED = frozenset({"cpu", "memory", "ephemeral-storage"})
+
+
+def is_scored(resource: str, pod: PodInfo) -> bool:
+    """Extended resources count only for pods that ask for them."""
+    return resource in _ALWAYS_SCORED or bool(pod.requests.get(resource))
+
+
+def utilization(used: Numbers, capacity: Numbers) -> Numbers:
+    """Whole percent, at most 100; 0 without capacity."""
+    return np.floor(np.minimum(used, capacity) * 100.0 / np.maximum(capacity, 1.0))
+
+
+def shape_table(shape: Sequence[ShapePoint]) -> Numbers:
+    """The score for each utilization of 0..100 by a broken line whose points score 0..10."""
+    table = np.full(101, shape[0].score * 10.0)
+    for left, right in itertools.pairwise(shape):
+        run = right.utilization - left.utilization
+        rise = np.trunc((right.score - left.score) * 10 * np.arange(run) / run)
+        table[left.utilization : right.utilization] = left.score * 10 + rise
+    table[shape[-1].utilization :] = shape[-1].score * 10
+    return table
+
+
+def normalized(raw: Numbers, feasible: Mask) -> Numbers:
+    """Scale counts so that the highest among the feasible nodes is 100."""
+    highest: float = (raw * feasible).max()
+    return np.floor(MAX_NODE_SCORE * raw / highest) if highest else np.zeros_like(raw)

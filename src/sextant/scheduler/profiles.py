@@ -1,0 +1,171 @@
+"""Profiles: the plug-ins that a ``schedulerName`` stands for, from the defaults, the configuration and what is installed."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+from sextant.foundation.config import ConfigError, is_configuration
+from sextant.foundation.registry import Deps, Factory, Registry
+from sextant.scheduler.config.arguments import DefaultPreemptionArgs
+from sextant.scheduler.config.file import NamedPlugin, PluginSet, Point, ProfileConfig
+from sextant.scheduler.config.settings import SchedulerConfig
+from sextant.scheduler.framework import KIND, Plugin
+from sextant.scheduler.plugins import BUILT_IN
+from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit
+from sextant.scheduler.thirdparty import Guarded
+
+GATES = "SchedulingGates"
+SORT = "PrioritySort"
+PREEMPTION = "DefaultPreemption"
+BINDER = "DefaultBinder"
+GANGS = "GangScheduling"
+_STAGES: Mapping[str, Point] = {
+    GATES: "preEnqueue",
+    SORT: "queueSort",
+    PREEMPTION: "postFilter",
+    BINDER: "bind",
+    GANGS: "permit",
+}
+"""Upstream's plug-ins that are stages of the scheduler here, with the extension point that switches each."""
+_HOOKS: Mapping[Point, tuple[str, ...]] = {
+    "filter": ("filter", "refuse"),
+    "score": ("score",),
+    "reserve": ("reserve", "unreserve"),
+    "preBind": ("pre_bind",),
+}
+_BY_NAME = {plugin.name: plugin for plugin in BUILT_IN}
+
+PluginFactory = Factory[Any, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Profile:
+    name: str
+    plugins: Mapping[str, Plugin]
+    filters: Sequence[Plugin]
+    scores: Sequence[Plugin]
+    reservers: Sequence[Plugin]
+    pre_binders: Sequence[Plugin]
+    stages: frozenset[str]
+    preemption: DefaultPreemptionArgs
+
+
+def profiles_of(settings: SchedulerConfig, client: object = None) -> dict[str, Profile]:
+    """A configuration without profiles has one in which all installed and given plug-ins are enabled.
+
+    Raises:
+        ConfigError: a plug-in is unknown, misplaced, or has wrong arguments.
+
+    """
+    registry, config = Registry(), settings.configuration
+    registry.load_entry_points()
+    known = {name: registry.get(KIND, name) for name in registry.types(KIND)} | {
+        one.type: one for one in settings.plugins
+    }
+    if taken := known.keys() & {*_BY_NAME, *_STAGES}:
+        raise ConfigError(f"{KIND} {min(taken)!r} has the name of a built-in plug-in")
+    ignored = [
+        one.name for extender in config.extenders for one in extender.managed_resources if one.ignored_by_scheduler
+    ]
+    everything = ProfileConfig(settings.name, plugins={"multiPoint": PluginSet(tuple(map(NamedPlugin, known)))})
+    return {
+        one.scheduler_name: _Builder(one, known, {"client": client}, ignored).build()
+        for one in config.profiles or (everything,)
+    }
+
+
+class _Builder:
+    def __init__(
+        self,
+        config: ProfileConfig,
+        factories: Mapping[str, PluginFactory],
+        deps: Deps,
+        ignored_resources: Sequence[str],
+    ) -> None:
+        self._config, self._factories, self._deps = config, factories, deps
+        self._plugins: dict[str, Plugin] = {}
+        self._arguments = {
+            one.name: {key: value for key, value in one.args.items() if key not in ("apiVersion", "kind")}
+            for one in config.plugin_config
+        }
+        if ignored_resources:
+            self._arguments.setdefault(NodeResourcesFit.name, {})["ignoredResources"] = ignored_resources
+
+    def build(self) -> Profile:
+        self._check_names()
+        stages = frozenset(name for name, point in _STAGES.items() if name in self._enabled(point))
+        for needed in {SORT, BINDER} - stages:
+            raise self._error(f"{needed} cannot be disabled: it is the only plugin for {_STAGES[needed]}")
+        filters, scores, reservers, pre_binders = map(self._at, _HOOKS)
+        for plugin in scores:
+            weight = self._enabled("score")[plugin.name]
+            # upstream gives 1 to a default plug-in that is listed again without a weight
+            if weight or (weight == 0 and plugin.name in _BY_NAME):
+                plugin.weight = weight or 1
+        preemption = self._typed_arguments(PREEMPTION, DefaultPreemptionArgs())
+        return Profile(
+            self._config.scheduler_name, self._plugins, filters, scores, reservers, pre_binders, stages, preemption
+        )
+
+    def _check_names(self) -> None:
+        valid = sorted({*_BY_NAME, *_STAGES, *self._factories})
+        for point, plugins in self._config.plugins.items():
+            for name in (one.name for one in plugins.enabled):
+                if name not in valid:
+                    raise self._error(f'plugins.{point}: "{name}" does not exist (valid values: {valid})')
+                is_checked = point in ("filter", "score") or (
+                    name in self._factories and point not in ("multiPoint", "preFilter", "preScore")
+                )
+                if is_checked and not self._extends(name, point):
+                    raise self._error(f'plugin "{name}" does not extend {point} plugin')
+        for name in self._arguments.keys() - valid:
+            raise self._error(f'pluginConfig: "{name}" does not exist (valid values: {valid})')
+
+    def _enabled(self, point: Point) -> dict[str, int | None]:
+        """Names in order, with the weights that the file gives them."""
+        enabled: dict[str, int | None] = dict.fromkeys((*_BY_NAME, *_STAGES))
+        for layer in (self._config.plugins.get("multiPoint"), self._config.plugins.get(point)):
+            if layer is not None:
+                disabled = {one.name for one in layer.disabled}
+                enabled = {name: weight for name, weight in enabled.items() if disabled.isdisjoint((name, "*"))}
+                enabled |= {one.name: one.weight for one in layer.enabled}
+        return enabled
+
+    def _at(self, point: Point) -> list[Plugin]:
+        return [self._plugin(name) for name in self._enabled(point) if self._extends(name, point)]
+
+    def _extends(self, name: str, point: Point) -> bool:
+        return name not in _STAGES and any(map(self._plugin(name).implements, _HOOKS.get(point, ())))
+
+    def _plugin(self, name: str) -> Plugin:
+        if name not in self._plugins:
+            self._plugins[name] = self._built_in(name) if name in _BY_NAME else self._installed(self._factories[name])
+        return self._plugins[name]
+
+    def _built_in(self, name: str) -> Plugin:
+        make: Callable[..., Plugin] = _BY_NAME[name]
+        arguments = BUILT_IN[_BY_NAME[name]]
+        return make(self._typed_arguments(name, arguments())) if arguments else make()
+
+    def _installed(self, factory: PluginFactory) -> Plugin:
+        if lacking := set(factory.requires) - self._deps.keys():
+            raise self._error(f'plugin "{factory.type}" requires {sorted(lacking)} (valid values: {list(self._deps)})')
+        return Guarded(
+            factory.create(self._typed_arguments(factory.type, factory.default_config()), self._deps), factory.type
+        )
+
+    def _typed_arguments(self, name: str, default: Any) -> Any:
+        given = self._arguments.get(name)
+        if not given:
+            return default
+        if not is_configuration(type(default)):
+            return {**(default or {}), **given}
+        try:
+            return msgspec.convert(msgspec.to_builtins(default) | given, type(default))
+        except msgspec.ValidationError as error:
+            raise self._error(f'args of plugin "{name}": {error}') from None
+
+    def _error(self, text: str) -> ConfigError:
+        return ConfigError(f'profile "{self._config.scheduler_name}": {text}')

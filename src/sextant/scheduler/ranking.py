@@ -1,0 +1,129 @@
+"""Kept scores: the pods of one template share the verdicts on all nodes, which are mended where pods came or went. Pure.
+
+Promise: with the same tie-break, ``Ranker.decide`` chooses the node that ``cycle.schedule`` would.
+"""
+
+from collections import OrderedDict
+from collections.abc import Hashable, Sequence
+
+import numpy as np
+
+from sextant.scheduler.columns import Columns, Mask, Numbers
+from sextant.scheduler.cycle import (
+    NOBODY,
+    Decision,
+    Filtered,
+    Nominated,
+    TieBreak,
+    begin,
+    best_slot,
+    respect_nominated,
+    schedule,
+    total_score,
+)
+from sextant.scheduler.framework import ALL_SLOTS, Plugin, Scope, Slots
+from sextant.scheduler.podinfo import PodInfo
+
+MAX_TEMPLATES = 256
+"""Each costs about 20 bytes a node."""
+
+
+class Ranker:
+    """Decides for one set of plug-ins on one ``Columns``."""
+
+    def __init__(self, columns: Columns, filters: Sequence[Plugin], scores: Sequence[Plugin]) -> None:
+        self._columns, self._filters, self._scores = columns, filters, scores
+        self._stateful = [one for one in (*filters, *scores) if one.implements("begin")]
+        self._refusing = [one for one in filters if one.implements("refuse")]
+        self._kept: OrderedDict[Hashable, _Ranking] = OrderedDict()
+
+    def decide(self, pod: PodInfo, tie_break: TieBreak, nominated: Nominated = NOBODY) -> Decision:
+        """Only a pod that finds no node takes the whole cycle, which collects the reasons."""
+        return self._from_kept(pod, tie_break, nominated) or schedule(
+            pod, self._columns, self._filters, self._scores, tie_break, nominated
+        )
+
+    def _from_kept(self, pod: PodInfo, tie_break: TieBreak, nominated: Nominated) -> Decision | None:
+        columns = self._columns
+        begin(pod, columns, self._stateful)
+        if any(plugin.refuse(pod) for plugin in self._refusing):
+            return None
+        ranking = self._ranking(pod)
+        found = Filtered(ranking.feasible(pod))
+        if (slot := columns.slot_of.get(pod.nominated_node)) is not None:
+            own = {pod.nominated_node: nominated.get(pod.nominated_node, {})}
+            respect_nominated(pod, columns, self._filters, own, found)
+            if found.feasible[slot]:
+                return Decision(pod.nominated_node, columns.node_count, 1)
+        respect_nominated(pod, columns, self._filters, nominated, found)
+        count = int(np.count_nonzero(found.feasible))
+        if not count:
+            return None
+        chosen = best_slot(ranking.total(pod, found.feasible), found.feasible, tie_break)
+        return Decision(columns.node(chosen).name, columns.node_count, count)
+
+    def _ranking(self, pod: PodInfo) -> "_Ranking":
+        key = (pod.template, pod.siblings)
+        ranking = self._kept.pop(key, None)
+        if ranking is None or ranking.version != self._columns.version:
+            ranking = _Ranking(pod, self._columns, self._filters, self._scores)
+        # what claims need changes without any change of the pod
+        if pod.template and not pod.claims:
+            self._kept[key] = ranking
+            if len(self._kept) > MAX_TEMPLATES:
+                self._kept.popitem(last=False)
+        return ranking
+
+
+class _Ranking:
+    """The verdicts for one template, by the scope of the plug-ins."""
+
+    def __init__(self, pod: PodInfo, columns: Columns, filters: Sequence[Plugin], scores: Sequence[Plugin]) -> None:
+        self.version = columns.version
+        self._columns = columns
+        node_filters, self._local_filters, self._cluster_filters = _by_scope(
+            [(one, one.filter_scope(pod, columns)) for one in filters]
+        )
+        self._node_scores, self._local_scores, self._cluster_scores = _by_scope(
+            [(one, one.score_scope(pod, columns)) for one in scores]
+        )
+        self._allowed = self._passing(pod, node_filters, columns.live, ALL_SLOTS)
+        self._fits = np.empty(columns.capacity, dtype=np.bool_)
+        self._local_total = np.zeros(columns.capacity)
+        self._node_total: tuple[bytes, Numbers] | None = None
+        self._mend(pod, ALL_SLOTS)
+
+    def feasible(self, pod: PodInfo) -> Mask:
+        changed = self._columns.changed_since(self._revision)
+        if changed is None:
+            self._mend(pod, ALL_SLOTS)
+        elif changed:
+            self._mend(pod, np.array(changed))
+        return self._passing(pod, self._cluster_filters, self._fits, ALL_SLOTS)
+
+    def total(self, pod: PodInfo, feasible: Mask) -> Numbers:
+        total = self._local_total
+        if self._node_scores:
+            # these are normalised over the feasible nodes
+            among = feasible.tobytes()
+            if self._node_total is None or self._node_total[0] != among:
+                self._node_total = among, total_score(pod, self._columns, self._node_scores, feasible)
+            total = total + self._node_total[1]
+        for plugin in self._cluster_scores:
+            total = total + plugin.weight * plugin.score(pod, self._columns, feasible)
+        return total
+
+    def _mend(self, pod: PodInfo, at: Slots) -> None:
+        self._fits[at] = self._passing(pod, self._local_filters, self._allowed, at)
+        self._local_total[at] = sum(one.weight * one.score_at(pod, self._columns, at) for one in self._local_scores)
+        self._revision: int = self._columns.revision
+
+    def _passing(self, pod: PodInfo, filters: Sequence[Plugin], among: Mask, at: Slots) -> Mask:
+        passing = among[at]
+        for plugin in filters:
+            passing = passing & plugin.passes(pod, self._columns, at)
+        return passing
+
+
+def _by_scope(scoped: Sequence[tuple[Plugin, Scope]]) -> list[list[Plugin]]:
+    return [[one for one, scope in scoped if scope is wanted] for wanted in (Scope.NODES, Scope.LOCAL, Scope.CLUSTER)]

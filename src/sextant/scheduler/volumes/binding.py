@@ -1,0 +1,84 @@
+"""Binding the claims that waited for a pod: set volumes aside or ask for new ones, then wait for the volume controller."""
+
+import asyncio
+from collections.abc import Mapping
+
+from sextant.apimachinery.meta import annotations, key_of
+from sextant.client.cache.informer import SharedInformer
+from sextant.client.rest import RestClient
+from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler.columns import Columns
+from sextant.scheduler.selectors import node_terms
+from sextant.scheduler.volumes.storage import SELECTED_NODE, Promise, Storage, claim_of, node_affinity_of
+
+BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
+
+
+class VolumeError(SextantError):
+    """A claim did not get a volume that the chosen node reaches."""
+
+
+class VolumeBinder:
+    def __init__(self, client: RestClient, storage: Storage, columns: Columns) -> None:
+        self._client, self._storage, self._columns = client, storage, columns
+        self._changed = asyncio.Event()
+
+    def notify(self) -> None:
+        """Claims, volumes or nodes have changed."""
+        self._changed.set()
+        self._changed.clear()
+
+    async def bind(self, promises: Mapping[str, Promise], clock: Clock, seconds: float) -> None:
+        try:
+            async with timeout(clock, seconds):
+                for key, promise in promises.items():
+                    await self._write(self._claim(key), promise)
+                while sum(self._is_kept(self._claim(key), promise) for key, promise in promises.items()) < len(
+                    promises
+                ):
+                    await self._changed.wait()
+        except TimeoutError:
+            raise VolumeError(f"binding volumes: not bound after {seconds:g} s") from None
+
+    def _claim(self, key: str) -> JSONObject:
+        if claim := self._storage.claims.get(key):
+            return claim
+        raise VolumeError(f'binding volumes: persistentvolumeclaim "{key}" not found')
+
+    async def _write(self, claim: JSONObject, promise: Promise) -> None:
+        """Return when the caches show the write. It is conditional, so that no other scheduler's choice is overwritten."""
+        claims, volumes, *_ = self._storage.informers
+        volume = volumes.store.get(promise.volume)
+        if volume and not claim_of(volume):
+            named = {key: claim["metadata"][key] for key in ("namespace", "name", "uid")}
+            reference = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", **named}
+            await self._update(
+                volumes, {**volume, "spec": {**volume["spec"], "claimRef": reference}}, {BOUND_BY_CONTROLLER: "yes"}
+            )
+        elif not promise.volume and SELECTED_NODE not in annotations(claim):
+            await self._update(claims, claim, {SELECTED_NODE: promise.node})
+
+    async def _update(self, informer: SharedInformer, document: JSONObject, marks: dict[str, str]) -> None:
+        metadata = {**document["metadata"], "annotations": annotations(document) | marks}
+        written = await self._client.update(informer.resource, {**document, "metadata": metadata})
+        await informer.wait_for(written["metadata"]["resourceVersion"])
+
+    def _is_kept(self, claim: JSONObject, promise: Promise) -> bool:
+        slot, name = self._columns.slot_of.get(promise.node), claim["metadata"]["name"]
+        if slot is None:
+            raise VolumeError(f'binding volumes: node "{promise.node}" not found')
+        if volume := self._storage.volumes.get(claim["spec"].get("volumeName", "")):
+            if not self._columns.matching(node_terms(node_affinity_of(volume)))[slot]:
+                raise VolumeError(
+                    f'binding volumes: pv "{key_of(volume)}" node affinity doesn\'t match node "{promise.node}"'
+                )
+            return True
+        if promise.volume:
+            volume = self._storage.volumes.get(promise.volume)
+            if volume is None or claim_of(volume) != key_of(claim):
+                raise VolumeError(f'binding volumes: ClaimRef got reset for pv "{promise.volume}"')
+        elif annotations(claim).get(SELECTED_NODE) != promise.node:
+            raise VolumeError(f'binding volumes: provisioning failed for PVC "{name}"')
+        return False

@@ -1,0 +1,218 @@
+"""Where the claims of a pod let it go, from the claims, volumes and storage classes that are known."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from functools import partial
+from typing import NamedTuple
+
+from sextant.apimachinery.labels import Requirement
+from sextant.apimachinery.meta import annotations, controller_of, key_of
+from sextant.client.cache.factory import InformerFactory
+from sextant.client.resources import (
+    CSIDRIVERS,
+    CSISTORAGECAPACITIES,
+    PERSISTENTVOLUMECLAIMS,
+    PERSISTENTVOLUMES,
+    STORAGECLASSES,
+)
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.scheduler.podinfo import PodInfo
+from sextant.scheduler.requests import amount
+from sextant.scheduler.selectors import NodeTerm, label_selector, node_terms
+from sextant.scheduler.volumeneeds import CsiVolume, Offer, Place, UnboundClaim, VolumeNeeds
+
+SELECTED_NODE = "volume.kubernetes.io/selected-node"
+NO_PROVISIONER = "kubernetes.io/no-provisioner"
+ZONE_LABELS = {
+    "topology.kubernetes.io/zone": "topology.kubernetes.io/zone",
+    "topology.kubernetes.io/region": "topology.kubernetes.io/region",
+    "failure-domain.beta.kubernetes.io/zone": "topology.kubernetes.io/zone",
+    "failure-domain.beta.kubernetes.io/region": "topology.kubernetes.io/region",
+}
+"""Each with the label that stands in for it on a node that lacks it."""
+_WITHOUT_ZONE = NodeTerm(tuple(Requirement(key, "!") for key in ZONE_LABELS), ())
+_EVERY_NODE = (Requirement("metadata.name", "notin"),)
+
+
+class Promise(NamedTuple):
+    """What an assumed pod's claim is about to get: an existing volume, or without one a new one for ``node``."""
+
+    volume: str
+    node: str
+
+
+class _NotNowError(Exception):
+    """No node will do; the text says why."""
+
+
+class Storage:
+    def __init__(self, informers: InformerFactory) -> None:
+        self.informers = [
+            informers.informer(one)
+            for one in (PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, STORAGECLASSES, CSIDRIVERS, CSISTORAGECAPACITIES)
+        ]
+        self.claims, self.volumes, self._classes, self._drivers, self._pools = (one.store for one in self.informers)
+        self.volumes.add_index("claim", lambda volume: [claim_of(volume)])
+        self.promises: dict[str, dict[str, Promise]] = {}
+        """By the UID of the pod and the key of the claim."""
+
+    def complete(self, pod: PodInfo) -> PodInfo:
+        """Return the pod with what its claims ask of its node."""
+        try:
+            claims = [self._usable(pod, name) for name in dict.fromkeys(pod.claims)]
+            volumes = [self._volume_of(one) for one in claims if one["spec"].get("volumeName")]
+            unbound = tuple(self._unbound(one) for one in claims if not one["spec"].get("volumeName"))
+        except _NotNowError as why:
+            return replace(pod, volumes=VolumeNeeds(refusal=str(why)))
+        attached = self.attached(pod)
+        needs = VolumeNeeds(
+            zones=tuple(terms for volume in volumes for terms in _zones_of(volume)),
+            unbound=unbound,
+            exclusive=tuple(
+                one["metadata"]["name"] for one in claims if "ReadWriteOncePod" in one["spec"].get("accessModes", ())
+            ),
+            attached=attached,
+            required_drivers=tuple(
+                one.driver for one in attached if self._driver(one.driver).get("preventPodSchedulingIfMissing")
+            ),
+        )
+        return replace(pod, volumes=needs, volume_selectors=tuple(filter(None, map(node_affinity_of, volumes))))
+
+    def attached(self, pod: PodInfo) -> frozenset[CsiVolume]:
+        """What the pod counts against its node's limits; a claim without a volume stands for the one that it will get."""
+        found: set[CsiVolume] = set()
+        for claim in filter(None, (self.claims.get(f"{pod.namespace}/{name}") for name in pod.claims)):
+            if claim["spec"].get("volumeName"):
+                found.update(self.csi_volume(claim["spec"]["volumeName"]))
+            elif storage_class := self._classes.get(_class_of(claim)):
+                found.add(CsiVolume(storage_class["provisioner"], key_of(claim)))
+        return frozenset(found)
+
+    def csi_volume(self, name: str) -> Iterator[CsiVolume]:
+        if (volume := self.volumes.get(name)) and (source := volume["spec"].get("csi")):
+            yield CsiVolume(source["driver"], source["volumeHandle"])
+
+    def _driver(self, name: str) -> JSONMapping:
+        return (self._drivers.get(name) or {}).get("spec") or {}
+
+    def _usable(self, pod: PodInfo, name: str) -> JSONObject:
+        claim, is_ephemeral = self.claims.get(f"{pod.namespace}/{name}"), name in pod.ephemeral_claims
+        if claim is None and is_ephemeral:
+            raise _NotNowError(f'waiting for ephemeral volume controller to create the persistentvolumeclaim "{name}"')
+        if claim is None:
+            raise _NotNowError(f'persistentvolumeclaim "{name}" not found')
+        if "deletionTimestamp" in claim["metadata"]:
+            raise _NotNowError(f'persistentvolumeclaim "{name}" is being deleted')
+        if is_ephemeral and (controller_of(claim) or {}).get("uid") != pod.uid:
+            raise _NotNowError(f"PVC {key_of(claim)} was not created for pod {pod.key} (pod is not owner)")
+        return claim
+
+    def _volume_of(self, claim: JSONObject) -> JSONObject:
+        name, wanted = claim["metadata"]["name"], claim["spec"]["volumeName"]
+        if volume := self.volumes.get(wanted):
+            return volume
+        raise _NotNowError(f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume "{wanted}"')
+
+    def _unbound(self, claim: JSONObject) -> UnboundClaim:
+        storage_class = self._classes.get(_class_of(claim))
+        if storage_class is None or storage_class.get("volumeBindingMode") != "WaitForFirstConsumer":
+            raise _NotNowError("pod has unbound immediate PersistentVolumeClaims")
+        key, size = key_of(claim), _wanted_size(claim)
+        unbound = partial(UnboundClaim, claim["metadata"]["name"], _class_of(claim), size)
+        promised = {name: one for promises in self.promises.values() for name, one in promises.items()}
+        own = promised.get(key) or Promise("", annotations(claim).get(SELECTED_NODE, ""))
+        if own.node and not own.volume:
+            return unbound((), (NodeTerm((), (Requirement("metadata.name", "in", (own.node,)),)),), None)
+        reserved = [
+            one
+            for one in (self.volumes.get(own.volume), *self.volumes.by_index("claim", key))
+            if one and suits(one, claim)
+        ]
+        if reserved:
+            return unbound(_offers(reserved[:1]), (), None)
+        taken = {one.volume for one in promised.values()}
+        free = (one for one in self.volumes.by_index("claim", "") if key_of(one) not in taken and suits(one, claim))
+        return unbound(_offers(free), _provisionable(storage_class), self._pools_of(storage_class, size))
+
+    def _pools_of(self, storage_class: JSONObject, size: int) -> tuple[Offer, ...] | None:
+        if not self._driver(storage_class["provisioner"]).get("storageCapacity"):
+            return None
+        return tuple(
+            Offer(
+                key_of(one),
+                amount("storage", one.get("capacity", 0)),
+                (NodeTerm(label_selector(one["nodeTopology"]).requirements, _EVERY_NODE),),
+            )
+            for one in self._pools.list()
+            if one["storageClassName"] == key_of(storage_class)
+            and "nodeTopology" in one
+            and amount("storage", one.get("maximumVolumeSize", one.get("capacity", 0))) >= size
+        )
+
+
+def claim_of(volume: JSONObject) -> str:
+    """The key of the claim that a volume is bound to or set aside for."""
+    reference = volume["spec"].get("claimRef")
+    return f"{reference.get('namespace')}/{reference.get('name')}" if reference else ""
+
+
+def node_affinity_of(volume: JSONObject) -> JSONMapping | None:
+    return (volume["spec"].get("nodeAffinity") or {}).get("required")
+
+
+def suits(volume: JSONObject, claim: JSONObject) -> bool:
+    """Whether a volume gives what the claim asks for, and is not left from an earlier claim."""
+    has, wants = volume["spec"], claim["spec"]
+    selector = wants.get("selector")
+    return (
+        "deletionTimestamp" not in volume["metadata"]
+        and (has.get("claimRef") or {}).get("uid") in (None, "", claim["metadata"].get("uid"))
+        and _class_of(volume) == _class_of(claim)
+        and has.get("volumeMode", "Filesystem") == wants.get("volumeMode", "Filesystem")
+        and (has.get("volumeAttributesClassName") or "") == (wants.get("volumeAttributesClassName") or "")
+        and set(wants.get("accessModes") or ()) <= set(has.get("accessModes") or ())
+        and _size(volume) >= _wanted_size(claim)
+        and (selector is None or label_selector(selector).matches(volume["metadata"].get("labels") or {}))
+    )
+
+
+def _class_of(holder: JSONObject) -> str:
+    return (
+        annotations(holder).get("volume.beta.kubernetes.io/storage-class")
+        or holder["spec"].get("storageClassName")
+        or ""
+    )
+
+
+def _size(volume: JSONObject) -> int:
+    return amount("storage", volume["spec"].get("capacity", {}).get("storage", 0))
+
+
+def _wanted_size(claim: JSONObject) -> int:
+    return amount("storage", claim["spec"].get("resources", {}).get("requests", {}).get("storage", 0))
+
+
+def _offers(volumes: Iterable[JSONObject]) -> tuple[Offer, ...]:
+    return tuple(
+        Offer(key_of(one), _size(one), node_terms(node_affinity_of(one))) for one in sorted(volumes, key=_size)
+    )
+
+
+def _provisionable(storage_class: JSONObject) -> Place:
+    if storage_class["provisioner"] == NO_PROVISIONER:
+        return ()
+    return tuple(map(_topology, storage_class.get("allowedTopologies") or ())) or None
+
+
+def _topology(term: JSONMapping) -> NodeTerm:
+    expressions = term.get("matchLabelExpressions") or ()
+    return NodeTerm(tuple(Requirement(one["key"], "in", tuple(sorted(one["values"]))) for one in expressions), ())
+
+
+def _zones_of(volume: JSONObject) -> Iterator[tuple[NodeTerm, ...]]:
+    """A label may name several zones, parted by ``__``. A node without any zone label is in all of them."""
+    for key, value in (volume["metadata"].get("labels") or {}).items():
+        if key in ZONE_LABELS:
+            inside = Requirement(key, "in", tuple(sorted(value.split("__"))))
+            renamed = (Requirement(key, "!"), inside._replace(key=ZONE_LABELS[key]))
+            yield NodeTerm((inside,), ()), NodeTerm(renamed, ()), _WITHOUT_ZONE

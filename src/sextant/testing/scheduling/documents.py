@@ -1,0 +1,34 @@
+"""Nodes and pods with no more than a scheduler reads."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from sextant.client.resources import NODES
+from sextant.client.rest import RestClient
+from sextant.foundation.jsonio import JSONObject
+
+
+def node_document(name: str, cpu: str = "4", labels: Mapping[str, str] | None = None, **spec: Any) -> JSONObject:
+    amounts = {"cpu": cpu, "memory": "32Gi", "pods": "110"}
+    meta = {"name": name, "labels": {"kubernetes.io/hostname": name, **(labels or {})}}
+    return {"metadata": meta, "spec": spec, "status": {"allocatable": amounts, "capacity": amounts}}
+
+
+def pod_document(
+    name: str, cpu: str = "1", labels: Mapping[str, str] | None = None, *, memory: str = "500Mi", **spec: Any
+) -> JSONObject:
+    """It has no grace period, so its deletion needs no kubelet."""
+    container = {
+        "name": "c",
+        "image": "pause",
+        "resources": {"requests": {"cpu": cpu, "memory": memory}},
+        "ports": spec.pop("ports", []),
+    }
+    plain = {"containers": [container], "automountServiceAccountToken": False, "terminationGracePeriodSeconds": 0}
+    return {"metadata": {"name": name, "namespace": "default", "labels": dict(labels or {})}, "spec": plain | spec}
+
+
+async def register_node(client: RestClient, node: JSONObject) -> None:
+    """Create a node and lift the taint that it has until a kubelet reports it ready."""
+    await client.create(NODES, node)
+    await client.patch(NODES, node["metadata"]["name"], {"spec": {"taints": node["spec"].get("taints")}})

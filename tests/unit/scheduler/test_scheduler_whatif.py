@@ -1,0 +1,84 @@
+"""Questions about a running cluster, which change nothing in it."""
+
+from tests.unit.scheduler.clusters import bound, pod, scheduling, until
+
+from sextant.client.resources import DEPLOYMENTS, PODS
+from sextant.scheduler.explain import whatif
+from sextant.scheduler.explain.picture import picture_of
+from sextant.scheduler.explain.verdicts import explain
+from sextant.scheduler.plugins.topology_spread import HOSTNAME
+
+
+def workload(kind, name, cpu, pod_spec=None, **spec):
+    template = {"metadata": {"labels": {"app": name}}, "spec": pod(name, cpu, **pod_spec or {})["spec"]}
+    return {
+        "apiVersion": "apps/v1",
+        "kind": kind,
+        "metadata": {"name": name},
+        "spec": {"selector": {"matchLabels": {"app": name}}, "template": template, **spec},
+    }
+
+
+async def test_draining_adding_and_explaining():
+    async with scheduling("a", "b") as client:
+        agent = pod("agent", nodeName="a")
+        agent["metadata"]["ownerReferences"] = [
+            {"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "d", "uid": "1", "controller": True}
+        ]
+        for one in (
+            agent,
+            pod("one", nodeName="a"),
+            pod("two", "2", nodeName="a"),
+            pod("three", "2", nodeName="b"),
+            pod("w3", "3"),
+            pod("w4", "4"),
+        ):
+            await client.create(PODS, one)
+        async with picture_of(client) as picture:
+            found = await explain(await client.get(PODS, "three", "default"), picture.placer)
+            assert (found.summary, [one.reason for one in found.verdicts]) == ("is on b", ["", "Insufficient cpu"])
+            assert [(one.pod.name, one.source, one.target) for one in await whatif.drain(picture, ["a"])] == [
+                ("one", "a", "b"),
+                ("two", "a", ""),
+            ]
+        async with picture_of(client) as picture:
+            assert [(one.pod.name, one.target) for one in await whatif.add_nodes(picture, 2, "a")] == [
+                ("w3", "a-new-1"),
+                ("w4", ""),
+            ]
+        assert await bound(client, "one", "two") == ["a", "a"]
+
+
+async def test_applying_counts_what_controllers_and_admission_would_make():
+    async def moves(*documents):
+        async with picture_of(client) as picture:
+            return [(one.target, one.reason) for one in await whatif.apply(picture, client, documents, "default")]
+
+    async with scheduling("a", "b", controllers=("deployment-controller", "replicaset-controller")) as client:
+        await client.create(DEPLOYMENTS, workload("Deployment", "web", "3", replicas=2), "default")
+        before = await until(client, lambda found: sum("nodeName" in one["spec"] for one in found.values()) == 2)
+        assert [target for target, _ in await moves(workload("Deployment", "web", "4", replicas=3))] == ["a", "b", ""]
+        assert await moves(workload("DaemonSet", "agent", "1")) == [("a", ""), ("b", "")]
+        limited = {
+            "containers": [{"name": "c", "image": "i", "resources": {"limits": {"cpu": "2"}}}],
+            "priorityClassName": "high",
+        }
+        assert (await moves(workload("Deployment", "vip", "0", limited)))[0][1].startswith("preempts default/web-")
+        late = {
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "StorageClass",
+            "metadata": {"name": "late"},
+            "provisioner": "example.com/disk",
+            "volumeBindingMode": "WaitForFirstConsumer",
+            "allowedTopologies": [{"matchLabelExpressions": [{"key": HOSTNAME, "values": ["b"]}]}],
+        }
+        claim = {
+            "metadata": {"name": "data"},
+            "spec": {
+                "storageClassName": "late",
+                "accessModes": ["ReadWriteOnce"],
+                "resources": {"requests": {"storage": "1Gi"}},
+            },
+        }
+        assert await moves(workload("StatefulSet", "db", "1", volumeClaimTemplates=[claim]), late) == [("b", "")]
+        assert await until(client, bool) == before
