@@ -88,7 +88,7 @@ class Discovery:
                 if group is not None and name:
                     return {"kind": "APIGroup", "apiVersion": "v1"} | group_document(group)
             case [name, version]:
-                return self._resource_list(name, version)
+                return self.resource_list(name, version)
         raise page_not_found()
 
     def _make_core(self, rest: list[str], aggregated: str) -> JSONObject:
@@ -101,9 +101,9 @@ class Discovery:
             return {"kind": "APIVersions", "versions": versions, "serverAddressByClientCIDRs": [address]}
         if len(rest) > 1:
             raise page_not_found()
-        return self._resource_list("", rest[0])
+        return self.resource_list("", rest[0])
 
-    def _resource_list(self, group: str, version: str) -> JSONObject:
+    def resource_list(self, group: str, version: str) -> JSONObject:
         served = self._served.version(group, version)
         if served is None:
             raise page_not_found()

@@ -88,12 +88,12 @@ class Cluster:
 
     def client(self, user: str = ADMIN, groups: tuple[str, ...] = MASTERS) -> RestClient:
         """A client in process, as any user."""
-        return client_for(self._server, user, groups)
+        return client_for(self.api, user, groups)
 
     @property
     def address(self) -> tuple[str, int]:
         """Where the API server listens; only with ``listen``."""
-        found = self._server.server.addresses[0]
+        found = self.api.server.addresses[0]
         assert not isinstance(found, str), "a TCP listener has host and port"
         return found
 
@@ -103,7 +103,8 @@ class Cluster:
         return self._directory / "kubeconfig"
 
     @property
-    def _server(self) -> CompleteApiServer:
+    def api(self) -> CompleteApiServer:
+        """The API server, as systems of the same process get it."""
         assert self._api is not None, "the cluster runs only inside its block"
         return self._api
 
@@ -129,7 +130,7 @@ class Cluster:
             config = ControllersConfig(
                 self.options.controllers, pki.ca_bundle().decode(), str(pki.ca_file), str(pki.ca_key_file)
             )
-            workers["controllers"] = manager_on(self._server, config)
+            workers["controllers"] = manager_on(self.api, config)
         if self.options.scheduler:
             workers["scheduler"] = Scheduler(self.client("system:kube-scheduler", ()), self.options.scheduler_config)
         if self.options.fake_node:

@@ -13,13 +13,13 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import TYPE_CHECKING, Any, Protocol
 
 from sextant.apimachinery import status
+from sextant.apiserver.persistence.backend import Backend
 from sextant.apiserver.persistence.encoded import Stored
 from sextant.apiserver.persistence.keyrange import latest_revision
 from sextant.apiserver.persistence.keys import namespace_prefix
 from sextant.foundation.clock import Clock
 from sextant.store.engine import (
     CompactedError,
-    Engine,
     Event,
     EventType,
     KeyValue,
@@ -88,7 +88,7 @@ class WatchCache:
 
     def __init__(
         self,
-        engine: Engine,
+        engine: Backend,
         prefix: bytes,
         clock: Clock,
         spawn: Callable[[Coroutine[Any, Any, None], str], None],

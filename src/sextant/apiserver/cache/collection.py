@@ -5,11 +5,11 @@ from typing import TYPE_CHECKING, Any
 
 from sextant.apiserver.cache.cacher import WatchCache
 from sextant.apiserver.cache.watchers import WatchHub, WatchTimers
+from sextant.apiserver.persistence.backend import Backend
 from sextant.apiserver.persistence.encoded import Stored
 from sextant.apiserver.persistence.keyrange import ObjectStorage
 from sextant.apiserver.persistence.leases import LeasePool
 from sextant.foundation.clock import Clock
-from sextant.store.engine import Engine
 
 if TYPE_CHECKING:
     from sextant.apiserver.persistence.versionview import VersionView
@@ -22,7 +22,7 @@ class KindStorage:
 
     def __init__(
         self,
-        engine: Engine,
+        engine: Backend,
         prefix: bytes,
         storage_version: str,
         *,

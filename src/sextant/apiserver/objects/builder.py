@@ -15,12 +15,12 @@ from sextant.apiserver.cache.collection import KindStorage, Spawn
 from sextant.apiserver.cache.watchers import WatchTimers
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.objects.verbs import NO_HOOKS, Expressions, GenericStore, KindRules, WriteHooks
+from sextant.apiserver.persistence.backend import Backend
 from sextant.apiserver.persistence.encoded import copy
 from sextant.apiserver.persistence.keys import resource_prefix
 from sextant.apiserver.persistence.versionview import Converter, ReadDefaults, VersionView
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
-from sextant.store.engine import Engine
 
 # Events are news, not state: they go after an hour, as upstream's do by default.
 EVENT_TTL_SECONDS = 3600
@@ -29,7 +29,7 @@ EVENT_TTL_SECONDS = 3600
 class ResourceBuilder:
     """Makes registered resources on one engine; versions of a resource share their storage."""
 
-    def __init__(self, engine: Engine, clock: Clock, timers: WatchTimers, spawn: Spawn, rng: random.Random) -> None:
+    def __init__(self, engine: Backend, clock: Clock, timers: WatchTimers, spawn: Spawn, rng: random.Random) -> None:
         self._engine = engine
         self._clock = clock
         self._timers = timers

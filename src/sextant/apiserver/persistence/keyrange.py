@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, NamedTuple
 
 from sextant.apimachinery import status
+from sextant.apiserver.persistence.backend import Backend
 from sextant.apiserver.persistence.encoded import Stored
 from sextant.apiserver.persistence.keys import namespace_prefix, object_key
 from sextant.store.engine import (
@@ -11,7 +12,6 @@ from sextant.store.engine import (
     CompareResult,
     CompareTarget,
     DeleteRangeRequest,
-    Engine,
     FutureRevisionError,
     KeyValue,
     PutRequest,
@@ -33,7 +33,7 @@ class Page(NamedTuple):
     remaining: int
 
 
-async def latest_revision(engine: Engine) -> int:
+async def latest_revision(engine: Backend) -> int:
     """Return the store's revision with every write acknowledged before, by whichever server.
 
     A status does not do: each member of a cluster tells how far it is itself.
@@ -44,7 +44,7 @@ async def latest_revision(engine: Engine) -> int:
 class ObjectStorage:
     """Reads and writes below one key prefix."""
 
-    def __init__(self, engine: Engine, prefix: bytes, leases: "LeasePool | None" = None) -> None:
+    def __init__(self, engine: Backend, prefix: bytes, leases: "LeasePool | None" = None) -> None:
         self.engine = engine
         self.prefix = prefix
         self._leases = leases

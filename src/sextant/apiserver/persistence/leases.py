@@ -1,7 +1,7 @@
 """Leases for objects that expire: shared by all objects written within a minute, since each lease costs the store a write."""
 
+from sextant.apiserver.persistence.backend import Backend
 from sextant.foundation.clock import Clock
-from sextant.store.engine import Engine
 
 _REUSE_SECONDS = 60
 
@@ -9,7 +9,7 @@ _REUSE_SECONDS = 60
 class LeasePool:
     """Hands out leases that last at least ``ttl_seconds``."""
 
-    def __init__(self, engine: Engine, clock: Clock, ttl_seconds: int) -> None:
+    def __init__(self, engine: Backend, clock: Clock, ttl_seconds: int) -> None:
         self._engine = engine
         self._clock = clock
         self._ttl_seconds = ttl_seconds

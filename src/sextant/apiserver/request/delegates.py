@@ -39,11 +39,20 @@ class Delegate:
 
 
 class Delegates:
-    """The delegates by group and version. ``generation`` counts the changes."""
+    """The delegates by group and version; one that is put hides one that is mounted. ``generation`` counts the changes."""
 
     def __init__(self) -> None:
         self._delegates: dict[tuple[str, str], Delegate] = {}
+        self._mounted: dict[tuple[str, str], Delegate] = {}
         self.generation = 0
+
+    def mount(self, delegate: Delegate) -> None:
+        self._mounted[delegate.group, delegate.version] = delegate
+        self.generation += 1
+
+    def unmount(self, group: str, version: str) -> None:
+        self._mounted.pop((group, version), None)
+        self.generation += 1
 
     def put(self, delegate: Delegate) -> None:
         if self.get(delegate.group, delegate.version) != delegate:
@@ -55,13 +64,13 @@ class Delegates:
             self.generation += 1
 
     def get(self, group: str, version: str) -> Delegate | None:
-        return self._delegates.get((group, version))
+        return self._delegates.get((group, version)) or self._mounted.get((group, version))
 
     def all(self) -> list[Delegate]:
-        return list(self._delegates.values())
+        return list((self._mounted | self._delegates).values())
 
     def for_path(self, path: str) -> Delegate | None:
-        if not self._delegates or not path.startswith("/apis/"):
+        if not path.startswith("/apis/"):
             return None
         parts = path.split("/", 4)
         return self.get(parts[2], parts[3]) if len(parts) > 3 else None

@@ -104,9 +104,7 @@ class Definition:
             "subresources": subresources,
         }
         if self.printer:
-            columns = [_column(name, path, properties) for name, path in self.printer.items()]
-            age = {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"}
-            version["additionalPrinterColumns"] = [*columns, age]
+            version["additionalPrinterColumns"] = printer_columns(self.printer, properties)
         return version
 
 
@@ -167,6 +165,12 @@ def _parameters(cls: type[Any]) -> tuple[Any, Any]:
             spec, status = typing.get_args(base)
             return spec, status
     raise TypeError(f"{cls.__name__} must be a subclass of CustomResource[Spec, Status]")
+
+
+def printer_columns(paths: Mapping[str, str], properties: JSONObject) -> list[JSONObject]:
+    """Return a column for each heading and JSON path, and the age."""
+    age = {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"}
+    return [*(_column(name, path, properties) for name, path in paths.items()), age]
 
 
 def _column(name: str, path: str, properties: JSONObject) -> JSONObject:

@@ -1,0 +1,17 @@
+"""The part of the store's Engine that one resource needs. Encryption and the sources of extensions stand in at this seam."""
+
+from typing import Protocol
+
+from sextant.store.engine import LeaseStatus, RangeRequest, RangeResponse, TxnRequest, TxnResponse, Watch, WatchRequest
+
+
+class Backend(Protocol):
+    async def range(self, request: RangeRequest) -> RangeResponse: ...
+
+    async def txn(self, request: TxnRequest) -> TxnResponse:
+        """Always one comparison, and one put or delete of the compared key."""
+        ...
+
+    async def watch(self, request: WatchRequest) -> Watch: ...
+
+    async def lease_grant(self, ttl: int, lease_id: int = 0) -> LeaseStatus: ...

@@ -1,0 +1,12 @@
+"""Extension API servers in Python: an API group whose objects live anywhere.
+
+A function that lists objects becomes a resource with get, list, watch, selectors, pages, tables, discovery and OpenAPI.
+Upstream counterpart: k8s.io/apiserver as sample-apiserver uses it.
+"""
+
+from sextant.extension.group import ApiGroup, Call, Object, Source
+from sextant.extension.program import main
+from sextant.extension.server import ExtensionServer, ServerOptions
+from sextant.extension.serving import Mounted, can_mount
+
+__all__ = ["ApiGroup", "Call", "ExtensionServer", "Mounted", "Object", "ServerOptions", "Source", "can_mount", "main"]

@@ -1,0 +1,118 @@
+"""What the author of an extension declares: a group, its kinds, and the functions behind them."""
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
+
+import msgspec
+
+from sextant.foundation.jsonio import JSONObject
+
+
+class Object(msgspec.Struct, kw_only=True, rename="camel"):
+    """The base of kinds. Fields, docstrings and ``msgspec.Meta`` constraints make the schema."""
+
+    metadata: JSONObject = {}
+
+    @property
+    def name(self) -> str:
+        return str(self.metadata["name"])
+
+    @property
+    def namespace(self) -> str:
+        return str(self.metadata.get("namespace", ""))
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """A request to a subresource, authenticated and authorized."""
+
+    user: str
+    groups: tuple[str, ...]
+    method: str
+    query: Mapping[str, str]
+    body: bytes
+
+
+Kind = TypeVar("Kind", bound=Object)
+Function = TypeVar("Function", bound=Callable[..., Any])
+Lister = Callable[[], Iterable[Any] | Awaitable[Iterable[Any]]]
+
+
+@dataclass(slots=True)
+class Source(Generic[Kind]):
+    """One resource. Its functions may be coroutine functions; plain ones run in a thread."""
+
+    kind: type[Kind]
+    lister: Lister
+    plural: str
+    namespaced: bool
+    short: tuple[str, ...]
+    columns: Mapping[str, str]
+    poll_seconds: float | None
+    saver: Callable[[Kind], Any] | None = None
+    deleter: Callable[[Kind], Any] | None = None
+    subresources: dict[str, dict[str, Callable[[Kind, Call], Any]]] = field(default_factory=dict)
+
+    def save(self, function: Function) -> Function:
+        """Allow create, update, patch and apply: ``function`` gets the validated object."""
+        self.saver = function
+        return function
+
+    def delete(self, function: Function) -> Function:
+        """Allow delete: ``function`` gets the object."""
+        self.deleter = function
+        return function
+
+    def subresource(self, name: str, method: str = "GET") -> Callable[[Function], Function]:
+        """Serve ``function(obj, call)``. It returns text, bytes, or anything that encodes as JSON."""
+
+        def register(function: Function) -> Function:
+            self.subresources.setdefault(name, {})[method.upper()] = function
+            return function
+
+        return register
+
+    @property
+    def verbs(self) -> tuple[str, ...]:
+        return (
+            *("get", "list"),
+            *(("watch",) if self.poll_seconds else ()),
+            *(("create", "update", "patch") if self.saver else ()),
+            *(("delete", "deletecollection") if self.deleter else ()),
+        )
+
+
+@dataclass(slots=True)
+class ApiGroup:
+    """One version of an API group."""
+
+    name: str
+    version: str = "v1"
+    sources: list[Source[Any]] = field(default_factory=list)
+
+    def resource(
+        self,
+        kind: type[Kind],
+        *,
+        plural: str = "",
+        namespaced: bool = True,
+        short: Sequence[str] = (),
+        columns: Mapping[str, str] | None = None,
+        poll_seconds: float | None = 1.0,
+    ) -> Callable[[Lister], Source[Kind]]:
+        """Serve what the decorated function lists: all objects, as instances of ``kind`` or as dicts.
+
+        It is called for each request, and every ``poll_seconds`` while somebody watches; None offers no watch.
+        ``columns`` maps headings of ``kubectl get`` to JSON paths.
+        """
+
+        def register(lister: Lister) -> Source[Kind]:
+            name = plural or f"{kind.__name__.lower()}s"
+            if any(source.plural == name for source in self.sources):
+                raise ValueError(f"{self.name}/{self.version} has a resource {name!r} already")
+            source = Source(kind, lister, name, namespaced, tuple(short), columns or {}, poll_seconds)
+            self.sources.append(source)
+            return source
+
+        return register

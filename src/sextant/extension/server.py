@@ -1,0 +1,90 @@
+"""A group as a server of its own, registered with the cluster's aggregation layer."""
+
+import base64
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field, replace
+
+from sextant.apimachinery import meta
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.health import Health
+from sextant.client.resources import SERVICES, ResourceType
+from sextant.client.rest import RestClient
+from sextant.extension.group import ApiGroup
+from sextant.extension.reviews import DelegatedReviews
+from sextant.extension.secure import Listening, SecureServer
+from sextant.extension.serving import GroupHandler
+from sextant.foundation.component import Host
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import TransportError
+
+APISERVICES = ResourceType("apiregistration.k8s.io", "v1", "apiservices", "APIService", namespaced=False)
+
+
+@dataclass(frozen=True, slots=True)
+class ServerOptions:
+    """With ``register`` an APIService, and a Service that names ``external_name``, exist while the server runs."""
+
+    listening: Listening = field(default_factory=Listening)
+    register: bool = True
+    external_name: str = "localhost"
+    namespace: str = "default"
+
+
+class ExtensionServer:
+    """A Component. ``client`` needs the roles system:auth-delegator and extension-apiserver-authentication-reader."""
+
+    def __init__(self, group: ApiGroup, client: RestClient, options: ServerOptions | None = None) -> None:
+        self.port = 0
+        self._group = group
+        self._client = client
+        self._options = options or ServerOptions()
+        self._service = f"{group.version}-{group.name.replace('.', '-')}"[:63].rstrip("-")
+        self._stack = AsyncExitStack()
+
+    async def start(self, host: Host) -> None:
+        options = self._options
+        handler = GroupHandler(self._group, DelegatedReviews(self._client), host)
+        handler.routes.paths |= {path: Health(path, {}) for path in ("/healthz", "/livez", "/readyz")}
+        names = (*options.listening.names, f"{self._service}.{options.namespace}.svc")
+        server = SecureServer(handler, self._client, replace(options.listening, names=names))
+        self._stack.push_async_callback(server.stop)
+        self._stack.callback(handler.close)
+        await handler.start()
+        await server.start(host)
+        if not server.trusts_a_proxy:
+            raise SextantError(
+                "the cluster has no aggregation layer: its API server needs --requestheader-client-ca-file"
+            )
+        self.port = server.port
+        if options.register:
+            await self._register(server.authority, host)
+
+    async def stop(self) -> None:
+        await self._stack.aclose()
+
+    async def _register(self, authority: bytes, host: Host) -> None:
+        group, service = self._group, {"namespace": self._options.namespace, "name": self._service}
+        spec = {
+            "group": group.name,
+            "version": group.version,
+            "groupPriorityMinimum": 1000,
+            "versionPriority": 100,
+            "service": {**service, "port": self.port},
+            "caBundle": base64.b64encode(authority).decode(),
+        }
+        await self._keep(SERVICES, service, {"type": "ExternalName", "externalName": self._options.external_name}, host)
+        await self._keep(APISERVICES, {"name": f"{group.version}.{group.name}"}, spec, host)
+
+    async def _keep(self, kind: ResourceType, metadata: JSONObject, spec: JSONObject, host: Host) -> None:
+        """Apply an object, and delete it at the end: an unavailable API service holds up the deletion of namespaces."""
+        obj = {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata, "spec": spec}
+
+        async def delete() -> None:
+            try:
+                await self._client.delete(kind, meta.name(obj), meta.namespace(obj))
+            except (StatusError, TransportError, OSError) as error:
+                host.logger.warning("%s %s could not be deleted: %s", kind.kind, meta.name(obj), error)
+
+        await self._client.apply(kind, obj, field_manager="sextant-extension")
+        self._stack.push_async_callback(delete)

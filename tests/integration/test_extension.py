@@ -1,0 +1,82 @@
+"""The example's extension API server, behind the aggregation layer and mounted in process."""
+
+import runpy
+from pathlib import Path
+
+import pytest
+
+from apiservers import bare_cluster, eventually
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import SERVICEACCOUNTS, ResourceType
+from sextant.client.rest import Selection
+from sextant.extension import ExtensionServer, Mounted
+from sextant.foundation.lifecycle import running
+from sextant.wire.http.client import HttpClient
+from sextant.wire.tls import ClientTLS
+
+EXAMPLE = Path(__file__).parents[2] / "examples/03-extension-apiserver/notes_server.py"
+NOTES = ResourceType("notes.example.com", "v1", "notes", "Note", namespaced=False)
+
+
+@pytest.fixture
+def group(tmp_path, monkeypatch):
+    monkeypatch.setenv("NOTES", str(tmp_path))
+    for name in "ab":
+        (tmp_path / f"{name}.txt").write_text(f"{name}!\n")
+    return runpy.run_path(str(EXAMPLE))["api"]
+
+
+@pytest.mark.parametrize("is_mounted", [False, True])
+async def test_files_are_served_as_a_resource(group, tmp_path, is_mounted):
+    async with bare_cluster() as cluster:
+        client = cluster.client("zoë")
+        async with running({"notes": Mounted(group, cluster.api) if is_mounted else ExtensionServer(group, client)}):
+            schemas = (await eventually(client.call, "GET", "/openapi/v3/apis/notes.example.com/v1"))["components"]
+            assert schemas["schemas"]["com.example.notes.v1.Note"]["properties"]["text"]["maxLength"] == 1000
+            pages = [page async for page in client.list_pages(NOTES, limit=1)]
+            assert [[one["text"] for one in page["items"]] for page in pages] == [["a!"], ["b!"]]
+            table = await client.call("GET", NOTES.path(), accept="application/json;as=Table;v=v1;g=meta.k8s.io")
+            assert table["rows"][0]["cells"][:2] == ["a", "a!"]
+            assert (
+                await client.request("GET", NOTES.path("", "a", "hello"))
+            ).body.decode() == "Hello zoë, a says: a!\n"
+
+            watch = await client.watch(
+                NOTES, selection=Selection(resource_version=table["metadata"]["resourceVersion"])
+            )
+            (tmp_path / "a.txt").unlink()
+            assert [event.type for event in await anext(watch.batches())] == ["DELETED"]
+            await watch.close()
+
+            made = await client.create(NOTES, {**pages[0]["items"][0], "metadata": {"name": "c", "labels": {"k": "v"}}})
+            assert (await client.list(NOTES, selection=Selection(labels="k=v")))["items"] == [made]
+            (tmp_path / "c.txt").write_text("changed outside")
+            with pytest.raises(StatusError, match="has been modified"):
+                await client.update(NOTES, made)
+            with pytest.raises(StatusError, match="Too long"):
+                await client.patch(NOTES, "c", {"text": "x" * 1001})
+            await client.patch(NOTES, "c", {"text": "patched"})
+            await client.delete(NOTES, "b")
+            assert [file.read_text() for file in tmp_path.iterdir()] == ["patched\n"]
+
+            (tmp_path / "folder.txt").mkdir()
+            assert (await client.transport.request("GET", NOTES.path())).status == 503
+
+
+async def test_direct_callers_are_reviewed_by_the_cluster(group):
+    async with bare_cluster() as cluster:
+        admin = cluster.client()
+        await admin.create(SERVICEACCOUNTS, {"metadata": {"name": "a"}}, "default")
+        token = (await admin.post_subresource(SERVICEACCOUNTS, "a", "token", {}, "default"))["status"]["token"]
+        server = ExtensionServer(group, admin)
+        async with running({"notes": server}):
+            direct = HttpClient(f"https://127.0.0.1:{server.port}", ClientTLS(insecure=True))
+            for path, headers, expected in (
+                ("/readyz", {}, 200),
+                ("/apis", {"x-remote-user": "a", "x-remote-group": "system:masters"}, 403),
+                ("/apis", {"authorization": "Bearer wrong"}, 401),
+                ("/apis", {"authorization": f"Bearer {token}"}, 200),
+                (NOTES.path(), {"authorization": f"Bearer {token}"}, 403),
+            ):
+                assert (await direct.request("GET", path, headers=headers.items())).status == expected
+            await direct.close()
