@@ -8,7 +8,15 @@ from types import ModuleType
 
 MOVED: dict[str, str | tuple[str, ...]] = {
     # apiserver
-    "sextant.apiserver.admission.storageclass": "sextant.apiserver.admission.defaultclass",
+    "sextant.apiserver.admission.certificates": "sextant.apiserver.admission.plugins.certificates",
+    "sextant.apiserver.admission.limits": "sextant.apiserver.admission.plugins.limits",
+    "sextant.apiserver.admission.namespace": "sextant.apiserver.admission.plugins.namespace",
+    "sextant.apiserver.admission.nodes": "sextant.apiserver.admission.plugins.nodes",
+    "sextant.apiserver.admission.priority": "sextant.apiserver.admission.plugins.priority",
+    "sextant.apiserver.admission.protection": "sextant.apiserver.admission.plugins.protection",
+    "sextant.apiserver.admission.quota": "sextant.apiserver.admission.plugins.quota",
+    "sextant.apiserver.admission.serviceaccount": "sextant.apiserver.admission.plugins.serviceaccount",
+    "sextant.apiserver.admission.storageclass": "sextant.apiserver.admission.plugins.defaultclass",
     "sextant.apiserver.allocators": "sextant.apiserver.objects.allocators",
     "sextant.apiserver.authorization": "sextant.apiserver.request.authorization",
     "sextant.apiserver.cacher": "sextant.apiserver.cache.cacher",

@@ -3,11 +3,11 @@
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from sextant.apiserver.admission.certificates import SignerPermission
 from sextant.apiserver.admission.config import AdmissionConfig
 from sextant.apiserver.admission.followed import follow
 from sextant.apiserver.admission.live import LiveObjects
 from sextant.apiserver.admission.matching import Matcher
+from sextant.apiserver.admission.plugins.certificates import SignerPermission
 from sextant.apiserver.admission.rules import RulePlugin
 from sextant.apiserver.admission.versions import Versions
 from sextant.apiserver.aggregation.local import LocalServices

@@ -1,18 +1,18 @@
 """The built-in plug-ins, in the order in which they run."""
 
-from sextant.apiserver.admission.certificates import CertificateRequester
 from sextant.apiserver.admission.chain import AdmissionPlugin
-from sextant.apiserver.admission.defaultclass import DefaultIngressClass, DefaultStorageClass
-from sextant.apiserver.admission.expansion import PersistentVolumeClaimResize
-from sextant.apiserver.admission.limits import LimitRanger
 from sextant.apiserver.admission.live import LiveObjects
-from sextant.apiserver.admission.namespace import NamespaceLifecycle
-from sextant.apiserver.admission.nodes import DefaultTolerationSeconds, TaintNodesByCondition
-from sextant.apiserver.admission.priority import Priority
-from sextant.apiserver.admission.protection import StorageObjectInUseProtection
-from sextant.apiserver.admission.quota import ResourceQuota
-from sextant.apiserver.admission.runtimeclass import RuntimeClass
-from sextant.apiserver.admission.serviceaccount import ServiceAccount
+from sextant.apiserver.admission.plugins.certificates import CertificateRequester
+from sextant.apiserver.admission.plugins.defaultclass import DefaultIngressClass, DefaultStorageClass
+from sextant.apiserver.admission.plugins.expansion import PersistentVolumeClaimResize
+from sextant.apiserver.admission.plugins.limits import LimitRanger
+from sextant.apiserver.admission.plugins.namespace import NamespaceLifecycle
+from sextant.apiserver.admission.plugins.nodes import DefaultTolerationSeconds, TaintNodesByCondition
+from sextant.apiserver.admission.plugins.priority import Priority
+from sextant.apiserver.admission.plugins.protection import StorageObjectInUseProtection
+from sextant.apiserver.admission.plugins.quota import ResourceQuota
+from sextant.apiserver.admission.plugins.runtimeclass import RuntimeClass
+from sextant.apiserver.admission.plugins.serviceaccount import ServiceAccount
 from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.foundation.clock import Clock
 

@@ -1,0 +1,1 @@
+"""The built-in admission plug-ins; admission.builtin has their order."""
