@@ -10,11 +10,11 @@ import numpy as np
 import pytest
 
 from sextant.foundation.files import fsync_dir
-from sextant.metrics.tsdb.exemplars import Exemplars
-from sextant.metrics.tsdb.joining import answer
-from sextant.metrics.tsdb.options import Options
-from sextant.metrics.tsdb.replay import replay
+from sextant.metrics.tsdb.core.joining import answer
+from sextant.metrics.tsdb.core.options import Options
+from sextant.metrics.tsdb.heads.exemplars import Exemplars
 from sextant.metrics.tsdb.targets import TargetWriter
+from sextant.metrics.tsdb.wal.replay import replay
 from sextant.metrics.tsdb.writer import Writer
 from sextant.scrape.batch import Batch
 from sextant.scrape.labels import labels_of

@@ -16,7 +16,7 @@ from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import STALE, is_absent
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.tsdb import Options, Storage
-from sextant.metrics.tsdb.options import HOUR, MINUTE
+from sextant.metrics.tsdb.core.options import HOUR, MINUTE
 from sextant.scrape.batch import Batch
 from sextant.scrape.histogram import Histogram, ResetHint
 from sextant.scrape.labels import Matcher, MatchOp, labels_of

@@ -10,11 +10,11 @@ from sextant.foundation.registry import Registry
 from sextant.metrics.config.document import Config, all_scrape_configs, read
 from sextant.metrics.flags import Flags
 from sextant.metrics.promql import Dialect
-from sextant.metrics.promql.functions import Function
+from sextant.metrics.promql.syntax.functions import Function
 from sextant.metrics.rules.evaluation import Surroundings
 from sextant.metrics.rules.groups import Group
 from sextant.metrics.rules.loading import Defaults, load_groups
-from sextant.metrics.tsdb.options import DAY, Options
+from sextant.metrics.tsdb.core.options import DAY, Options
 from sextant.scrape.config import ScrapeConfig
 
 Stamp = Mapping[str, tuple[int, int]]

@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 
 from sextant.metrics.functions import UserFunction
 from sextant.metrics.promql import Dialect, Engine, Limits, Result, parse_selector
-from sextant.metrics.promql.text import parse_duration
-from sextant.metrics.tsdb.errors import Damage
+from sextant.metrics.promql.syntax.text import parse_duration
+from sextant.metrics.tsdb.core.errors import Damage
 from sextant.metrics.tsdb.view import View
 from sextant.scrape.histogram import Histogram
 

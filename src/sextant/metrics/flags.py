@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from sextant.foundation.errors import SextantError
-from sextant.metrics.promql.text import parse_duration
+from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.scrape.settings.quantities import Size
 
 _BOOLEANS: Final = {"true": True, "false": False, "1": True, "0": False, "t": True, "f": False}

@@ -10,7 +10,7 @@ import orjson
 from sextant.foundation.clock import Clock
 from sextant.foundation.instruments import Meter
 from sextant.foundation.jsonio import JSONObject
-from sextant.metrics.promql.plan import Times
+from sextant.metrics.promql.evaluation.plan import Times
 
 _BOUNDS: Final = (0.001, 0.01, 0.1, 1, 10, 60)
 

@@ -16,7 +16,7 @@ from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import EVERYTHING, Engine, Limits, Options
 from sextant.metrics.promql.notation import Value, parse_series
-from sextant.metrics.promql.text import parse_duration
+from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.metrics.rules.alerts import AlertState
 from sextant.metrics.rules.evaluation import Surroundings, Vector
 from sextant.metrics.rules.groups import Group, Outlet

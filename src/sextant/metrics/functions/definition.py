@@ -8,10 +8,10 @@ from typing import Any, Final
 import numpy as np
 
 from sextant.metrics.promql import ParseError, QueryError, parse
-from sextant.metrics.promql.custom import RangeInput, VectorInput
-from sextant.metrics.promql.frames import Floats
-from sextant.metrics.promql.functions import AGGREGATORS, FUNCTIONS, Function, ValueType
-from sextant.metrics.promql.parser import Dialect
+from sextant.metrics.promql.evaluation.custom import RangeInput, VectorInput
+from sextant.metrics.promql.syntax.functions import AGGREGATORS, FUNCTIONS, Function, ValueType
+from sextant.metrics.promql.syntax.parser import Dialect
+from sextant.metrics.promql.values.frames import Floats
 
 KIND: Final = "promql_function"
 

@@ -12,8 +12,8 @@ from typing import Any, Final
 from sextant.foundation.registry import Registry
 from sextant.metrics.functions.definition import KIND
 from sextant.metrics.promql import QueryError
-from sextant.metrics.promql.frames import Floats
-from sextant.metrics.promql.functions import Function
+from sextant.metrics.promql.syntax.functions import Function
+from sextant.metrics.promql.values.frames import Floats
 
 _POLL_SECONDS: Final = 0.05
 

@@ -3,21 +3,21 @@
 ``parse`` gives the syntax tree, ``Engine`` evaluates it on a ``Queryable``, ``format_query`` and ``parse_tree`` show it.
 """
 
-from sextant.metrics.promql.ast import Expr, value_type
 from sextant.metrics.promql.engine import Engine
-from sextant.metrics.promql.errors import (
+from sextant.metrics.promql.syntax.ast import Expr, value_type
+from sextant.metrics.promql.syntax.errors import (
     ParseError,
     QueryCanceledError,
     QueryError,
     QueryTimeoutError,
     TooManySamplesError,
 )
-from sextant.metrics.promql.functions import ValueType
-from sextant.metrics.promql.parser import EVERYTHING, Dialect, parse, parse_selector
-from sextant.metrics.promql.prettier import format_query
-from sextant.metrics.promql.result import Result
-from sextant.metrics.promql.source import Limits, Options
-from sextant.metrics.promql.tree import parse_tree
+from sextant.metrics.promql.syntax.functions import ValueType
+from sextant.metrics.promql.syntax.parser import EVERYTHING, Dialect, parse, parse_selector
+from sextant.metrics.promql.syntax.prettier import format_query
+from sextant.metrics.promql.syntax.tree import parse_tree
+from sextant.metrics.promql.values.result import Result
+from sextant.metrics.promql.values.source import Limits, Options
 
 __all__ = [
     "EVERYTHING",

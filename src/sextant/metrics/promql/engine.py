@@ -3,16 +3,16 @@
 import numpy as np
 
 from sextant.metrics.model.storage import Queryable
-from sextant.metrics.promql.annotations import Annotations
-from sextant.metrics.promql.ast import Expr, MatrixSelector, StringLiteral, Subquery, unwrap, value_type
-from sextant.metrics.promql.errors import QueryError
-from sextant.metrics.promql.evaluator import Evaluator
-from sextant.metrics.promql.frames import Frame, Grid, Ints, drops_of, merged, stacked, without_reserved
-from sextant.metrics.promql.functions import ValueType
-from sextant.metrics.promql.parser import Dialect, parse
-from sextant.metrics.promql.plan import Constancy, Times, resolved
-from sextant.metrics.promql.result import Result
-from sextant.metrics.promql.source import Guard, Limits, Options, Reader
+from sextant.metrics.promql.evaluation.evaluator import Evaluator
+from sextant.metrics.promql.evaluation.plan import Constancy, Times, resolved
+from sextant.metrics.promql.syntax.ast import Expr, MatrixSelector, StringLiteral, Subquery, unwrap, value_type
+from sextant.metrics.promql.syntax.errors import QueryError
+from sextant.metrics.promql.syntax.functions import ValueType
+from sextant.metrics.promql.syntax.parser import Dialect, parse
+from sextant.metrics.promql.values.annotations import Annotations
+from sextant.metrics.promql.values.frames import Frame, Grid, Ints, drops_of, merged, stacked, without_reserved
+from sextant.metrics.promql.values.result import Result
+from sextant.metrics.promql.values.source import Guard, Limits, Options, Reader
 from sextant.scrape.histogram import Histogram
 
 NO_LIMITS = Limits()

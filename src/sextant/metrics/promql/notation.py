@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from sextant.metrics.model.samples import STALE
-from sextant.metrics.promql.errors import ParseError
 from sextant.metrics.promql.histograms.arithmetic import IncompatibleHistogramsError, added, subtracted
 from sextant.metrics.promql.histograms.buckets import without_empty
-from sextant.metrics.promql.lexer import IDENTIFIER, METRICS, STRING, Lexer
-from sextant.metrics.promql.text import format_general, parse_duration, quote, unquote
-from sextant.metrics.promql.tokens import TokenReader
+from sextant.metrics.promql.syntax.errors import ParseError
+from sextant.metrics.promql.syntax.lexer import IDENTIFIER, METRICS, STRING, Lexer
+from sextant.metrics.promql.syntax.text import format_general, parse_duration, quote, unquote
+from sextant.metrics.promql.syntax.tokens import TokenReader
 from sextant.scrape.histogram import Histogram, ResetHint
 from sextant.scrape.labels import NAME, Labels, labels_of
 

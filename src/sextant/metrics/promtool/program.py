@@ -10,8 +10,8 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.frontend import Serve
 from sextant.foundation.registry import Deps, Factory, Registry
 from sextant.metrics.promql import Dialect, format_query, parse
-from sextant.metrics.promql.editing import with_matcher, without_matcher
-from sextant.metrics.promql.text import parse_duration
+from sextant.metrics.promql.syntax.editing import with_matcher, without_matcher
+from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.metrics.promtool import tsdb
 from sextant.metrics.promtool.asking import Server, check_alive, print_result
 from sextant.metrics.promtool.checking import check_config, check_discovery, check_metrics

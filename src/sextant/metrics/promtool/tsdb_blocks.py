@@ -16,12 +16,12 @@ from sextant.metrics.promtool.tsdb_texts import table
 from sextant.metrics.rules.evaluation import RecordingRule
 from sextant.metrics.rules.groups import Group
 from sextant.metrics.rules.loading import Defaults, load_groups
-from sextant.metrics.tsdb.head import Head
-from sextant.metrics.tsdb.meta import BlockMeta
-from sextant.metrics.tsdb.options import HOUR
-from sextant.metrics.tsdb.pieces import Source
+from sextant.metrics.tsdb.core.options import HOUR
+from sextant.metrics.tsdb.core.pieces import Source
+from sextant.metrics.tsdb.disk.meta import BlockMeta
+from sextant.metrics.tsdb.disk.ulids import new_ulid
+from sextant.metrics.tsdb.heads.head import Head
 from sextant.metrics.tsdb.prometheus.writing import write_prometheus_block
-from sextant.metrics.tsdb.ulids import new_ulid
 from sextant.scrape.exposition.dialects import OPENMETRICS
 from sextant.scrape.exposition.numbers import read_numbers
 from sextant.scrape.exposition.series_text import parse_series, shown

@@ -8,7 +8,7 @@ from typing import Any, ClassVar, Final
 import yaml
 
 from sextant.metrics.promql import Dialect, ParseError, parse
-from sextant.metrics.promql.text import quote
+from sextant.metrics.promql.syntax.text import quote
 from sextant.metrics.templates import TemplateError, check_alert
 from sextant.scrape.labels import NAME
 from sextant.scrape.names import NameScheme, is_text

@@ -7,7 +7,7 @@ from typing import Any, Final
 from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Appendable, Refusal, Sample
 from sextant.metrics.promql import ParseError, QueryCanceledError, QueryError
-from sextant.metrics.promql.sampling import hash_labels
+from sextant.metrics.promql.evaluation.sampling import hash_labels
 from sextant.metrics.rules.alerts import Notify
 from sextant.metrics.rules.evaluation import AlertingRule, Query, Rule, RuleError
 from sextant.scrape.labels import Labels

@@ -11,7 +11,7 @@ from sextant.foundation.instruments import Meter
 from sextant.foundation.tasks import TaskSet
 from sextant.metrics.model.storage import Appendable, Queryable
 from sextant.metrics.promql import Engine, Expr, Limits, QueryError, ValueType
-from sextant.metrics.promql.plan import Times
+from sextant.metrics.promql.evaluation.plan import Times
 from sextant.metrics.querylog import QueryLog
 from sextant.metrics.rules.alerts import Notify
 from sextant.metrics.rules.evaluation import Query, Vector

@@ -6,7 +6,7 @@ import numpy as np
 
 from sextant.metrics.model.samples import is_absent, is_stale
 from sextant.metrics.model.storage import Queryable
-from sextant.metrics.promql.frames import without_reserved
+from sextant.metrics.promql.values.frames import without_reserved
 from sextant.metrics.rules.alerts import Alert
 from sextant.metrics.rules.evaluation import ALERTS_FOR_STATE, AlertingRule
 from sextant.scrape.labels import NAME, Labels, Matcher, MatchOp

@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import Dialect, Engine, Limits, Options, ParseError, QueryError
-from sextant.metrics.promql.matching import labels_text
+from sextant.metrics.promql.evaluation.matching import labels_text
 from sextant.metrics.promql.notation import NotationError, describe_values, parse_metric, parse_series, parse_values
-from sextant.metrics.promql.text import format_duration, quote
+from sextant.metrics.promql.syntax.text import format_duration, quote
 from sextant.metrics.rules.alerts import Alert, AlertState
 from sextant.metrics.rules.evaluation import Surroundings
 from sextant.metrics.rules.groups import Group, Outlet

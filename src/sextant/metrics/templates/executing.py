@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from sextant.metrics.promql.errors import ParseError, QueryError
-from sextant.metrics.promql.text import quote
+from sextant.metrics.promql.syntax.errors import ParseError, QueryError
+from sextant.metrics.promql.syntax.text import quote
 from sextant.metrics.templates.errors import CallError, TemplateError
 from sextant.metrics.templates.functions import BUILTIN, PROMETHEUS, SHORT_CIRCUIT, Function, is_true
 from sextant.metrics.templates.printing import text_of, type_name

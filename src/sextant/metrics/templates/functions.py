@@ -11,8 +11,8 @@ from typing import Any, Final
 from urllib.parse import quote_plus, urlsplit
 
 from sextant.foundation.regex import PatternError, Regex
-from sextant.metrics.promql.patterns import go_fault
-from sextant.metrics.promql.text import format_general, parse_duration
+from sextant.metrics.promql.syntax.patterns import go_fault
+from sextant.metrics.promql.syntax.text import format_general, parse_duration
 from sextant.metrics.templates.errors import CallError
 from sextant.metrics.templates.printing import go_float, sprintf, text_of, type_name
 from sextant.scrape.histogram import Histogram

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Final, NoReturn
 
-from sextant.metrics.promql.text import quote, unquote
+from sextant.metrics.promql.syntax.text import quote, unquote
 from sextant.metrics.templates.errors import TemplateError
 from sextant.metrics.templates.syntax import (
     Action,

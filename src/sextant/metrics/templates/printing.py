@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from sextant.metrics.promql.histograms.buckets import describe
-from sextant.metrics.promql.text import format_general, quote
+from sextant.metrics.promql.syntax.text import format_general, quote
 from sextant.scrape.histogram import Histogram
 
 _VERB: Final = re.compile(r"%(?P<flags>[-+# 0]*)(?P<width>\d+)?(?:\.(?P<precision>\d*))?(?P<verb>.|$)", re.DOTALL)

@@ -4,7 +4,7 @@ Samples of one target stand in one matrix with one column of times, from the scr
 Prometheus' ``tsdb``. The files are described in ``docs/format/metrics.md``.
 """
 
-from sextant.metrics.tsdb.options import Options
+from sextant.metrics.tsdb.core.options import Options
 from sextant.metrics.tsdb.storage import Storage
 
 __all__ = ["Options", "Storage"]

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from sextant.metrics.model.samples import ABSENT
 from sextant.metrics.model.storage import Refusal, Sample
-from sextant.metrics.tsdb.validity import is_valid
+from sextant.metrics.tsdb.core.validity import is_valid
 from sextant.metrics.tsdb.writer import Writer
 from sextant.scrape.histogram import Histogram
 

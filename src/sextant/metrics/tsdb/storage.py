@@ -12,15 +12,15 @@ from sextant.foundation.component import Host, Status
 from sextant.foundation.files import LockFile, make_dir
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.tsdb.appending import append
-from sextant.metrics.tsdb.cardinality import Cardinality, cardinality
-from sextant.metrics.tsdb.errors import Damage, StoppedError
-from sextant.metrics.tsdb.exemplars import Exemplars
+from sextant.metrics.tsdb.core.cardinality import Cardinality, cardinality
+from sextant.metrics.tsdb.core.errors import Damage, StoppedError
+from sextant.metrics.tsdb.core.options import Options
+from sextant.metrics.tsdb.core.pieces import Source
+from sextant.metrics.tsdb.core.querying import Queries
+from sextant.metrics.tsdb.disk.meta import BlockMeta
 from sextant.metrics.tsdb.figures import Figures
-from sextant.metrics.tsdb.head import Head
-from sextant.metrics.tsdb.meta import BlockMeta
-from sextant.metrics.tsdb.options import Options
-from sextant.metrics.tsdb.pieces import Source
-from sextant.metrics.tsdb.querying import Queries
+from sextant.metrics.tsdb.heads.exemplars import Exemplars
+from sextant.metrics.tsdb.heads.head import Head
 from sextant.metrics.tsdb.targets import TargetWriter
 from sextant.metrics.tsdb.upkeep import Upkeep
 from sextant.metrics.tsdb.writer import Writer

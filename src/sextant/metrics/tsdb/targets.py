@@ -6,10 +6,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.samples import ABSENT, STALE
-from sextant.metrics.tsdb.errors import LimitError
-from sextant.metrics.tsdb.head import NEVER, Head
-from sextant.metrics.tsdb.panel import Panel
-from sextant.metrics.tsdb.shapes import Refs
+from sextant.metrics.tsdb.core.errors import LimitError
+from sextant.metrics.tsdb.core.shapes import Refs
+from sextant.metrics.tsdb.heads.head import NEVER, Head
+from sextant.metrics.tsdb.heads.panel import Panel
 from sextant.metrics.tsdb.writer import Writer
 from sextant.scrape.batch import Batch, Metadata
 from sextant.scrape.labels import Labels

@@ -8,13 +8,11 @@ from typing import Final
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.files import fsync_dir, make_dir
-from sextant.metrics.tsdb import keepsakes
-from sextant.metrics.tsdb.blocks import Blocks
-from sextant.metrics.tsdb.errors import Damage, DamagedError
-from sextant.metrics.tsdb.head import NEVER, Head
-from sextant.metrics.tsdb.log import TORN, LogWriter
-from sextant.metrics.tsdb.meta import read_meta
-from sextant.metrics.tsdb.options import MINUTE, Options
+from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.core.options import MINUTE, Options
+from sextant.metrics.tsdb.disk.blocks import Blocks
+from sextant.metrics.tsdb.disk.meta import read_meta
+from sextant.metrics.tsdb.heads.head import NEVER, Head
 from sextant.metrics.tsdb.prometheus.takeover import (
     has_prometheus_log,
     prometheus_blocks,
@@ -23,7 +21,9 @@ from sextant.metrics.tsdb.prometheus.takeover import (
     read_heads,
     read_log,
 )
-from sextant.metrics.tsdb.replay import Replayed, replay
+from sextant.metrics.tsdb.wal import keepsakes
+from sextant.metrics.tsdb.wal.log import TORN, LogWriter
+from sextant.metrics.tsdb.wal.replay import Replayed, replay
 from sextant.metrics.tsdb.writer import Writer
 from sextant.scrape.batch import Exemplar, Metadata
 from sextant.scrape.labels import Labels

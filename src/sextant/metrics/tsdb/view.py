@@ -4,16 +4,16 @@ import contextlib
 from collections.abc import Callable
 from pathlib import Path
 
-from sextant.metrics.tsdb.block import Block
-from sextant.metrics.tsdb.errors import Damage, DamagedError
-from sextant.metrics.tsdb.head import Head
-from sextant.metrics.tsdb.log import TORN
-from sextant.metrics.tsdb.meta import BlockMeta, read_meta
-from sextant.metrics.tsdb.pieces import Source
+from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.core.pieces import Source
+from sextant.metrics.tsdb.core.querying import Queries
+from sextant.metrics.tsdb.disk.block import Block
+from sextant.metrics.tsdb.disk.meta import BlockMeta, read_meta
+from sextant.metrics.tsdb.disk.ulids import ULID
+from sextant.metrics.tsdb.heads.head import Head
 from sextant.metrics.tsdb.prometheus.takeover import has_prometheus_log, prometheus_blocks, read_heads, read_log
-from sextant.metrics.tsdb.querying import Queries
-from sextant.metrics.tsdb.replay import replay
-from sextant.metrics.tsdb.ulids import ULID
+from sextant.metrics.tsdb.wal.log import TORN
+from sextant.metrics.tsdb.wal.replay import replay
 
 
 class View(Queries):

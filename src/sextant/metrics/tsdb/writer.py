@@ -9,16 +9,16 @@ import numpy as np
 
 from sextant.metrics.model.samples import ABSENT
 from sextant.metrics.model.storage import Refusal
-from sextant.metrics.tsdb import records
-from sextant.metrics.tsdb.errors import LimitError
-from sextant.metrics.tsdb.exemplars import Exemplars
-from sextant.metrics.tsdb.head import NEVER, Head
-from sextant.metrics.tsdb.index import UNKNOWN, Addition
-from sextant.metrics.tsdb.log import LogWriter
-from sextant.metrics.tsdb.options import Options
-from sextant.metrics.tsdb.panel import Panel
-from sextant.metrics.tsdb.pieces import Times, Values
-from sextant.metrics.tsdb.shapes import Refs
+from sextant.metrics.tsdb.core.errors import LimitError
+from sextant.metrics.tsdb.core.options import Options
+from sextant.metrics.tsdb.core.pieces import Times, Values
+from sextant.metrics.tsdb.core.shapes import Refs
+from sextant.metrics.tsdb.heads.exemplars import Exemplars
+from sextant.metrics.tsdb.heads.head import NEVER, Head
+from sextant.metrics.tsdb.heads.index import UNKNOWN, Addition
+from sextant.metrics.tsdb.heads.panel import Panel
+from sextant.metrics.tsdb.wal import records
+from sextant.metrics.tsdb.wal.log import LogWriter
 from sextant.scrape.batch import Exemplar, Metadata
 from sextant.scrape.histogram import Histogram
 from sextant.scrape.labels import Labels

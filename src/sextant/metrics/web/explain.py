@@ -7,7 +7,7 @@ from typing import Final
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.metrics.promql import Expr, QueryCanceledError, QueryError, QueryTimeoutError, Result, value_type
-from sextant.metrics.promql.ast import MatrixSelector, children, unwrap
+from sextant.metrics.promql.syntax.ast import MatrixSelector, children, unwrap
 
 MAX_NODES: Final = 100
 """Every node is a query of its own."""

@@ -3,7 +3,7 @@
 from typing import Final
 
 from sextant.metrics.flags import Flags
-from sextant.metrics.promql.functions import FUNCTIONS
+from sextant.metrics.promql.syntax.functions import FUNCTIONS
 
 _OPERATORS: Final = "!= !~ % * + - / < <= == =~ > >= @ ^ and atan2 avg bottomk count count_values group max min or quantile stddev stdvar sum topk unless"
 _LANGUAGE: Final = "at_modifier bool by group_left group_right ignoring negative_offset offset on per_query_lookback_delta subqueries without"

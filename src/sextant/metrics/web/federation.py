@@ -10,7 +10,7 @@ import numpy as np
 from sextant.foundation.clock import Clock
 from sextant.metrics.model.samples import is_absent, is_stale
 from sextant.metrics.model.storage import Queryable
-from sextant.metrics.promql.text import format_float
+from sextant.metrics.promql.syntax.text import format_float
 from sextant.metrics.web.answers import ApiError
 from sextant.metrics.web.form import Form
 from sextant.scrape.labels import NAME, Labels

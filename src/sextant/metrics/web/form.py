@@ -8,7 +8,7 @@ from typing import Final
 from urllib.parse import parse_qsl
 
 from sextant.metrics.promql import ParseError, parse_selector
-from sextant.metrics.promql.text import parse_duration
+from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.metrics.web.answers import ApiError, Kind, invalid
 from sextant.scrape.labels import Matcher
 from sextant.wire.http.messages import Request

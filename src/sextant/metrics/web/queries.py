@@ -27,8 +27,8 @@ from sextant.metrics.promql import (
     parse_tree,
     value_type,
 )
-from sextant.metrics.promql.ast import VectorSelector, walk
-from sextant.metrics.promql.plan import Times
+from sextant.metrics.promql.evaluation.plan import Times
+from sextant.metrics.promql.syntax.ast import VectorSelector, walk
 from sextant.metrics.querylog import QueryLog
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.answers import TRUNCATED, Answer, ApiError, Kind, invalid

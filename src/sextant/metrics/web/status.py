@@ -13,8 +13,8 @@ import orjson
 
 from sextant import __version__
 from sextant.foundation.clock import Clock
-from sextant.metrics.tsdb.cardinality import Counts
-from sextant.metrics.tsdb.meta import encode_meta
+from sextant.metrics.tsdb.core.cardinality import Counts
+from sextant.metrics.tsdb.disk.meta import encode_meta
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.answers import Answer, ApiError, Kind, invalid
 from sextant.metrics.web.form import FIRST, LAST, Form

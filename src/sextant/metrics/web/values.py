@@ -8,9 +8,9 @@ import numpy as np
 import orjson
 
 from sextant.metrics.promql import Result, ValueType
-from sextant.metrics.promql.frames import Floats
 from sextant.metrics.promql.histograms.buckets import Bucket, is_custom, negative_buckets, positive_buckets
-from sextant.metrics.promql.text import format_sample
+from sextant.metrics.promql.syntax.text import format_sample
+from sextant.metrics.promql.values.frames import Floats
 from sextant.scrape.histogram import Histogram
 
 _OPEN_LEFT, _OPEN_RIGHT, _CLOSED = 0, 1, 3

@@ -7,7 +7,7 @@ import numpy as np
 
 from sextant.metrics.model.samples import is_stale
 from sextant.metrics.promql import Result, ValueType
-from sextant.metrics.promql.matching import labels_text
+from sextant.metrics.promql.evaluation.matching import labels_text
 from sextant.metrics.promql.notation import Value, describe_values
 from sextant.scrape.histogram import Histogram
 from sextant.scrape.labels import Labels

@@ -18,9 +18,9 @@ from sextant.metrics.promql import (
     Result,
     parse,
 )
-from sextant.metrics.promql.ast import Call, Expr, TimeShift, walk
-from sextant.metrics.promql.plan import TIME_DEPENDENT
-from sextant.metrics.promql.rewriting import with_selectors
+from sextant.metrics.promql.evaluation.plan import TIME_DEPENDENT
+from sextant.metrics.promql.syntax.ast import Call, Expr, TimeShift, walk
+from sextant.metrics.promql.syntax.rewriting import with_selectors
 from sextant.testing.promqltest.comparing import difference, vector_difference
 from sextant.testing.promqltest.custom_buckets import native_forms
 from sextant.testing.promqltest.script import Clear, Evaluation, Load, Text, parse_script

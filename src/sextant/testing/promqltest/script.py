@@ -12,7 +12,7 @@ from sextant.metrics.promql.notation import (
     parse_series,
     parse_start_times,
 )
-from sextant.metrics.promql.text import parse_duration, unquote
+from sextant.metrics.promql.syntax.text import parse_duration, unquote
 from sextant.scrape.labels import Labels
 
 _LOAD: Final = re.compile(r"load(?P<nhcb>_with_nhcb)?\s+(?P<step>\S+)", re.IGNORECASE)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 from sextant.metrics.promql import parse
-from sextant.metrics.promql.ast import (
+from sextant.metrics.promql.syntax.ast import (
     Aggregation,
     Binary,
     Call,

@@ -9,7 +9,7 @@ import numpy as np
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.metrics.tsdb import Options, Storage
-from sextant.metrics.tsdb.options import MINUTE
+from sextant.metrics.tsdb.core.options import MINUTE
 from sextant.scrape.batch import Batch
 from sextant.scrape.labels import labels_of
 

@@ -8,7 +8,7 @@ import pytest
 from sextant.foundation.clock import VirtualClock
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.tsdb import Options
-from sextant.metrics.tsdb.options import DAY, HOUR, MINUTE
+from sextant.metrics.tsdb.core.options import DAY, HOUR, MINUTE
 from sextant.scrape.batch import Batch
 from sextant.scrape.histogram import Histogram, ResetHint
 from sextant.scrape.labels import labels_of

@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 
 from sextant.metrics import Database
-from sextant.metrics.tsdb.errors import DamagedError
+from sextant.metrics.tsdb.core.errors import DamagedError
+from sextant.metrics.tsdb.disk.ulids import new_ulid
 from sextant.metrics.tsdb.prometheus.writing import write_prometheus_block
-from sextant.metrics.tsdb.ulids import new_ulid
 from sextant.scrape.batch import Batch
 
 from .samples import START, layout

@@ -12,8 +12,8 @@ from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.files import LockHeldError
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.tsdb import Options, upkeep
-from sextant.metrics.tsdb.errors import LimitError
-from sextant.metrics.tsdb.log import TORN
+from sextant.metrics.tsdb.core.errors import LimitError
+from sextant.metrics.tsdb.wal.log import TORN
 from sextant.scrape.batch import Batch
 from sextant.scrape.labels import labels_of
 from sextant.testing.faulty_disk import Fault, FaultKind, FaultyDisk

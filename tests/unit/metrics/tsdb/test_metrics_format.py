@@ -8,11 +8,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from sextant.metrics.tsdb import blockwriter, frames, sections
-from sextant.metrics.tsdb.errors import DamagedError
-from sextant.metrics.tsdb.log import LogWriter
-from sextant.metrics.tsdb.records import Kind
-from sextant.metrics.tsdb.replay import replay
+from sextant.metrics.tsdb.core.errors import DamagedError
+from sextant.metrics.tsdb.disk import blockwriter, sections
+from sextant.metrics.tsdb.wal import frames
+from sextant.metrics.tsdb.wal.log import LogWriter
+from sextant.metrics.tsdb.wal.records import Kind
+from sextant.metrics.tsdb.wal.replay import replay
 from sextant.scrape.batch import Batch
 from sextant.scrape.histogram import Histogram
 

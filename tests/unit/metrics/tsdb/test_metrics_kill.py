@@ -10,8 +10,8 @@ from pathlib import Path
 
 import numpy as np
 
-from sextant.metrics.tsdb.errors import Damage
-from sextant.metrics.tsdb.log import TORN
+from sextant.metrics.tsdb.core.errors import Damage
+from sextant.metrics.tsdb.wal.log import TORN
 
 from .ingesting import OPTIONS, SERIES
 from .samples import named

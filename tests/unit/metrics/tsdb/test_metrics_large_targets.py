@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from sextant.metrics.tsdb.head import Head
-from sextant.metrics.tsdb.options import Options
+from sextant.metrics.tsdb.core.options import Options
+from sextant.metrics.tsdb.heads.head import Head
 from sextant.metrics.tsdb.storage import Storage
 from sextant.scrape.batch import Batch, ForewarnedSink
 from sextant.scrape.labels import Labels, Matcher, MatchOp, labels_of

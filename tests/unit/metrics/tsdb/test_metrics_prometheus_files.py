@@ -8,9 +8,10 @@ import numpy as np
 from sextant.foundation.crc32c import checksum
 from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Sample
-from sextant.metrics.tsdb.joining import answer
-from sextant.metrics.tsdb.meta import BlockMeta, encode_meta
-from sextant.metrics.tsdb.options import HOUR
+from sextant.metrics.tsdb.core.joining import answer
+from sextant.metrics.tsdb.core.options import HOUR
+from sextant.metrics.tsdb.disk.meta import BlockMeta, encode_meta
+from sextant.metrics.tsdb.disk.ulids import new_ulid
 from sextant.metrics.tsdb.prometheus.bits import BitReader, BitWriter
 from sextant.metrics.tsdb.prometheus.blockfiles import read_block
 from sextant.metrics.tsdb.prometheus.decoding import encode_uvarint, encode_varint
@@ -19,7 +20,6 @@ from sextant.metrics.tsdb.prometheus.floatwriter import encode_xor
 from sextant.metrics.tsdb.prometheus.lanes import padded
 from sextant.metrics.tsdb.prometheus.takeover import ASIDE
 from sextant.metrics.tsdb.prometheus.writing import write_prometheus_block
-from sextant.metrics.tsdb.ulids import new_ulid
 from sextant.scrape.batch import Batch
 from sextant.scrape.histogram import Histogram, ResetHint
 from sextant.scrape.labels import labels_of

@@ -6,8 +6,8 @@ from typing import Final
 
 import numpy as np
 
-from sextant.metrics.promql.frames import Bools, Floats, Ints
-from sextant.metrics.promql.samples import MixedSeries
+from sextant.metrics.promql.values.frames import Bools, Floats, Ints
+from sextant.metrics.promql.values.samples import MixedSeries
 from sextant.scrape.histogram import Histogram, ResetHint
 
 _TOTALS: Final = 3

@@ -3,7 +3,7 @@
 import numpy as np
 
 from sextant.metrics.promql.columns.windows import ColumnWindows
-from sextant.metrics.promql.frames import Bools, Floats
+from sextant.metrics.promql.values.frames import Bools, Floats
 
 
 def rate(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:

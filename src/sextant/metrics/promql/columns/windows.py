@@ -7,8 +7,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.promql.frames import Bools, Floats, Ints
-from sextant.metrics.promql.samples import Block
+from sextant.metrics.promql.values.frames import Bools, Floats, Ints
+from sextant.metrics.promql.values.samples import Block
 
 
 @dataclass(slots=True)

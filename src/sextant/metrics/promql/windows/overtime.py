@@ -6,15 +6,6 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
-from sextant.metrics.promql.annotations import (
-    ignored_in_range,
-    invalid_quantile,
-    mixed_samples,
-    mixed_schemas,
-    reconciled_bounds,
-    reset_conflict,
-)
-from sextant.metrics.promql.errors import QueryError
 from sextant.metrics.promql.histograms.arithmetic import (
     HistogramSum,
     IncompatibleHistogramsError,
@@ -23,7 +14,16 @@ from sextant.metrics.promql.histograms.arithmetic import (
     is_same,
     mean,
 )
-from sextant.metrics.promql.text import format_general
+from sextant.metrics.promql.syntax.errors import QueryError
+from sextant.metrics.promql.syntax.text import format_general
+from sextant.metrics.promql.values.annotations import (
+    ignored_in_range,
+    invalid_quantile,
+    mixed_samples,
+    mixed_schemas,
+    reconciled_bounds,
+    reset_conflict,
+)
 from sextant.metrics.promql.windows.window import Sample, Window, began_anew
 from sextant.scrape.histogram import Histogram, ResetHint
 

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from sextant.metrics.promql.annotations import mixed_samples, mixed_schemas, not_a_counter, not_a_gauge
 from sextant.metrics.promql.histograms.arithmetic import divided, is_reset, scaled, with_schema
 from sextant.metrics.promql.histograms.buckets import is_custom
+from sextant.metrics.promql.values.annotations import mixed_samples, mixed_schemas, not_a_counter, not_a_gauge
 from sextant.metrics.promql.windows.window import Histograms, Sample, Window, began_anew, overlaps
 from sextant.scrape.histogram import Histogram, ResetHint
 

@@ -3,17 +3,17 @@
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from sextant.metrics.promql.annotations import (
-    Annotations,
-    mixed_schemas,
-    reconciled_bounds,
-)
-from sextant.metrics.promql.ast import Span
 from sextant.metrics.promql.histograms.arithmetic import (
     Combined,
     IncompatibleHistogramsError,
     added,
     subtracted,
+)
+from sextant.metrics.promql.syntax.ast import Span
+from sextant.metrics.promql.values.annotations import (
+    Annotations,
+    mixed_schemas,
+    reconciled_bounds,
 )
 from sextant.scrape.histogram import Histogram
 

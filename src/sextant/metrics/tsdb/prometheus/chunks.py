@@ -8,11 +8,11 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.tsdb.pieces import Times, Values
+from sextant.metrics.tsdb.core.pieces import Times, Values
+from sextant.metrics.tsdb.core.shapes import Refs
 from sextant.metrics.tsdb.prometheus.floats import decode_xor, decode_xor2
 from sextant.metrics.tsdb.prometheus.histograms import decode_histograms
 from sextant.metrics.tsdb.prometheus.lanes import PADDING
-from sextant.metrics.tsdb.shapes import Refs
 from sextant.scrape.histogram import Histogram
 
 OUT_OF_ORDER: Final = 0x80

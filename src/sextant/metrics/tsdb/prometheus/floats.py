@@ -6,7 +6,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.samples import STALE_BITS
-from sextant.metrics.tsdb.pieces import Times, Values
+from sextant.metrics.tsdb.core.pieces import Times, Values
 from sextant.metrics.tsdb.prometheus.lanes import Lanes, Numbers, Places
 
 _TIME_BITS: Final = {1: 14, 2: 17, 3: 20, 4: 64}

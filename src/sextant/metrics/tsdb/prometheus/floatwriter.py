@@ -4,7 +4,7 @@ from typing import Final
 
 import numpy as np
 
-from sextant.metrics.tsdb.pieces import Times, Values
+from sextant.metrics.tsdb.core.pieces import Times, Values
 from sextant.metrics.tsdb.prometheus.lanes import Fields, Numbers, Places, shifted
 
 _TIME_BITS: Final = (14, 17, 20, 64)

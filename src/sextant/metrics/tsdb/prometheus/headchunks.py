@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from sextant.metrics.tsdb.errors import Damage
+from sextant.metrics.tsdb.core.errors import Damage
+from sextant.metrics.tsdb.disk.sections import map_file
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
-from sextant.metrics.tsdb.sections import map_file
 
 MAGIC: Final = 0x0130BC91
 _HEADER_BYTES: Final = 8

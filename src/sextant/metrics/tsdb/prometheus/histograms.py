@@ -7,8 +7,8 @@ from itertools import accumulate
 from typing import Final
 
 from sextant.metrics.model.samples import STALE, STALE_BITS
+from sextant.metrics.tsdb.core.resets import continues
 from sextant.metrics.tsdb.prometheus.bits import BitReader, BitWriter
-from sextant.metrics.tsdb.resets import continues
 from sextant.scrape.histogram import CUSTOM_BUCKETS, Histogram, ResetHint
 
 Sample = tuple[int, Histogram | float]

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from sextant.metrics.tsdb.errors import DamagedError
+from sextant.metrics.tsdb.core.errors import DamagedError
+from sextant.metrics.tsdb.disk.sections import map_file
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
-from sextant.metrics.tsdb.sections import map_file
 from sextant.scrape.labels import Labels
 
 MAGIC: Final = 0xBAAAD700

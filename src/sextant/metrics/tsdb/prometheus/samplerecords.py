@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.tsdb.pieces import Times, Values
+from sextant.metrics.tsdb.core.pieces import Times, Values
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
 from sextant.metrics.tsdb.prometheus.lanes import PADDING, Lanes
 

@@ -5,13 +5,13 @@ from pathlib import Path
 from typing import Final
 
 from sextant.foundation.files import fsync_dir, make_dir
-from sextant.metrics.tsdb.errors import Damage, DamagedError
-from sextant.metrics.tsdb.head import Head
+from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.disk.ulids import ULID
+from sextant.metrics.tsdb.heads.head import Head
 from sextant.metrics.tsdb.prometheus.blockfiles import is_prometheus_block, read_block
 from sextant.metrics.tsdb.prometheus.headchunks import read_head_chunks
 from sextant.metrics.tsdb.prometheus.walfiles import read_records
 from sextant.metrics.tsdb.prometheus.walrecords import LogContent
-from sextant.metrics.tsdb.ulids import ULID
 
 ASIDE: Final = "prometheus.old"
 """Where the files go when their samples are ours. It may be deleted."""

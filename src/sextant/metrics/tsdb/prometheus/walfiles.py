@@ -9,8 +9,8 @@ import numpy as np
 import zstandard
 
 from sextant.foundation.crc32c import checksums
-from sextant.metrics.tsdb.errors import Damage
-from sextant.metrics.tsdb.sections import map_file
+from sextant.metrics.tsdb.core.errors import Damage
+from sextant.metrics.tsdb.disk.sections import map_file
 
 PAGE_BYTES: Final = 32 << 10
 MOST_RECORD_BYTES: Final = 256 << 20

@@ -9,9 +9,10 @@ import numpy as np
 from sextant.foundation.crc32c import checksums
 from sextant.foundation.files import fsync_dir, make_dir
 from sextant.metrics.model.samples import is_absent
-from sextant.metrics.tsdb.joining import Found
-from sextant.metrics.tsdb.meta import BlockMeta, Compaction, Stats, encode_meta
-from sextant.metrics.tsdb.pieces import Source
+from sextant.metrics.tsdb.core.joining import Found
+from sextant.metrics.tsdb.core.pieces import Source
+from sextant.metrics.tsdb.disk.meta import BlockMeta, Compaction, Stats, encode_meta
+from sextant.metrics.tsdb.disk.sections import create_file, sync_file
 from sextant.metrics.tsdb.prometheus.blockfiles import CHUNKS_MAGIC
 from sextant.metrics.tsdb.prometheus.chunks import Encoding
 from sextant.metrics.tsdb.prometheus.decoding import encode_uvarint
@@ -19,7 +20,6 @@ from sextant.metrics.tsdb.prometheus.floatwriter import encode_xor
 from sextant.metrics.tsdb.prometheus.histograms import encode_histograms
 from sextant.metrics.tsdb.prometheus.indexfile import ChunkPlace
 from sextant.metrics.tsdb.prometheus.indexwriter import write_index
-from sextant.metrics.tsdb.sections import create_file, sync_file
 from sextant.scrape.histogram import Histogram
 from sextant.scrape.labels import Labels
 

@@ -1,0 +1,125 @@
+"""Reduces the floats of each group of series to one, at every step at once."""
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from sextant.metrics.promql.values.frames import Bools, Floats, Ints
+from sextant.metrics.promql.windows.overtime import float_mean
+
+
+class Groups:
+    """Rows in order of their groups."""
+
+    def __init__(self, ids: Ints, count: int) -> None:
+        self.count = count
+        self.ids = ids
+        self.order = np.argsort(ids, kind="stable")
+        self.sizes = np.bincount(ids, minlength=count)
+        self.starts = np.concatenate(([0], np.cumsum(self.sizes)[:-1]))
+        self._is_sorted = bool((self.order == np.arange(len(ids))).all())
+
+    def sorted(self, values: Floats) -> Floats:
+        return values if self._is_sorted else values[self.order]
+
+    def counts(self, present: Bools) -> Ints:
+        """Return how many series of each group have a sample, by step."""
+        if present.all():
+            return np.repeat(self.sizes[:, np.newaxis], present.shape[1], axis=1)
+        ordered = present if self._is_sorted else present[self.order]
+        counts: Ints = np.add.reduceat(ordered, self.starts, axis=0, dtype=np.int64)
+        return counts
+
+    def members(self) -> Iterator[tuple[Ints, Ints]]:
+        """Yield the first row of every group, then the second of those that have two, and so on: groups and rows."""
+        by_size = np.argsort(-self.sizes, kind="stable")
+        largest = int(self.sizes.max(initial=0))
+        for position in range(largest):
+            groups = by_size[: int((self.sizes > position).sum())]
+            yield groups, self.order[self.starts[groups] + position]
+
+
+def sums(groups: Groups, values: Floats, present: Bools) -> Floats:
+    """Return the sum of each group, as exact as adding with compensation is."""
+    if not present.all():
+        values = np.where(present, values, 0.0)
+    with np.errstate(all="ignore"):
+        if groups.count and (values.min(initial=0.0) >= 0 or values.max(initial=0.0) <= 0):
+            plain: Floats = np.add.reduceat(groups.sorted(values), groups.starts, axis=0)
+            return plain
+        total = np.zeros((groups.count, values.shape[1]))
+        rest = np.zeros_like(total)
+        for chosen, rows in groups.members():
+            total[chosen], rest[chosen] = compensated_columns(values[rows], total[chosen], rest[chosen])
+        return np.where(np.isinf(total), total, total + rest)
+
+
+def compensated_columns(increment: Floats, total: Floats, rest: Floats) -> tuple[Floats, Floats]:
+    """Add to sums whose rounding errors are kept in ``rest``."""
+    new = total + increment
+    is_larger = np.abs(total) >= np.abs(increment)
+    lost = np.where(is_larger, (total - new) + increment, (increment - new) + total)
+    return new, np.where(np.isinf(new), 0.0, rest + lost)
+
+
+def means(groups: Groups, values: Floats, present: Bools, counts: Ints) -> Floats:
+    with np.errstate(all="ignore"):
+        result = sums(groups, values, present) / counts
+    overflown = np.isinf(result)
+    if overflown.any():
+        for group, column in np.argwhere(overflown).tolist():
+            rows = _rows(groups, group)
+            used = values[rows, column][present[rows, column]]
+            if np.isfinite(used).all():
+                result[group, column] = float_mean(used.tolist())
+    return result
+
+
+def _rows(groups: Groups, group: int) -> Ints:
+    start = groups.starts[group]
+    return groups.order[start : start + groups.sizes[group]]
+
+
+def extremes(groups: Groups, values: Floats, present: Bools, *, is_max: bool) -> Floats:
+    """Return the largest or smallest of each group; NaN only where there is nothing else."""
+    if not present.all():
+        values = np.where(present, values, np.nan)
+    function = np.fmax if is_max else np.fmin
+    result: Floats = function.reduceat(groups.sorted(values), groups.starts, axis=0)
+    return result
+
+
+def variances(groups: Groups, values: Floats, present: Bools, counts: Ints) -> Floats:
+    """Return the variance of each group; that of equal values is exactly zero."""
+    with np.errstate(all="ignore"):
+        distances = values - extremes(groups, values, present, is_max=False)[groups.ids]
+        averages = sums(groups, distances, present) / counts
+        squares = np.where(present, (distances - averages[groups.ids]) ** 2, 0.0)
+        return sums(groups, squares, present) / counts
+
+
+def quantiles(groups: Groups, values: Floats, present: Bools, q: Floats) -> Floats:
+    """Return a quantile of each group, between two values if need be; NaNs are the smallest."""
+    result = np.empty((groups.count, values.shape[1]))
+    for group in range(groups.count):
+        rows = _rows(groups, group)
+        result[group] = column_quantiles(values[rows], present[rows], q)
+    return result
+
+
+def column_quantiles(values: Floats, present: Bools, q: Floats) -> Floats:
+    """Return a quantile of every column."""
+    is_nan = np.isnan(values) & present
+    ordered = np.sort(np.where(present, np.where(is_nan, -np.inf, values), np.inf), axis=0)
+    counts, nans = present.sum(axis=0), is_nan.sum(axis=0)
+    with np.errstate(all="ignore"):
+        rank = np.where((q >= 0) & (q <= 1), q, 0.0) * (counts - 1)
+        lower = np.clip(np.floor(rank), 0, None).astype(np.int64)
+        upper = np.minimum(lower + 1, np.maximum(counts - 1, 0))
+        weight = rank - lower
+        columns = np.arange(values.shape[1])
+        low = np.where(lower < nans, np.nan, ordered[lower, columns])
+        high = np.where(upper < nans, np.nan, ordered[upper, columns])
+        found = np.where(weight == 0, low, low * (1 - weight) + high * weight)
+    found = np.where(q < 0, -np.inf, np.where(q > 1, np.inf, found))
+    return np.where(np.isnan(q) | (counts == 0), np.nan, found)

@@ -1,0 +1,1 @@
+"""Selectors, operators and functions, each evaluated at all steps at once."""

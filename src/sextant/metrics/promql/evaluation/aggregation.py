@@ -1,0 +1,222 @@
+"""The operators that make one vector of groups of series, or choose some of each group."""
+
+import math
+from collections.abc import Callable
+from typing import Final
+
+import numpy as np
+
+from sextant.metrics.promql.evaluation.matching import metric_name
+from sextant.metrics.promql.columns.reductions import Groups, extremes, means, quantiles, sums, variances
+from sextant.metrics.promql.histograms.arithmetic import HistogramSum, IncompatibleHistogramsError, mean
+from sextant.metrics.promql.histograms.buckets import describe
+from sextant.metrics.promql.syntax.ast import Aggregation, StringLiteral
+from sextant.metrics.promql.syntax.errors import QueryError
+from sextant.metrics.promql.syntax.text import format_float, format_general, is_label_name
+from sextant.metrics.promql.values.annotations import (
+    MIXED_KINDS,
+    Annotations,
+    ignored_in_aggregation,
+    invalid_quantile,
+    mixed_schemas,
+    reconciled_bounds,
+    reset_conflict,
+)
+from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, Objects, drops_of, empty_frame
+from sextant.metrics.promql.values.grouping import dropping, grouped, keeping
+from sextant.scrape.histogram import Histogram, ResetHint
+from sextant.scrape.labels import Labels, labels_of
+
+_Reduction = Callable[[Groups, Frame, Ints, Floats | None], Floats]
+_REDUCTIONS: Final[dict[str, _Reduction]] = {
+    "sum": lambda groups, frame, _counts, _q: sums(groups, frame.values, frame.present),
+    "avg": lambda groups, frame, counts, _q: means(groups, frame.values, frame.present, counts),
+    "count": lambda _groups, _frame, counts, _q: counts.astype(np.float64),
+    "group": lambda _groups, _frame, counts, _q: np.ones(counts.shape),
+    "min": lambda groups, frame, _counts, _q: extremes(groups, frame.values, frame.present, is_max=False),
+    "max": lambda groups, frame, _counts, _q: extremes(groups, frame.values, frame.present, is_max=True),
+    "stdvar": lambda groups, frame, counts, _q: variances(groups, frame.values, frame.present, counts),
+    "stddev": lambda groups, frame, counts, _q: np.sqrt(variances(groups, frame.values, frame.present, counts)),
+    "quantile": lambda groups, frame, _counts, q: quantiles(groups, frame.values, frame.present, _given(q)),
+}
+_TAKES_HISTOGRAMS: Final = ("sum", "avg", "count", "group")
+
+
+def _given(parameter: Floats | None) -> Floats:
+    assert parameter is not None
+    return parameter
+
+
+def aggregate(node: Aggregation, frame: Frame, parameter: Floats | None, notes: Annotations) -> Frame:
+    """Reduce each group to one series."""
+    key = dropping(node.grouping) if node.is_without else keeping(node.grouping)
+    if node.op == "quantile":
+        _check_quantile(node, _given(parameter), notes)
+    if not frame.labels:
+        return frame
+    ids, labels = grouped(frame.labels, key)
+    groups = Groups(ids, len(labels))
+    if frame.histograms is not None and node.op in ("sum", "avg"):
+        return _histogram_aggregate(node, frame, groups, labels, notes)
+    if frame.histograms is not None and node.op not in _TAKES_HISTOGRAMS:
+        if frame.is_histogram.any():
+            notes.info(ignored_in_aggregation(node.op), node.expr.span)
+        frame = frame.floats_only()
+    counts = groups.counts(frame.present)
+    values = _REDUCTIONS[node.op](groups, frame, counts, parameter)
+    return Frame(labels, values, counts > 0, None, _group_drops(frame, groups)).without_empty_rows()
+
+
+def _group_drops(frame: Frame, groups: Groups) -> np.ndarray[tuple[int], np.dtype[np.bool_]] | None:
+    if frame.drops_name is None or not frame.drops_name.any():
+        return None
+    drops = np.zeros(groups.count, dtype=np.bool_)
+    np.logical_or.at(drops, groups.ids, frame.drops_name)
+    return drops
+
+
+def _check_quantile(node: Aggregation, parameter: Floats, notes: Annotations) -> None:
+    assert node.parameter is not None
+    wrong = [math.nan] if np.isnan(parameter).any() else []
+    known = parameter[~np.isnan(parameter)]
+    wrong += [float(limit) for limit in (known.max(initial=0.0), known.min(initial=0.0)) if not 0 <= limit <= 1]
+    for q in wrong:
+        notes.warn(invalid_quantile(q), node.parameter.span)
+
+
+def _histogram_aggregate(
+    node: Aggregation, frame: Frame, groups: Groups, labels: list[Labels], notes: Annotations
+) -> Frame:
+    """Add up where histograms stand, or floats, but not both."""
+    assert frame.histograms is not None
+    is_histogram = frame.is_histogram
+    floats = frame.floats_only()
+    float_counts = groups.counts(floats.present)
+    histogram_counts = groups.counts(is_histogram)
+    is_mixed = (float_counts > 0) & (histogram_counts > 0)
+    if is_mixed.any():
+        notes.warn(f"{MIXED_KINDS} aggregation", node.expr.span)
+    values = _REDUCTIONS[node.op](groups, floats, float_counts, None)
+    present = (float_counts > 0) & ~is_mixed
+    histograms: Objects = np.full(values.shape, None, dtype=object)
+    for group, column in np.argwhere((histogram_counts > 0) & ~is_mixed).tolist():
+        rows = [row for row in np.flatnonzero(groups.ids == group).tolist() if is_histogram[row, column]]
+        parts = [frame.histograms[row, column] for row in rows]
+        found = _combined(node, parts, [frame.labels[row] for row in rows], notes)
+        histograms[group, column] = found
+        present[group, column] = found is not None
+    return Frame(labels, values, present, histograms, _group_drops(frame, groups)).without_empty_rows()
+
+
+def _combined(node: Aggregation, parts: list[Histogram], labels: list[Labels], notes: Annotations) -> Histogram | None:
+    try:
+        if node.op == "avg":
+            running = mean(parts)
+        else:
+            running = HistogramSum(parts[0])
+            for part in parts[1:]:
+                running.add(part)
+    except IncompatibleHistogramsError:
+        odd = next(index for index, part in enumerate(parts) if (part.schema < -4) != (parts[0].schema < -4))
+        notes.warn(mixed_schemas(metric_name(labels[odd])), node.expr.span)
+        return None
+    if {ResetHint.RESET, ResetHint.NO_RESET} <= {part.reset_hint for part in parts}:
+        notes.warn(reset_conflict("aggregation"), node.expr.span)
+    if running.is_reconciled:
+        notes.info(reconciled_bounds("aggregation"), node.expr.span)
+    return running.result()
+
+
+def count_values(node: Aggregation, frame: Frame) -> Frame:
+    """Return a series for each value, with how many series of a group have it."""
+    assert isinstance(node.parameter, StringLiteral)
+    name = node.parameter.value
+    if not is_label_name(name):
+        raise QueryError(f"invalid label name {node.parameter}")
+    key = dropping(node.grouping) if node.is_without else keeping((*node.grouping, name))
+    rows: dict[Labels, Floats] = {}
+    is_histogram = frame.is_histogram
+    for row, labels in enumerate(frame.labels):
+        base = dict(labels)
+        targets: dict[str, Floats] = {}
+        for column in np.flatnonzero(frame.present[row]).tolist():
+            if is_histogram[row, column]:
+                assert frame.histograms is not None
+                text = describe(frame.histograms[row, column])
+            else:
+                text = format_float(float(frame.values[row, column]))
+            if text not in targets:
+                target = key(labels_of({**base, name: text}))
+                targets[text] = rows.setdefault(target, np.zeros(frame.values.shape[1]))
+            targets[text][column] += 1
+    if not rows:
+        return empty_frame(frame.values.shape[1])
+    values = np.stack(list(rows.values()))
+    return Frame(list(rows), values, values > 0)
+
+
+def choose(node: Aggregation, frame: Frame, parameter: Floats, notes: Annotations) -> Frame:
+    """Evaluate ``topk``, ``bottomk`` and ``limitk``: some series of each group, the best ones first."""
+    if not (np.isnan(parameter) | (parameter >= 1)).any():
+        return empty_frame(frame.values.shape[1])
+    _check_count(parameter)
+    if not frame.labels:
+        return frame
+    if node.op != "limitk" and frame.is_histogram.any():
+        notes.info(ignored_in_aggregation(node.op), node.span)
+    if node.op != "limitk":
+        frame = frame.floats_only()
+    key = dropping(node.grouping) if node.is_without else keeping(node.grouping)
+    ids, labels = grouped(frame.labels, key)
+    order: list[int] = []
+    kept = np.zeros_like(frame.present)
+    for group in range(len(labels)):
+        rows = np.flatnonzero(ids == group)
+        if frame.values.shape[1] > 1 and (best := _best(node.op, frame, rows, parameter)) is not None:
+            kept[rows] = best
+            order += rows.tolist()
+            continue
+        ranks = _ranks(node.op, frame.values[rows], frame.present[rows])
+        kept[rows] = frame.present[rows] & (ranks < np.trunc(parameter))
+        order += rows[np.argsort(ranks[:, 0], kind="stable")].tolist()
+    chosen = Frame(frame.labels, frame.values, kept, frame.histograms, drops_of(frame))
+    return chosen.rows(np.array(order, dtype=np.int64)).without_empty_rows()
+
+
+def _check_count(parameter: Floats) -> None:
+    if np.isnan(parameter).any():
+        raise QueryError("Parameter value is NaN")
+    lowest, highest = float(parameter.min()), float(parameter.max())
+    if lowest <= -(2.0**63):
+        raise QueryError(f"Scalar value {format_general(lowest)} underflows int64")
+    if highest >= 2.0**63:
+        raise QueryError(f"Scalar value {format_general(highest)} overflows int64")
+
+
+def _best(op: str, frame: Frame, rows: Ints, parameter: Floats) -> Bools | None:
+    """Return which series are chosen at each step without sorting them, or None if there are NaNs or numbers change."""
+    count, values, present = int(parameter[0]), frame.values[rows], frame.present[rows]
+    if op == "limitk" or count < 1 or (parameter != parameter[0]).any():
+        return None
+    keys = np.where(present, values if op == "topk" else -values, -np.inf)
+    if np.isnan(keys).any():
+        return None
+    if count >= len(rows):
+        return present
+    least = np.partition(keys, len(rows) - count, axis=0)[len(rows) - count]
+    is_better, is_least = keys > least, present & (keys == least)
+    chosen: Bools = is_better | (is_least & (np.cumsum(is_least, axis=0) <= count - is_better.sum(axis=0)))
+    return chosen
+
+
+def _ranks(op: str, values: Floats, present: np.ndarray[tuple[int, int], np.dtype[np.bool_]]) -> Ints:
+    """Return the place of each series among those present, by step; NaNs come last."""
+    if op == "limitk":
+        ranks: Ints = np.where(present, np.cumsum(present, axis=0) - 1, len(values))
+        return ranks
+    keys = np.where(np.isnan(values), np.inf, -values if op == "topk" else values)
+    is_last = np.where(present, np.isnan(values).astype(np.int8), 2)
+    order = np.lexsort((keys, is_last), axis=0)
+    places = np.empty_like(order)
+    np.put_along_axis(places, order, np.arange(len(values))[:, np.newaxis], axis=0)
+    return places

@@ -1,0 +1,51 @@
+"""Calls of functions that are not built in. They see float samples only, and NaN stands for a missing value."""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+import numpy as np
+
+from sextant.metrics.promql.evaluation.ranges import Range
+from sextant.metrics.promql.syntax.functions import Body
+from sextant.metrics.promql.values.frames import Floats, Frame, Ints
+from sextant.metrics.promql.values.samples import Samples
+from sextant.scrape.histogram import Histogram
+from sextant.scrape.labels import Labels
+
+
+class VectorInput(NamedTuple):
+    """An instant vector at every step."""
+
+    labels: list[Labels]
+    values: Floats
+    scalars: tuple[Floats, ...]
+
+
+class RangeInput(NamedTuple):
+    """Times and values of each series, and the windows on them."""
+
+    series: list[tuple[Ints, Floats]]
+    ends: Ints
+    length: int
+    scalars: tuple[Floats, ...]
+
+
+def of_vector(body: Body, frame: Frame, scalars: tuple[Floats, ...], check: Callable[[], None]) -> Frame:
+    frame = frame.floats_only().without_empty_rows()
+    if not frame.labels:
+        return frame
+    values = body(VectorInput(frame.labels, np.where(frame.present, frame.values, np.nan), scalars), check)
+    return Frame(frame.labels, values, frame.present & ~np.isnan(values)).without_empty_rows()
+
+
+def of_range(body: Body, samples: Samples, windows: Range) -> Frame:
+    series: dict[Labels, tuple[Ints, Floats]] = {}
+    for block in samples.blocks:
+        for row, labels in enumerate(block.labels):
+            count = None if block.counts is None else block.counts[row]
+            series[labels] = block.times[0 if block.is_shared else row, :count], block.values[row, :count]
+    for one in samples.mixed:
+        floats = [place for place, value in enumerate(one.values) if not isinstance(value, Histogram)]
+        series[one.labels] = np.array(one.times)[floats], np.array([one.values[place] for place in floats])
+    values = body(RangeInput(list(series.values()), windows.moments, windows.length, windows.parameters), windows.check)
+    return Frame(list(series), values, ~np.isnan(values)).without_empty_rows()

@@ -1,0 +1,432 @@
+"""Evaluates a prepared expression over a grid of times."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from typing import ClassVar, Final, TypeAlias
+
+import numpy as np
+
+from sextant.metrics.promql.evaluation import aggregation, custom, instant, labeling, matching, ranges
+from sextant.metrics.promql.evaluation.classic import HistogramFunctions, check_quantile, quantile_label
+from sextant.metrics.promql.evaluation.dates import DATES
+from sextant.metrics.promql.evaluation.info import InfoSelector, enriched
+from sextant.metrics.promql.evaluation.matrix import samples_in
+from sextant.metrics.promql.evaluation.operators import greater, lesser, of_scalars
+from sextant.metrics.promql.evaluation.plan import Constancy, common_shift
+from sextant.metrics.promql.evaluation.ranges import Range
+from sextant.metrics.promql.evaluation.sampling import limit_ratio
+from sextant.metrics.promql.evaluation.selection import Lookup, joined_lookups, last_samples, smoothed_samples
+from sextant.metrics.promql.histograms.arithmetic import scaled
+from sextant.metrics.promql.syntax.ast import (
+    SET_OPERATORS,
+    Aggregation,
+    Binary,
+    Call,
+    Expr,
+    MatrixSelector,
+    NumberLiteral,
+    Paren,
+    Span,
+    StringLiteral,
+    Subquery,
+    TimeShift,
+    Unary,
+    VectorSelector,
+    left_chain,
+    value_type,
+)
+from sextant.metrics.promql.values.annotations import Annotations
+from sextant.metrics.promql.values.frames import (
+    Floats,
+    Frame,
+    Grid,
+    Ints,
+    empty_frame,
+    merged,
+    stacked,
+    without_names,
+)
+from sextant.metrics.promql.values.samples import Samples, from_frame
+from sextant.metrics.promql.values.source import Reader
+from sextant.scrape.labels import Matcher
+
+Value: TypeAlias = Frame | Floats
+"""A vector, or the numbers of a scalar."""
+KEEPS_NAME: Final = ("first_over_time", "last_over_time")
+COUNTER_SUFFIXES: Final = ("_total", "_sum", "_count", "_bucket")
+
+
+_UNPLACED: Final = (0, 0)
+"""Prometheus' notes on the samples of a subquery point to the beginning of the query."""
+
+
+class Evaluator:
+    """Evaluates on one grid; subqueries and what is constant get evaluators of their own."""
+
+    def __init__(self, grid: Grid, reader: Reader, notes: Annotations, constancy: Constancy) -> None:
+        self._grid = grid
+        self._reader = reader
+        self._notes = notes
+        self._constancy = constancy
+        self._options = reader.options
+
+    def vector(self, expr: Expr) -> Frame:
+        value = self.evaluate(expr)
+        assert isinstance(value, Frame)
+        return value
+
+    def scalar(self, expr: Expr) -> Floats:
+        value = self.evaluate(expr)
+        assert isinstance(value, np.ndarray)
+        return value
+
+    def evaluate(self, expr: Expr) -> Value:
+        """Return the value of an expression at every step; what is the same at all of them is evaluated once."""
+        self._reader.guard.check()
+        if not self._grid.is_instant and self._constancy.is_worth_hoisting(expr):
+            once = self._on(Grid(self._grid.start, self._grid.step, 1)).evaluate(expr)
+            count = self._grid.count
+            return once.repeated(count) if isinstance(once, Frame) else np.repeat(once, count)
+        value = self._evaluate(expr)
+        if isinstance(value, Frame):
+            self._reader.guard.hold(value)
+        return value
+
+    def _on(self, grid: Grid) -> "Evaluator":
+        return Evaluator(grid, self._reader, self._notes, self._constancy)
+
+    def _evaluate(self, expr: Expr) -> Value:
+        match expr:
+            case NumberLiteral(value=number):
+                return np.full(self._grid.count, number)
+            case VectorSelector():
+                return self._selector(expr)
+            case Paren(expr=inner):
+                return self.evaluate(inner)
+            case Unary():
+                return self._unary(expr)
+            case Binary():
+                return self._binary(expr)
+            case Aggregation():
+                return self._aggregation(expr)
+            case Call():
+                return self._call(expr)
+        raise AssertionError(f"{value_type(expr)} has no value at a step")
+
+    def _moments(self, shift: TimeShift) -> Ints:
+        """Return the times that modifiers lead to."""
+        assert isinstance(shift.offset, int)
+        if shift.at is None:
+            return self._grid.times - shift.offset
+        return np.full(self._grid.count, int(shift.at) - shift.offset, dtype=np.int64)
+
+    def _selector(self, expr: VectorSelector) -> Frame:
+        if expr.extension != "smoothed":
+            return self._lookup(expr.matchers, expr.shift).frame
+        moments, lookback = self._moments(expr.shift), self._options.lookback
+        first, last = int(moments.min()) - lookback + 1, int(moments.max()) + lookback
+        batches = self._reader.batches(expr.matchers, first, last, len(moments), keeps_stale=False)
+        frames = [smoothed_samples(samples, moments, lookback, expr.span, self._notes) for samples in batches]
+        return stacked(frames, len(moments))
+
+    def _lookup(self, matchers: tuple[Matcher, ...], shift: TimeShift) -> Lookup:
+        moments, lookback = self._moments(shift), self._options.lookback
+        first, last = int(moments.min()) - lookback + 1, int(moments.max())
+        batches = self._reader.batches(matchers, first, last, len(moments), keeps_stale=True)
+        return joined_lookups([last_samples(samples, moments, lookback) for samples in batches])
+
+    def _unary(self, expr: Unary) -> Value:
+        value = self.evaluate(expr.expr)
+        if expr.op == "+":
+            return value
+        if not isinstance(value, Frame):
+            return -value
+        histograms = value.histograms
+        if histograms is not None:
+            histograms = histograms.copy()
+            for row, column in np.argwhere(value.is_histogram).tolist():
+                histograms[row, column] = scaled(histograms[row, column], -1.0)
+        return self._without_name(Frame(value.labels, -value.values, value.present, histograms, value.drops_name))
+
+    def _without_name(self, frame: Frame) -> Frame:
+        """Return the frame with its names gone, or marked to go at the end."""
+        drops = np.ones(len(frame.labels), dtype=np.bool_)
+        if self._options.removes_names_late:
+            return Frame(frame.labels, frame.values, frame.present, frame.histograms, drops)
+        return merged(Frame(without_names(frame.labels), frame.values, frame.present, frame.histograms, drops))
+
+    def _binary(self, expr: Binary) -> Value:
+        first, operations = left_chain(expr)
+        value = self.evaluate(first)
+        for operation in operations:
+            self._reader.guard.check()
+            value = self._operate(operation, value, self.evaluate(operation.right))
+        return value
+
+    def _operate(self, node: Binary, left: Value, right: Value) -> Value:
+        late = self._options.removes_names_late
+        if isinstance(left, Frame) and isinstance(right, Frame):
+            if node.op in SET_OPERATORS:
+                assert node.matching is not None
+                return matching.combine_sets(node.op, left, right, node.matching)
+            return matching.VectorOperation(node, self._notes, removes_names_late=late).evaluate(left, right)
+        if isinstance(left, Frame):
+            assert isinstance(right, np.ndarray)
+            return matching.operate_with_scalar(node, left, right, self._notes, is_left=False, removes_names_late=late)
+        if isinstance(right, Frame):
+            return matching.operate_with_scalar(node, right, left, self._notes, is_left=True, removes_names_late=late)
+        return of_scalars(node.op, left, right)
+
+    def _aggregation(self, expr: Aggregation) -> Frame:
+        if expr.op == "count_values":
+            return aggregation.count_values(expr, self.vector(expr.expr))
+        parameter = None if expr.parameter is None else self.scalar(expr.parameter)
+        frame = self.vector(expr.expr)
+        if parameter is not None and expr.op == "limit_ratio":
+            return limit_ratio(expr, frame, parameter, self._notes)
+        if parameter is not None and expr.op != "quantile":
+            return aggregation.choose(expr, frame, parameter, self._notes)
+        return aggregation.aggregate(expr, frame, parameter, self._notes)
+
+    def _call(self, expr: Call) -> Value:
+        name = expr.function.name
+        if any(isinstance(argument, MatrixSelector | Subquery) for argument in expr.arguments):
+            return self._range_function(expr)
+        if body := expr.function.body:
+            frame, scalars = self.vector(expr.arguments[0]), tuple(map(self.scalar, expr.arguments[1:]))
+            return self._without_name(custom.of_vector(body, frame, scalars, self._reader.guard.check))
+        if name in instant.ELEMENTWISE:
+            return self._without_name(instant.of_each_float(self.vector(expr.arguments[0]), instant.ELEMENTWISE[name]))
+        if name in instant.OF_HISTOGRAMS:
+            return self._without_name(instant.of_each_histogram(name, self.vector(expr.arguments[0])))
+        if name in DATES:
+            return self._date(expr)
+        return self._CALLS[name](self, expr)
+
+    def _date(self, expr: Call) -> Frame:
+        function = DATES[expr.function.name]
+        if expr.arguments:
+            return self._without_name(instant.of_each_float(self.vector(expr.arguments[0]), function))
+        return self._constant_vector(np.asarray(function(self._grid.times / 1000), dtype=np.float64))
+
+    def _constant_vector(self, values: Floats) -> Frame:
+        return Frame([()], values[np.newaxis, :], np.ones((1, len(values)), dtype=np.bool_))
+
+    def _round(self, expr: Call) -> Frame:
+        nearest = self.scalar(expr.arguments[1]) if len(expr.arguments) > 1 else np.ones(self._grid.count)
+        return self._without_name(instant.rounded(self.vector(expr.arguments[0]), nearest))
+
+    def _clamp(self, expr: Call) -> Frame:
+        frame = self.vector(expr.arguments[0])
+        limits = [self.scalar(argument) for argument in expr.arguments[1:]]
+        infinity = np.full(self._grid.count, np.inf)
+        if expr.function.name == "clamp_min":
+            limits.append(infinity)
+        elif expr.function.name == "clamp_max":
+            limits.insert(0, -infinity)
+        return self._without_name(instant.clamped(frame, limits[0], limits[1]))
+
+    def _timestamp(self, expr: Call) -> Frame:
+        argument = expr.arguments[0]
+        is_start = expr.function.name == "start_timestamp"
+        if isinstance(argument, VectorSelector):
+            at = argument.shift.at
+            shift = argument.shift if at is None else TimeShift(at)  # Prometheus leaves out an offset beside "@" here
+            lookup = self._lookup(argument.matchers, shift)
+            times, frame = lookup.start_times if is_start else lookup.times, lookup.frame
+        else:
+            frame = self.vector(argument)
+            times = np.broadcast_to(self._grid.times, frame.values.shape)
+        if is_start and not (self._options.uses_start_times and isinstance(argument, VectorSelector)):
+            return empty_frame(self._grid.count)
+        return self._without_name(Frame(frame.labels, times / 1000, frame.present, None, frame.drops_name))
+
+    def _absent(self, expr: Call) -> Frame:
+        argument = expr.arguments[0]
+        missing = instant.absent([self.vector(argument)], self._grid.count)
+        labels = labeling.labels_of_matchers(argument.matchers) if isinstance(argument, VectorSelector) else ()
+        return Frame([labels], np.ones((1, len(missing))), missing[np.newaxis, :]).without_empty_rows()
+
+    def _sort(self, expr: Call) -> Frame:
+        frame = self.vector(expr.arguments[0])
+        is_descending = expr.function.name.endswith("desc")
+        if not self._grid.is_instant:
+            text = "sort is ineffective for range queries since results are always ordered by labels"
+            self._notes.warn(text, expr.span)
+        if not expr.function.name.startswith("sort_by_label"):
+            if not self._grid.is_instant:
+                return frame.floats_only().without_empty_rows()
+            return instant.sorted_by_value(frame, is_descending=is_descending)
+        names = list(map(_text, expr.arguments[1:]))
+        return labeling.sorted_by_labels(frame, names, is_descending=is_descending)
+
+    def _label_function(self, expr: Call) -> Frame:
+        frame = self.vector(expr.arguments[0])
+        target, *texts = map(_text, expr.arguments[1:])
+        if expr.function.name == "label_join":
+            return labeling.joined(frame, target, texts[0], texts[1:])
+        return labeling.replaced(frame, target, *texts)
+
+    def _histograms(self, argument: Expr) -> HistogramFunctions:
+        late = self._options.removes_names_late
+        return HistogramFunctions(argument.span, self._notes, self._grid.times, removes_names_late=late)
+
+    def _histogram_quantile(self, expr: Call) -> Frame:
+        quantile, argument = expr.arguments
+        q = self.scalar(quantile)
+        frame = self.vector(argument)
+        check_quantile(q, quantile.span, self._notes)
+        functions = self._histograms(argument)
+        return functions.quantile(functions.split(frame), q)
+
+    def _histogram_quantiles(self, expr: Call) -> Frame:
+        argument, label, *quantiles = expr.arguments
+        functions = self._histograms(argument)
+        parts = functions.split(self.vector(argument))
+        frames: list[Frame] = []
+        for quantile in quantiles:
+            q = self.scalar(quantile)
+            check_quantile(q, quantile.span, self._notes)
+            for value in np.unique(q).tolist():
+                frame = functions.quantile(parts, q, (_text(label), quantile_label(value)))
+                is_it = (q == value) | (np.isnan(q) & np.isnan(value))
+                frames.append(replace(frame, present=frame.present & is_it))
+        return merged(stacked(frames, self._grid.count).without_empty_rows())
+
+    def _histogram_fraction(self, expr: Call) -> Frame:
+        lower, upper = (self.scalar(argument) for argument in expr.arguments[:2])
+        functions = self._histograms(expr.arguments[2])
+        return functions.fraction(functions.split(self.vector(expr.arguments[2])), lower, upper)
+
+    def _info(self, expr: Call) -> Frame:
+        frame = self.vector(expr.arguments[0])
+        selector = expr.arguments[1] if len(expr.arguments) > 1 else None
+        matchers = selector.matchers if isinstance(selector, VectorSelector) else None
+        shift = common_shift(expr.arguments[0]) or TimeShift()
+        return enriched(frame, InfoSelector.of(matchers), lambda chosen: self._lookup(chosen, shift))
+
+    def _range_function(self, expr: Call) -> Frame:
+        position = next(i for i, a in enumerate(expr.arguments) if isinstance(a, MatrixSelector | Subquery))
+        argument = expr.arguments[position]
+        others = [other for index, other in enumerate(expr.arguments) if index != position]
+        parameters = tuple(self.scalar(other) for other in others)
+        name = expr.function.name
+        batches, windows = self._range(argument, name)
+        spans = tuple(other.span for other in others)
+        windows = replace(
+            windows, parameters=parameters, parameter_spans=spans, span=spans[0] if position else windows.span
+        )
+        if body := expr.function.body:
+            frames = [custom.of_range(body, samples, windows) for samples in batches]
+        else:
+            frames = [ranges.apply(name, samples, windows, self._notes) for samples in batches]
+        frame = stacked(frames, self._grid.count)
+        if name == "absent_over_time":
+            return self._absent_over_time(argument, frame)
+        if name in ("rate", "increase"):
+            self._note_odd_counters(frame, windows.span)
+        return frame if name in KEEPS_NAME else self._without_name(frame)
+
+    def _range(self, expr: Expr, function: str) -> tuple[Iterable[Samples], Range]:
+        """Return the samples of a range vector and the windows on them."""
+        lookback, check = self._options.lookback, self._reader.guard.check
+        if isinstance(expr, Subquery):
+            moments = self._moments(expr.shift)
+            assert isinstance(expr.range, int)
+            frame, grid = self.subquery(expr)
+            windows = Range(moments, expr.range, self._grid.times, lookback, "", _UNPLACED, check)
+            return [from_frame(frame, grid.times)], windows
+        assert isinstance(expr, MatrixSelector)
+        assert isinstance(expr.range, int)
+        extension = expr.selector.extension
+        if function:
+            ranges.check_extension(function, extension)
+        moments = self._moments(expr.selector.shift)
+        first = int(moments.min()) - expr.range + 1 - (lookback if extension else 0)
+        last = int(moments.max()) + (lookback if extension == "smoothed" else 0)
+        batches = self._reader.batches(expr.selector.matchers, first, last, len(moments), keeps_stale=False)
+        return batches, Range(moments, expr.range, self._grid.times, lookback, extension, expr.span, check)
+
+    def subquery(self, expr: Subquery) -> tuple[Frame, Grid]:
+        """Evaluate a subquery on its own grid, whose times are multiples of its step."""
+        moments = self._moments(expr.shift)
+        assert isinstance(expr.range, int)
+        assert expr.step is None or isinstance(expr.step, int)
+        step = expr.step or self._options.subquery_step(expr.range)
+        start = (int(moments.min()) - expr.range) // step * step + step
+        grid = Grid.between(start, int(moments.max()), step)
+        if not grid.count:
+            return empty_frame(0), grid
+        self._reader.guard.expect(grid.count)
+        value = self._on(grid).evaluate(expr.expr)
+        assert isinstance(value, Frame)
+        return value, grid
+
+    def samples(self, expr: MatrixSelector) -> tuple[Frame, Ints]:
+        """Return the samples of a range vector at the only step, with their times."""
+        batches, windows = self._range(expr, "")
+        return samples_in(batches, windows, self._notes)
+
+    def _absent_over_time(self, argument: Expr, frame: Frame) -> Frame:
+        missing = instant.absent([frame], self._grid.count)
+        selector = argument.selector if isinstance(argument, MatrixSelector) else None
+        labels = () if selector is None else labeling.labels_of_matchers(selector.matchers)
+        return Frame([labels], np.ones((1, len(missing))), missing[np.newaxis, :]).without_empty_rows()
+
+    def _note_odd_counters(self, frame: Frame, span: Span) -> None:
+        """Say which metrics do not look like counters."""
+        has_float = frame.floats_only().present.any(axis=1)
+        for name, kind in {_name_and_type(frame.labels[row]) for row in np.flatnonzero(has_float).tolist()}:
+            if not name:
+                continue
+            if self._options.has_type_labels:
+                if kind not in ("counter", "histogram"):
+                    text = 'metric might not be a counter, __type__ label is not set to "counter" or "histogram"'
+                    self._notes.info(f'{text}, got "{kind}": "{name}"', span)
+            elif not name.endswith(COUNTER_SUFFIXES):
+                suffixes = "/".join(COUNTER_SUFFIXES)
+                text = f'metric might not be a counter, name does not end in {suffixes}: "{name}"'
+                self._notes.info(text, span)
+
+    _CALLS: ClassVar[dict[str, "Callable[[Evaluator, Call], Value]"]] = {
+        "absent": _absent,
+        "clamp": _clamp,
+        "clamp_max": _clamp,
+        "clamp_min": _clamp,
+        "histogram_fraction": _histogram_fraction,
+        "histogram_quantile": _histogram_quantile,
+        "histogram_quantiles": _histogram_quantiles,
+        "info": _info,
+        "label_join": _label_function,
+        "label_replace": _label_function,
+        "max_of": lambda self, expr: greater(self.scalar(expr.arguments[0]), self.scalar(expr.arguments[1])),
+        "min_of": lambda self, expr: lesser(self.scalar(expr.arguments[0]), self.scalar(expr.arguments[1])),
+        "pi": lambda self, _: np.full(self._grid.count, np.pi),
+        "round": _round,
+        "scalar": lambda self, expr: instant.as_scalar(self.vector(expr.arguments[0])),
+        "sort": _sort,
+        "sort_by_label": _sort,
+        "sort_by_label_desc": _sort,
+        "sort_desc": _sort,
+        "start_timestamp": _timestamp,
+        "time": lambda self, _: self._grid.times / 1000,
+        "timestamp": _timestamp,
+        "vector": lambda self, expr: self._constant_vector(self.scalar(expr.arguments[0])),
+    }
+
+
+def _name_and_type(labels: tuple[tuple[str, str], ...]) -> tuple[str, str]:
+    name = kind = ""
+    for label, value in labels:
+        if label == "__name__":
+            name = value
+        elif label == "__type__":
+            kind = value
+        elif label > "__type__":
+            break
+    return name, kind
+
+
+def _text(expr: Expr) -> str:
+    assert isinstance(expr, StringLiteral)
+    return expr.value

@@ -1,0 +1,173 @@
+"""``info``: gives series the labels of metrics that describe their target."""
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+
+from sextant.metrics.promql.evaluation.matching import labels_text, metric_name
+from sextant.metrics.promql.evaluation.selection import Lookup
+from sextant.metrics.promql.syntax.errors import QueryError
+from sextant.metrics.promql.values.frames import RESERVED, Floats, Frame, Objects, drops_of, empty_frame
+from sextant.scrape.labels import NAME, Labels, Matcher, MatchOp, labels_of
+
+IDENTIFYING: Final = ("instance", "job")
+_DEFAULT: Final = Matcher(NAME, MatchOp.EQUAL, "target_info")
+_Identity = tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class InfoSelector:
+    """What the second argument asks for: which info metrics, and which of their labels."""
+
+    names: tuple[Matcher, ...]
+    labels: tuple[Matcher, ...]
+
+    @classmethod
+    def of(cls, matchers: Iterable[Matcher] | None) -> "InfoSelector":
+        given = tuple(matchers or ())
+        names = tuple(matcher for matcher in given if matcher.name == NAME)
+        if not names:
+            names = (_DEFAULT,)
+        elif all(matcher.op in (MatchOp.NOT_EQUAL, MatchOp.NOT_REGEX) for matcher in names):
+            names = (Matcher(NAME, MatchOp.REGEX, ".+_info"), *names)
+        return cls(names, tuple(matcher for matcher in given if matcher.name != NAME))
+
+    @property
+    def label_names(self) -> frozenset[str]:
+        return frozenset(matcher.name for matcher in self.labels)
+
+    @property
+    def may_be_missing(self) -> bool:
+        """Whether series without any info stay."""
+        return all(matcher.matches("") for matcher in self.labels)
+
+
+def enriched(frame: Frame, selector: InfoSelector, select: Callable[[tuple[Matcher, ...]], Lookup]) -> Frame:
+    """Return the series with the labels of their info metrics; info metrics themselves stay as they are.
+
+    Raises:
+        QueryError: two info series of one metric, or two metrics, say different things at the same time.
+
+    """
+    is_info = [all(matcher.matches(metric_name(labels)) for matcher in selector.names) for labels in frame.labels]
+    identities = [_identity(labels) for labels in frame.labels]
+    wanted = {identity for identity, skip in zip(identities, is_info, strict=True) if not skip and any(identity)}
+    newest = _Newest()
+    for matchers in _identity_matchers(wanted):
+        newest.add(select((*matchers, *selector.labels, *selector.names)))
+    result = _Rows(frame)
+    for row, labels in enumerate(frame.labels):
+        columns = np.flatnonzero(frame.present[row]).tolist()
+        if is_info[row]:
+            result.add(row, columns, labels)
+            continue
+        for infos, same in newest.split(identities[row], columns):
+            if infos or selector.may_be_missing:
+                result.add(row, same, _with_infos(labels, infos, selector.label_names))
+    return result.frame()
+
+
+def _identity(labels: Labels) -> _Identity:
+    values = dict(labels)
+    return tuple(values.get(name, "") for name in IDENTIFYING)
+
+
+def _identity_matchers(wanted: set[_Identity]) -> list[tuple[Matcher, ...]]:
+    """Return matchers for each pattern of labels that are there and that are not."""
+    by_pattern: defaultdict[tuple[bool, ...], list[_Identity]] = defaultdict(list)
+    for identity in sorted(wanted):
+        by_pattern[tuple(map(bool, identity))].append(identity)
+    found: list[tuple[Matcher, ...]] = []
+    for identities in by_pattern.values():
+        columns = zip(IDENTIFYING, zip(*identities, strict=True), strict=True)
+        found.append(tuple(_any_of(name, sorted(set(values))) for name, values in columns))
+    return found
+
+
+def _any_of(name: str, values: list[str]) -> Matcher:
+    if len(values) == 1:
+        return Matcher(name, MatchOp.EQUAL, values[0])
+    return Matcher(name, MatchOp.REGEX, "|".join(map(re.escape, values)))
+
+
+class _Newest:
+    """Info series by what they describe; of several of one metric the one with the newest sample counts."""
+
+    def __init__(self) -> None:
+        self._series: defaultdict[_Identity, list[tuple[Labels, Floats, Floats]]] = defaultdict(list)
+
+    def add(self, lookup: Lookup) -> None:
+        for row, labels in enumerate(lookup.frame.labels):
+            if lookup.frame.is_histogram[row].any():
+                raise QueryError(f"this should be an info metric, with float samples: {labels_text(labels)}")
+            self._series[_identity(labels)].append((labels, lookup.frame.present[row], lookup.times[row]))
+
+    def split(self, identity: _Identity, columns: list[int]) -> Iterable[tuple[tuple[Labels, ...], list[int]]]:
+        """Return the steps put together by the info series that hold there."""
+        found: defaultdict[tuple[Labels, ...], list[int]] = defaultdict(list)
+        series = self._series.get(identity, []) if any(identity) else []
+        for column in columns:
+            found[self._at(series, column)].append(column)
+        return found.items()
+
+    def _at(self, series: list[tuple[Labels, Floats, Floats]], column: int) -> tuple[Labels, ...]:
+        best: dict[str, tuple[int, Labels]] = {}
+        for labels, present, times in series:
+            if not present[column]:
+                continue
+            name, time = metric_name(labels), int(times[column])
+            known = best.get(name)
+            if known is not None and known[0] == time:
+                existing = f"existing {labels_text(known[1])} @ {time}, new {labels_text(labels)} @ {time}"
+                raise QueryError(f"found duplicate series for info metric: {existing}")
+            if known is None or known[0] < time:
+                best[name] = (time, labels)
+        return tuple(labels for _, labels in best.values())
+
+
+def _with_infos(labels: Labels, infos: tuple[Labels, ...], names: frozenset[str]) -> Labels:
+    own = dict(labels)
+    added: dict[str, str] = {}
+    for info in infos:
+        for name, value in info:
+            if name in RESERVED or (names and name not in names):
+                continue
+            if added.get(name, value) != value:
+                raise QueryError(f"conflicting label: {name}")
+            if name not in own:
+                added[name] = value
+    return labels_of({**own, **added}) if added else labels
+
+
+class _Rows:
+    """Builds a frame whose series may get samples of several others."""
+
+    def __init__(self, source: Frame) -> None:
+        self._source = source
+        self._rows: dict[Labels, int] = {}
+        self._cells: list[tuple[int, int, list[int]]] = []
+
+    def add(self, row: int, columns: list[int], labels: Labels) -> None:
+        self._cells.append((self._rows.setdefault(labels, len(self._rows)), row, columns))
+
+    def frame(self) -> Frame:
+        source = self._source
+        if not self._rows:
+            return empty_frame(source.values.shape[1])
+        shape = (len(self._rows), source.values.shape[1])
+        values, present = np.zeros(shape), np.zeros(shape, dtype=np.bool_)
+        histograms: Objects | None = None if source.histograms is None else np.full(shape, None, dtype=object)
+        drops = np.zeros(len(self._rows), dtype=np.bool_)
+        for target, row, columns in self._cells:
+            if present[target, columns].any():
+                raise QueryError("vector cannot contain metrics with the same labelset")
+            present[target, columns] = True
+            values[target, columns] = source.values[row, columns]
+            if histograms is not None and source.histograms is not None:
+                histograms[target, columns] = source.histograms[row, columns]
+            drops[target] |= drops_of(source)[row]
+        return Frame(list(self._rows), values, present, histograms, drops)

@@ -1,0 +1,106 @@
+"""Functions of instant vectors that look at each sample alone."""
+
+import math
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.metrics.promql.evaluation.operators import greater, lesser
+from sextant.metrics.promql.histograms.quantiles import variance
+from sextant.metrics.promql.values.frames import Floats, Frame, map_histograms
+from sextant.scrape.histogram import Histogram
+
+_Float1 = Callable[[Floats], Any]
+ELEMENTWISE: Final[dict[str, _Float1]] = {
+    "abs": np.abs,
+    "acos": np.arccos,
+    "acosh": np.arccosh,
+    "asin": np.arcsin,
+    "asinh": np.arcsinh,
+    "atan": np.arctan,
+    "atanh": np.arctanh,
+    "ceil": np.ceil,
+    "cos": np.cos,
+    "cosh": np.cosh,
+    "deg": lambda values: values * (180 / math.pi),
+    "exp": np.exp,
+    "floor": np.floor,
+    "ln": np.log,
+    "log10": np.log10,
+    "log2": np.log2,
+    "rad": lambda values: values * (math.pi / 180),
+    "sgn": lambda values: np.where(values < 0, -1.0, np.where(values > 0, 1.0, values)),
+    "sin": np.sin,
+    "sinh": np.sinh,
+    "sqrt": np.sqrt,
+    "tan": np.tan,
+    "tanh": np.tanh,
+}
+
+
+OF_HISTOGRAMS: Final[dict[str, Callable[[Histogram], float]]] = {
+    "histogram_avg": lambda histogram: histogram.sum / histogram.count if histogram.count else math.nan,
+    "histogram_count": lambda histogram: histogram.count,
+    "histogram_stddev": lambda histogram: _root(variance(histogram)),
+    "histogram_stdvar": variance,
+    "histogram_sum": lambda histogram: histogram.sum,
+}
+
+
+def _root(value: float) -> float:
+    return math.nan if math.isnan(value) or value < 0 else math.sqrt(value)
+
+
+def of_each_float(frame: Frame, function: _Float1) -> Frame:
+    """Return what ``function`` gives for each float; histograms are left out."""
+    floats = frame.floats_only()
+    with np.errstate(all="ignore"):
+        values = np.asarray(function(floats.values), dtype=np.float64)
+    return Frame(floats.labels, values, floats.present, None, floats.drops_name)
+
+
+def of_each_histogram(name: str, frame: Frame) -> Frame:
+    return map_histograms(frame, OF_HISTOGRAMS[name])
+
+
+def clamped(frame: Frame, lowest: Floats, highest: Floats) -> Frame:
+    """Return floats brought between two limits; nothing where they are the wrong way round."""
+    floats = frame.floats_only()
+    values = greater(lowest, lesser(highest, floats.values))
+    return Frame(floats.labels, values, floats.present & ~(highest < lowest), None, floats.drops_name)
+
+
+def rounded(frame: Frame, nearest: Floats) -> Frame:
+    """Return floats rounded to multiples of ``nearest``, halves upwards."""
+
+    def round_up(values: Floats) -> Floats:
+        inverse = 1.0 / nearest
+        result: Floats = np.floor(values * inverse + 0.5) / inverse
+        return result
+
+    return of_each_float(frame, round_up)
+
+
+def as_scalar(frame: Frame) -> Floats:
+    """Return the only float of each step, or NaN."""
+    present = frame.floats_only().present
+    total = np.where(present, frame.values, 0.0).sum(axis=0)
+    return np.where(present.sum(axis=0) == 1, total, np.nan)
+
+
+def sorted_by_value(frame: Frame, *, is_descending: bool) -> Frame:
+    """Return the series of an instant in order of their floats, NaNs last; histograms are left out."""
+    floats = frame.floats_only()
+    values = floats.values[:, 0]
+    order = np.lexsort((-values if is_descending else values, np.isnan(values)))
+    return floats.rows(order).without_empty_rows()
+
+
+def absent(frames: Sequence[Frame], count: int) -> NDArray[np.bool_]:
+    """Return at which steps no series has a sample."""
+    found = np.zeros(count, dtype=np.bool_)
+    for frame in frames:
+        found |= frame.present.any(axis=0)
+    return ~found

@@ -1,0 +1,193 @@
+"""What an operator does to two samples."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from types import MappingProxyType
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+
+from sextant.metrics.promql.histograms.arithmetic import (
+    IncompatibleHistogramsError,
+    added,
+    divided,
+    is_same,
+    scaled,
+    subtracted,
+)
+from sextant.metrics.promql.histograms.buckets import without_empty
+from sextant.metrics.promql.histograms.trimming import trimmed
+from sextant.metrics.promql.syntax.ast import COMPARISONS
+from sextant.metrics.promql.syntax.text import quote
+from sextant.metrics.promql.values.annotations import reconciled_bounds, reset_conflict
+from sextant.metrics.promql.values.frames import Bools, Floats, Objects
+from sextant.scrape.histogram import Histogram, ResetHint
+
+
+def _power(base: Floats, exponent: Floats) -> Floats:
+    """Return the power; numpy takes the root for an exponent of one half, which minus infinity has not."""
+    result: Floats = np.power(base, exponent)
+    return np.where(np.isneginf(base) & (exponent == 0.5), np.inf, result)
+
+
+TRIMS: Final = ("</", ">/")
+CHANGES_MEANING: Final = frozenset(("+", "-", "*", "/", "%", "^", "atan2"))
+"""Operators whose result is no longer what the metric's name says."""
+_ARITHMETIC: Final[dict[str, Callable[..., Any]]] = {
+    "+": np.add,
+    "-": np.subtract,
+    "*": np.multiply,
+    "/": np.divide,
+    "%": np.fmod,
+    "^": _power,
+    "atan2": np.arctan2,
+}
+_COMPARISONS: Final[dict[str, Callable[..., Any]]] = {
+    "==": np.equal,
+    "!=": np.not_equal,
+    "<": np.less,
+    ">": np.greater,
+    "<=": np.less_equal,
+    ">=": np.greater_equal,
+}
+
+
+class Note(NamedTuple):
+    """Something to say about an operation, as a warning or an info."""
+
+    is_warning: bool
+    text: str
+
+
+class Outcome(NamedTuple):
+    """The result of an operation on whole arrays; ``kept`` is false where a comparison fails or nothing comes out."""
+
+    values: Floats
+    kept: Bools
+    histograms: Objects | None
+    notes: Mapping[int, Note] = MappingProxyType({})
+    """The last one of each column."""
+    failed: Bools | None = None
+    """Where the operator is not defined for the two samples."""
+
+
+def greater(left: Floats, right: Floats) -> Floats:
+    """Return the greater one of each two; only infinity wins against what is no number."""
+    result: Floats = np.where((left == np.inf) | (right == np.inf), np.inf, np.maximum(left, right))
+    return result
+
+
+def lesser(left: Floats, right: Floats) -> Floats:
+    """Return the lesser one of each two; only minus infinity wins against what is no number."""
+    return -greater(-left, -right)
+
+
+def of_scalars(op: str, left: Floats, right: Floats) -> Floats:
+    with np.errstate(all="ignore"):
+        result: Floats = (_ARITHMETIC.get(op) or _COMPARISONS[op])(left, right).astype(np.float64)
+    return result
+
+
+def of_floats(op: str, left: Floats, right: Floats) -> Outcome:
+    """Apply an operator to floats; a comparison gives the left side."""
+    left, right = np.broadcast_arrays(left, right)
+    if op in TRIMS:
+        return Outcome(np.zeros_like(left), np.zeros(left.shape, dtype=np.bool_), None)
+    with np.errstate(all="ignore"):
+        if op in COMPARISONS:
+            return Outcome(left, _COMPARISONS[op](left, right), None)
+        return Outcome(_ARITHMETIC[op](left, right), np.ones(left.shape, dtype=np.bool_), None)
+
+
+def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
+    """Apply an operator where both sides are present; of several notes at one time the last one counts."""
+    both = left.present & right.present
+    outcome = of_floats(op, left.values, right.values)
+    if left.histograms is None and right.histograms is None:
+        if op in TRIMS:
+            notes = dict.fromkeys(np.flatnonzero(both.any(axis=0)).tolist(), incompatible(op, 0.0, 0.0))
+            return Outcome(outcome.values, outcome.kept, None, notes, both)
+        return Outcome(outcome.values, outcome.kept & both, None)
+    values, kept = outcome.values.copy(), outcome.kept & both
+    histograms: Objects = np.full(values.shape, None, dtype=object)
+    last_notes: dict[int, Note] = {}
+    failed = np.zeros(kept.shape, dtype=np.bool_)
+    is_special = both & (left.has_histogram | right.has_histogram)
+    for row, column in np.argwhere(is_special | (both if op in TRIMS else is_special)).tolist():
+        found, note = of_samples(op, left.sample(row, column), right.sample(row, column))
+        if note is not None:
+            last_notes[column] = note
+            failed[row, column] = found is None
+        kept[row, column] = found is not None
+        if isinstance(found, Histogram):
+            histograms[row, column] = found
+        elif found is not None:
+            values[row, column] = found
+    return Outcome(values, kept, histograms, last_notes, failed)
+
+
+@dataclass(slots=True)
+class Operand:
+    """One side of an operation, with the shape of its result."""
+
+    values: Floats
+    present: Bools
+    histograms: Objects | None = None
+
+    @property
+    def has_histogram(self) -> Bools:
+        if self.histograms is None:
+            return np.zeros(self.present.shape, dtype=np.bool_)
+        found: Bools = self.histograms != None  # noqa: E711 - by element
+        return found
+
+    def sample(self, row: int, column: int) -> float | Histogram:
+        histogram = None if self.histograms is None else self.histograms[row, column]
+        return histogram if histogram is not None else float(self.values[row, column])
+
+
+def of_samples(
+    op: str, left: float | Histogram, right: float | Histogram
+) -> tuple[float | Histogram | None, Note | None]:
+    """Apply an operator to two samples of which one is a histogram at least; None is no result."""
+    if isinstance(left, Histogram) and isinstance(right, Histogram):
+        return _of_histograms(op, left, right)
+    if isinstance(right, Histogram) and op == "*":
+        return without_empty(scaled(right, _float(left))), None
+    if isinstance(left, Histogram):
+        number = _float(right)
+        if op == "*":
+            return without_empty(scaled(left, number)), None
+        if op == "/":
+            return without_empty(divided(left, number)), None
+        if op in TRIMS:
+            return trimmed(left, number, keeps_lower=op == "</"), None
+    return None, incompatible(op, left, right)
+
+
+def _float(value: float | Histogram) -> float:
+    assert not isinstance(value, Histogram)
+    return value
+
+
+def _of_histograms(op: str, left: Histogram, right: Histogram) -> tuple[Histogram | None, Note | None]:
+    if op in ("==", "!="):
+        return (left if is_same(left, right) == (op == "==") else None), None
+    if op not in "+-":
+        return None, incompatible(op, left, right)
+    operation = "addition" if op == "+" else "subtraction"
+    try:
+        result, has_conflict, is_reconciled = (added if op == "+" else subtracted)(left, right)
+    except IncompatibleHistogramsError:
+        return None, Note(is_warning=True, text=f"incompatible bucket layout encountered for binary operator {op}")
+    if has_conflict:
+        return None, Note(is_warning=True, text=reset_conflict(operation))
+    if op == "-":
+        result = replace(result, reset_hint=ResetHint.GAUGE)
+    return result, Note(is_warning=False, text=reconciled_bounds(operation)) if is_reconciled else None
+
+
+def incompatible(op: str, left: float | Histogram, right: float | Histogram) -> Note:
+    kinds = ["histogram" if isinstance(side, Histogram) else "float" for side in (left, right)]
+    text = f"incompatible sample types encountered for binary operator {quote(op)}: {kinds[0]} {op} {kinds[1]}"
+    return Note(is_warning=False, text=text)

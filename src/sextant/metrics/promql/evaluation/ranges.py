@@ -1,0 +1,156 @@
+"""Functions of range vectors over a grid: each window of each series gives one sample."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+import numpy as np
+
+from sextant.metrics.promql.columns.natives import Table
+from sextant.metrics.promql.columns.overtime import COLUMN_FUNCTIONS
+from sextant.metrics.promql.columns.windows import ColumnWindows
+from sextant.metrics.promql.evaluation.classic import check_quantile
+from sextant.metrics.promql.evaluation.selection import series_of, window_of
+from sextant.metrics.promql.syntax.ast import Span
+from sextant.metrics.promql.syntax.errors import QueryError
+from sextant.metrics.promql.values.annotations import Annotations
+from sextant.metrics.promql.values.frames import Floats, Frame, Ints, Objects, stacked
+from sextant.metrics.promql.values.samples import Block, MixedSeries, Samples, part_of, rows_of
+from sextant.metrics.promql.windows.extended import EXTENDED
+from sextant.metrics.promql.windows.overtime import FUNCTIONS
+from sextant.metrics.promql.windows.rates import delta, idelta, increase, irate, rate
+from sextant.scrape.histogram import Histogram
+
+SAMPLE_FUNCTIONS: Final = {
+    **FUNCTIONS,
+    "rate": rate,
+    "increase": increase,
+    "delta": delta,
+    "irate": irate,
+    "idelta": idelta,
+}
+ANCHORED: Final = ("changes", "delta", "increase", "rate", "resets")
+SMOOTHED: Final = ("delta", "increase", "rate")
+
+_AT_ONCE: Final = 1 << 17
+"""How many values a function works on at once."""
+
+
+@dataclass(frozen=True, slots=True)
+class Range:
+    """How windows lie: each ends at one of ``moments`` and is ``length`` long; its start is not part of it."""
+
+    moments: Ints
+    length: int
+    times: Ints
+    """When the query is evaluated, for each window."""
+    lookback: int
+    extension: str
+    span: Span
+    """Where the range vector stands in the query."""
+    check: Callable[[], None]
+    """Raises when the query has to end."""
+    parameters: tuple[Floats, ...] = ()
+    """Numbers given to the function, for each window."""
+    parameter_spans: tuple[Span, ...] = ()
+
+
+def check_extension(name: str, extension: str) -> None:
+    """Refuse a function that cannot take an extended range.
+
+    Raises:
+        QueryError: it cannot.
+
+    """
+    allowed = {"anchored": ANCHORED, "smoothed": SMOOTHED}.get(extension)
+    if allowed is not None and name not in allowed:
+        raise QueryError(f"{extension} modifier can only be used with: {', '.join(allowed)} - not with {name}")
+
+
+def apply(name: str, samples: Samples, windows: Range, notes: Annotations) -> Frame:
+    """Return what the function gives for each window that has samples."""
+    slow = list(samples.mixed)
+    frames: list[Frame] = []
+    for block in samples.blocks:
+        windows.check()
+        if windows.extension or name not in COLUMN_FUNCTIONS:
+            slow += series_of(block)
+            continue
+        is_finite = np.asarray(np.isfinite(block.values).all(axis=1))
+        fast = block if is_finite.all() else rows_of(block, np.flatnonzero(is_finite))
+        if fast.labels:
+            frames.append(_by_column(name, fast, windows, notes))
+        if fast is not block:
+            slow += series_of(rows_of(block, np.flatnonzero(~is_finite)))
+    if slow:
+        frames.append(_by_sample(name, slow, windows, notes))
+    return stacked(frames, len(windows.moments)).without_empty_rows()
+
+
+def _by_column(name: str, block: Block, windows: Range, notes: Annotations) -> Frame:
+    """Apply a function to a few series at a time, so that what lies between its steps stays in the processor's cache."""
+    shape = (len(block.labels), len(windows.moments))
+    values, present = np.empty(shape), np.empty(shape, dtype=np.bool_)
+    rows = max(_AT_ONCE // max(shape[1], block.values.shape[1]), 1)
+    for start in range(0, shape[0], rows):
+        chosen = slice(start, start + rows)
+        columns = ColumnWindows.of(part_of(block, chosen), windows.moments, windows.length, windows.times)
+        values[chosen], present[chosen] = COLUMN_FUNCTIONS[name](columns, windows.parameters)
+    if name == "quantile_over_time":
+        check_quantile(windows.parameters[0][present.any(axis=0)], windows.parameter_spans[0], notes)
+    return Frame(block.labels, values, present, None, block.drops_name)
+
+
+def _quick_histograms(name: str, series: MixedSeries, windows: Range) -> tuple[dict[int, Histogram], Sequence[int]]:
+    """Return results that could be found at once, and the windows that are to be looked at one by one."""
+    every = range(len(windows.moments))
+    if name not in ("rate", "increase") or windows.extension:
+        return {}, every
+    table = Table.of(series)
+    if table is None:
+        return {}, every
+    found, has_reset = table.increases(windows.moments, windows.length, is_rate=name == "rate")
+    return found, np.flatnonzero(has_reset).tolist()
+
+
+def _by_sample(name: str, series: list[MixedSeries], windows: Range, notes: Annotations) -> Frame:
+    shape = (len(series), len(windows.moments))
+    values, present = np.zeros(shape), np.zeros(shape, dtype=np.bool_)
+    histograms: Objects = np.full(shape, None, dtype=object)
+    function = SAMPLE_FUNCTIONS[name]
+    if windows.extension and name in EXTENDED:
+        function = EXTENDED[name]
+    before = windows.lookback if windows.extension else 0
+    behind = windows.lookback if windows.extension == "smoothed" else 0
+    moments, times = windows.moments.tolist(), windows.times.tolist()
+    for row, one in enumerate(series):
+        windows.check()
+        quick, columns = _quick_histograms(name, one, windows)
+        for column, histogram in quick.items():
+            present[row, column], histograms[row, column] = True, histogram
+        for column in columns:
+            moment = moments[column]
+            start = moment - windows.length
+            window = window_of(one, start - before, moment + behind, windows.span, notes)
+            if not window.floats.values and not window.histograms.values:
+                continue
+            window = replace(
+                window,
+                start=start,
+                end=moment,
+                moment=times[column],
+                lookback=windows.lookback,
+                extension=windows.extension,
+                parameters=tuple(float(values[column]) for values in windows.parameters),
+                parameter_spans=windows.parameter_spans,
+            )
+            found = function(window)
+            if found is None:
+                continue
+            present[row, column] = True
+            if isinstance(found, Histogram):
+                histograms[row, column] = found
+            else:
+                values[row, column] = found
+    drops = np.fromiter((one.drops_name for one in series), np.bool_, len(series))
+    return Frame([one.labels for one in series], values, present, histograms, drops)

@@ -1,0 +1,1 @@
+"""The language: lexer, parser, syntax tree and printers."""

@@ -1,0 +1,345 @@
+"""PromQL's syntax as values. ``str()`` of a node is its canonical text; positions are indexes into the query."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final, TypeAlias
+
+from sextant.metrics.promql.syntax.functions import Function, ValueType
+from sextant.metrics.promql.syntax.text import format_duration, format_float, format_general, quote
+from sextant.scrape.labels import NAME, Matcher, MatchOp
+
+Span: TypeAlias = tuple[int, int]
+"""Where a node stands in the query: first character, and the one behind the last."""
+COMPARISONS: Final = frozenset(("==", "!=", "<=", "<", ">=", ">"))
+SET_OPERATORS: Final = frozenset(("and", "or", "unless"))
+
+
+class Card(StrEnum):
+    """How many series of one side may match one of the other."""
+
+    ONE_TO_ONE = "one-to-one"
+    MANY_TO_ONE = "many-to-one"
+    ONE_TO_MANY = "one-to-many"
+    MANY_TO_MANY = "many-to-many"
+
+
+@dataclass(frozen=True, slots=True)
+class NumberLiteral:
+    """A number, or a duration as its seconds."""
+
+    value: float
+    span: Span
+    is_duration: bool = False
+
+    def __str__(self) -> str:
+        return format_duration(int(self.value * 1000)) if self.is_duration else format_float(self.value)
+
+
+@dataclass(frozen=True, slots=True)
+class DurationExpr:
+    """Arithmetic of durations: an operator with one or two sides, ``step``, ``range``, ``min_of`` or ``max_of``."""
+
+    op: str
+    left: "DurationOperand | None"
+    right: "DurationOperand | None"
+    span: Span
+    is_wrapped: bool = False
+
+    def __str__(self) -> str:
+        if self.op in ("step", "range"):
+            text = f"{self.op}()"
+        elif self.op in ("min_of", "max_of"):
+            text = f"{self.op}({self.left}, {self.right})"
+        elif self.left is None:
+            text = f"-{self.right}" if self.op == "-" else str(self.right)
+        else:
+            text = f"{self.left} {self.op} {self.right}"
+        return f"({text})" if self.is_wrapped else text
+
+
+DurationOperand: TypeAlias = NumberLiteral | DurationExpr
+Duration: TypeAlias = int | DurationExpr
+"""Milliseconds, or what gives them when the query's step and range are known."""
+
+
+def duration_text(duration: Duration) -> str:
+    return format_duration(duration) if isinstance(duration, int) else str(duration)
+
+
+@dataclass(frozen=True, slots=True)
+class TimeShift:
+    """The modifiers ``@`` and ``offset``: ``at`` is milliseconds, ``start`` or ``end``."""
+
+    at: int | str | None = None
+    offset: Duration = 0
+
+    @property
+    def at_text(self) -> str:
+        if self.at is None:
+            return ""
+        return f" @ {self.at}()" if isinstance(self.at, str) else f" @ {self.at / 1000:.3f}"
+
+    @property
+    def offset_text(self) -> str:
+        return "" if self.offset == 0 else f" offset {duration_text(self.offset)}"
+
+
+@dataclass(frozen=True, slots=True)
+class StringLiteral:
+    value: str
+    span: Span
+
+    def __str__(self) -> str:
+        return quote(self.value)
+
+
+@dataclass(frozen=True, slots=True)
+class VectorSelector:
+    """Series by their name and labels; a name before the braces is the last of the matchers too."""
+
+    name: str
+    matchers: tuple[Matcher, ...]
+    span: Span
+    shift: TimeShift = field(default_factory=TimeShift)
+    extension: str = ""
+    """``anchored``, ``smoothed`` or nothing."""
+    may_match_all: bool = False
+
+    @property
+    def bare(self) -> str:
+        """The text without modifiers."""
+        texts = sorted(map(matcher_text, filter(self._is_shown, self.matchers)))
+        return self.name + (f"{{{','.join(texts)}}}" if texts else "")
+
+    def _is_shown(self, matcher: Matcher) -> bool:
+        is_name = matcher.name == NAME and matcher.op is MatchOp.EQUAL and matcher.value == self.name
+        return not (is_name and matcher.value)
+
+    def __str__(self) -> str:
+        extension = f" {self.extension}" if self.extension else ""
+        return f"{self.bare}{self.shift.at_text}{extension}{self.shift.offset_text}"
+
+
+@dataclass(frozen=True, slots=True)
+class MatrixSelector:
+    """The samples of a selector in a range of time."""
+
+    selector: VectorSelector
+    range: Duration
+    span: Span
+
+    @property
+    def suffix(self) -> str:
+        extension = f" {self.selector.extension}" if self.selector.extension else ""
+        shift = self.selector.shift
+        return f"[{duration_text(self.range)}]{extension}{shift.at_text}{shift.offset_text}"
+
+    def __str__(self) -> str:
+        return f"{self.selector.bare}{self.suffix}"
+
+
+@dataclass(frozen=True, slots=True)
+class Subquery:
+    """An expression evaluated at every ``step`` in a range; ``step`` None is the engine's default."""
+
+    expr: "Expr"
+    range: Duration
+    step: Duration | None
+    span: Span
+    shift: TimeShift = field(default_factory=TimeShift)
+
+    @property
+    def suffix(self) -> str:
+        step = "" if self.step is None else duration_text(self.step)
+        return f"[{duration_text(self.range)}:{step}]{self.shift.at_text}{self.shift.offset_text}"
+
+    def __str__(self) -> str:
+        return f"{self.expr}{self.suffix}"
+
+
+@dataclass(frozen=True, slots=True)
+class Paren:
+    expr: "Expr"
+    span: Span
+
+    def __str__(self) -> str:
+        return f"({self.expr})"
+
+
+@dataclass(frozen=True, slots=True)
+class Unary:
+    op: str
+    expr: "Expr"
+    span: Span
+
+    def __str__(self) -> str:
+        return f"{self.op}{self.expr}"
+
+
+@dataclass(frozen=True, slots=True)
+class Matching:
+    """Which series of two vectors belong together, and what stands in for those that are missing."""
+
+    card: Card = Card.ONE_TO_ONE
+    labels: tuple[str, ...] = ()
+    is_on: bool = False
+    include: tuple[str, ...] = ()
+    fill_left: float | None = None
+    fill_right: float | None = None
+
+    def __str__(self) -> str:
+        is_group = self.card in (Card.MANY_TO_ONE, Card.ONE_TO_MANY)
+        text = ""
+        if self.labels or self.is_on or is_group:
+            text = f" {'on' if self.is_on else 'ignoring'} ({label_list(self.labels)})"
+        if is_group:
+            side = "left" if self.card is Card.MANY_TO_ONE else "right"
+            text += f" group_{side} ({label_list(self.include)})"
+        if self.fill_left is not None and self.fill_left == self.fill_right:
+            return f"{text} fill ({format_general(self.fill_left)})"
+        if self.fill_left is not None:
+            text += f" fill_left ({format_general(self.fill_left)})"
+        if self.fill_right is not None:
+            text += f" fill_right ({format_general(self.fill_right)})"
+        return text
+
+
+@dataclass(frozen=True, slots=True)
+class Binary:
+    """An operation of two sides; ``matching`` is there between vectors only."""
+
+    op: str
+    left: "Expr"
+    right: "Expr"
+    matching: Matching | None
+    is_bool: bool
+    type: ValueType
+    span: Span
+
+    @property
+    def operator_text(self) -> str:
+        return f"{self.op}{' bool' if self.is_bool else ''}{self.matching or ''}"
+
+    def __str__(self) -> str:
+        first, rest = left_chain(self)
+        return " ".join((str(first), *(f"{node.operator_text} {node.right}" for node in rest)))
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    function: Function
+    arguments: "tuple[Expr, ...]"
+    span: Span
+
+    def __str__(self) -> str:
+        return f"{self.function.name}({', '.join(map(str, self.arguments))})"
+
+
+@dataclass(frozen=True, slots=True)
+class Aggregation:
+    op: str
+    expr: "Expr"
+    parameter: "Expr | None"
+    grouping: tuple[str, ...]
+    is_without: bool
+    span: Span
+
+    @property
+    def head(self) -> str:
+        if self.is_without:
+            return f"{self.op} without ({label_list(self.grouping)}) "
+        return f"{self.op} by ({label_list(self.grouping)}) " if self.grouping else self.op
+
+    def __str__(self) -> str:
+        parameter = "" if self.parameter is None else f"{self.parameter}, "
+        return f"{self.head}({parameter}{self.expr})"
+
+
+Expr: TypeAlias = (
+    NumberLiteral
+    | StringLiteral
+    | VectorSelector
+    | MatrixSelector
+    | Subquery
+    | Paren
+    | Unary
+    | Binary
+    | Call
+    | Aggregation
+)
+
+
+def value_type(expr: Expr) -> ValueType:
+    match expr:
+        case NumberLiteral():
+            return ValueType.SCALAR
+        case StringLiteral():
+            return ValueType.STRING
+        case MatrixSelector() | Subquery():
+            return ValueType.MATRIX
+        case Paren(expr=inner) | Unary(expr=inner):
+            return value_type(inner)
+        case Call(function=function):
+            return function.returns
+        case Binary(type=found):
+            return found
+    return ValueType.VECTOR
+
+
+def children(expr: Expr) -> "tuple[Expr, ...]":
+    match expr:
+        case MatrixSelector(selector=selector):
+            return (selector,)
+        case Paren(expr=inner) | Unary(expr=inner) | Subquery(expr=inner):
+            return (inner,)
+        case Binary(left=left, right=right):
+            return (left, right)
+        case Call(arguments=arguments):
+            return arguments
+        case Aggregation(expr=inner, parameter=parameter):
+            return (inner,) if parameter is None else (inner, parameter)
+    return ()
+
+
+def left_chain(expr: Binary) -> tuple[Expr, list[Binary]]:
+    """Return a chain such as ``a + b + c`` as its first operand and the operations on it, so that long ones need no recursion."""
+    operations: list[Binary] = []
+    first: Expr = expr
+    while isinstance(first, Binary):
+        operations.append(first)
+        first = first.left
+    return first, operations[::-1]
+
+
+def walk(expr: Expr) -> Iterator[Expr]:
+    """Yield the expression and all below it, parents first, in the order of the text."""
+    waiting = [expr]
+    while waiting:
+        node = waiting.pop()
+        yield node
+        waiting.extend(reversed(children(node)))
+
+
+def unwrap(expr: Expr) -> Expr:
+    """Return the expression without the parentheses around it."""
+    while isinstance(expr, Paren):
+        expr = expr.expr
+    return expr
+
+
+def is_legacy_name(name: str) -> bool:
+    """Whether a label's name needs no quotes."""
+    return name.isascii() and name.isidentifier()
+
+
+def label_text(name: str) -> str:
+    return name if is_legacy_name(name) else quote(name)
+
+
+def label_list(names: tuple[str, ...]) -> str:
+    return ", ".join(map(label_text, names))
+
+
+def matcher_text(matcher: Matcher) -> str:
+    return f"{label_text(matcher.name)}{matcher.op}{quote(matcher.value)}"

@@ -1,0 +1,123 @@
+"""Durations in brackets and after ``offset``: literals, arithmetic, and their values once step and range are known."""
+
+import math
+from typing import Final
+
+from sextant.metrics.promql.syntax import lexer
+from sextant.metrics.promql.syntax.ast import Duration, DurationExpr, DurationOperand, NumberLiteral
+from sextant.metrics.promql.syntax.text import MAX_DURATION, parse_duration, quote
+from sextant.metrics.promql.syntax.tokens import TokenReader
+
+_PRECEDENCE: Final = {"+": 1, "-": 1, "*": 2, "/": 2, "%": 2, "^": 3}
+_WORDS: Final = ("step", "range", "min_of", "max_of")
+_EXPECTED: Final = "number, duration, step(), or range()"
+
+
+class DurationParser:
+    """The grammar of durations, reading the same tokens as the parser that owns it."""
+
+    def __init__(self, reader: TokenReader) -> None:
+        self._reader = reader
+
+    def literal(self) -> NumberLiteral:
+        """Parse a number or a duration, which counts as its seconds."""
+        token = self._reader.take()
+        if token.kind == lexer.DURATION:
+            try:
+                return NumberLiteral(parse_duration(token.text) / 1000, token.span, is_duration=True)
+            except ValueError as error:
+                self._reader.fail(token.span, str(error))
+        try:
+            return NumberLiteral(_number(token.text), token.span)
+        except ValueError:
+            reason = f"strconv.ParseFloat: parsing {quote(token.text)}: invalid syntax"
+            self._reader.fail(token.span, f"error parsing number: {reason}")
+
+    def positive(self, context: str, *, or_end: bool = False) -> DurationOperand:
+        """Parse what gives the length of a range or a step."""
+        expected = _EXPECTED.replace("or range()", 'range(), or "]"') if or_end else _EXPECTED
+        with self._reader.inside(context, expected):
+            found = self._arithmetic(0)
+        if isinstance(found, NumberLiteral) and found.value <= 0:
+            self._reader.fail(found.span, "duration must be greater than 0")
+        return found
+
+    def offset(self) -> DurationOperand:
+        """Parse what follows ``offset``: arithmetic only in or behind parentheses, so that sums of vectors stay sums."""
+        reader = self._reader
+        first = reader.peek.kind
+        if first not in (lexer.NUMBER, lexer.DURATION, "+", "-", "(", *_WORDS):
+            reader.unexpected(context="offset", expected=_EXPECTED)
+        with reader.inside("offset", _EXPECTED):
+            if first == "(":
+                return self._arithmetic(0)
+            return self._unary() if first in ("+", "-") else self._atom()
+
+    def _unary(self) -> DurationOperand:
+        sign = self._reader.take()
+        return _signed(sign.kind, sign.start, self._atom())
+
+    def _arithmetic(self, floor: int) -> DurationOperand:
+        reader = self._reader
+        if sign := reader.accept("+", "-"):
+            left = _signed(sign.kind, sign.start, self._arithmetic(2))
+        else:
+            left = self._atom()
+        while (strength := _PRECEDENCE.get(reader.peek.kind, 0)) > floor:
+            operator = reader.take()
+            right = self._arithmetic(strength - (operator.kind == "^"))
+            if operator.kind in "/%" and isinstance(right, NumberLiteral) and right.value == 0:
+                reader.fail(operator.span, "division by zero" if operator.kind == "/" else "modulo by zero")
+            left = DurationExpr(operator.kind, left, right, (left.span[0], right.span[1]))
+        return left
+
+    def _atom(self) -> DurationOperand:
+        reader = self._reader
+        token = reader.peek
+        if token.kind in (lexer.NUMBER, lexer.DURATION):
+            literal = self.literal()
+            if not abs(literal.value) <= MAX_DURATION / 1000:
+                reader.fail(literal.span, "duration out of range")
+            return literal
+        if token.kind == "(":
+            reader.take()
+            inner = self._arithmetic(0)
+            return _wrapped(inner, (token.start, reader.expect(")").span[1]))
+        if token.kind not in _WORDS:
+            reader.unexpected()
+        reader.take()
+        reader.expect("(")
+        left = right = None
+        if token.kind in ("min_of", "max_of"):
+            left = self._arithmetic(0)
+            reader.expect(",")
+            right = self._arithmetic(0)
+        return DurationExpr(token.kind, left, right, (token.start, reader.expect(")").span[1]))
+
+
+def _wrapped(inner: DurationOperand, span: tuple[int, int]) -> DurationExpr:
+    if isinstance(inner, DurationExpr):
+        return DurationExpr(inner.op, inner.left, inner.right, inner.span, is_wrapped=True)
+    return DurationExpr("+", None, inner, span, is_wrapped=True)
+
+
+def _signed(sign: str, start: int, operand: DurationOperand) -> DurationOperand:
+    span = (start, operand.span[1])
+    if isinstance(operand, NumberLiteral):
+        value = -operand.value if sign == "-" else operand.value
+        return NumberLiteral(value, span, is_duration=operand.is_duration)
+    return DurationExpr("-", None, operand, span) if sign == "-" else operand
+
+
+def _number(text: str) -> float:
+    digits = text.replace("_", "")
+    if digits[:2] in ("0x", "0X"):
+        return float(int(digits, 16))
+    if len(digits) > 1 and digits.isdecimal() and digits[0] == "0" and not set(digits) & {"8", "9"}:
+        return float(int(digits, 8))
+    return float(digits)
+
+
+def milliseconds(operand: DurationOperand) -> Duration:
+    """Return the milliseconds of a literal; arithmetic stays as it is until the query's times are known."""
+    return math.trunc(round(operand.value * 1e9) / 1e6) if isinstance(operand, NumberLiteral) else operand

@@ -1,0 +1,29 @@
+"""Changes the matchers of all selectors of a query: ``promtool promql label-matchers``."""
+
+from dataclasses import replace
+
+from sextant.metrics.promql.syntax.ast import Expr, VectorSelector
+from sextant.metrics.promql.syntax.rewriting import each_selector
+from sextant.scrape.labels import Matcher, MatchOp
+
+
+def with_matcher(expr: Expr, name: str, op: MatchOp, value: str) -> Expr:
+    """Return the expression whose selectors have this matcher in place of those of the same label."""
+
+    def change(selector: VectorSelector) -> VectorSelector:
+        matcher = Matcher(name, op, value)
+        if not any(known.name == name for known in selector.matchers):
+            return replace(selector, matchers=(*selector.matchers, matcher))
+        matchers = tuple(matcher if known.name == name else known for known in selector.matchers)
+        return replace(selector, matchers=matchers)
+
+    return each_selector(expr, change)
+
+
+def without_matcher(expr: Expr, name: str) -> Expr:
+    """Return the expression whose selectors have no matcher of this label."""
+
+    def change(selector: VectorSelector) -> VectorSelector:
+        return replace(selector, matchers=tuple(known for known in selector.matchers if known.name != name))
+
+    return each_selector(expr, change)

@@ -1,0 +1,97 @@
+"""Where numbers, durations and strings of a query end."""
+
+from typing import Final
+
+from sextant.metrics.promql.syntax.text import unescape
+
+_DIGITS: Final = "0123456789"
+_HEX_DIGITS: Final = "0123456789abcdefABCDEF"
+
+
+class Scanner:
+    """A position in a text. What it has passed when it fails is what a message shows."""
+
+    def __init__(self, text: str, at: int) -> None:
+        self._text = text
+        self.at = at
+
+    def _is(self, chars: str) -> bool:
+        return self.at < len(self._text) and self._text[self.at] in chars
+
+    def _accept(self, chars: str) -> bool:
+        found = self._is(chars)
+        self.at += found
+        return found
+
+    def _run(self, chars: str) -> None:
+        while self._accept(chars):
+            pass
+
+    def _is_in_word(self) -> bool:
+        char = self._text[self.at : self.at + 1]
+        return char.isascii() and (char.isalnum() or char == "_")
+
+    def number(self) -> bool:
+        """Pass a number; it is not necessarily a valid one."""
+        start, digits = self.at, _DIGITS
+        if self._accept("0") and self._accept("xX"):
+            self._accept("_")
+            digits = _HEX_DIGITS
+        self._accept(".")
+        self._accept(digits)
+        has_point = has_exponent = False
+        while self._is(f"{digits}._eE"):
+            if (has_point and self._accept(".")) or (has_exponent and self._accept("eE")):
+                return False
+            if self._accept("."):
+                has_point = True
+                if self._accept("_.") or digits is _HEX_DIGITS:
+                    return False
+            elif self._accept("eE"):
+                has_exponent = True
+                self._accept("+-")
+                if self._accept("._eE") or self.at >= len(self._text):
+                    return False
+            elif self._accept("_"):
+                if self._accept("._eE") or self.at >= len(self._text):
+                    return False
+            else:
+                self._run(digits)
+        return self.at > start and not self._is_in_word()
+
+    def units(self) -> bool:
+        """Pass the rest of a duration, behind its first number."""
+        if not self._accept("smhdwy"):
+            return False
+        self._accept("s")
+        while self._accept(_DIGITS):
+            self._run(_DIGITS)
+            if not self._accept("smhdw"):
+                return False
+            self._accept("s")
+        if self._is_in_word():
+            self.at += 1
+            return False
+        return True
+
+    def string(self) -> None:
+        """Pass a string with its quotes.
+
+        Raises:
+            ValueError: it does not end, or has a wrong escape sequence.
+
+        """
+        mark = self._text[self.at]
+        self.at += 1
+        if mark == "`":
+            self.at = self._text.find(mark, self.at) + 1
+            if not self.at:
+                raise ValueError("unterminated raw string")
+            return
+        while not self._accept(mark):
+            if self.at >= len(self._text) or self._is("\n"):
+                raise ValueError("unterminated quoted string")
+            if self._accept("\\"):
+                _, self.at = unescape(self._text, self.at, mark)
+            else:
+                self.at += 1

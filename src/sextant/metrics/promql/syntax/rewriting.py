@@ -1,0 +1,66 @@
+"""Changes selectors inside an expression."""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from sextant.metrics.promql.syntax.ast import (
+    Aggregation,
+    Binary,
+    Call,
+    Expr,
+    MatrixSelector,
+    Paren,
+    Subquery,
+    TimeShift,
+    Unary,
+    VectorSelector,
+    left_chain,
+)
+
+
+def each_selector(expr: Expr, change: Callable[[VectorSelector], VectorSelector]) -> Expr:
+    """Return the expression with every selector changed."""
+
+    def selector(node: Expr) -> Expr | None:
+        if isinstance(node, VectorSelector):
+            return change(node)
+        if isinstance(node, MatrixSelector):
+            return replace(node, selector=change(node.selector))
+        return None
+
+    return rewritten(expr, selector)
+
+
+def with_selectors(expr: Expr, change: Callable[[TimeShift], TimeShift]) -> Expr:
+    """Return the expression with other modifiers on its outermost selectors and subqueries."""
+
+    def shifted(node: Expr) -> Expr | None:
+        if isinstance(node, VectorSelector | Subquery):
+            return replace(node, shift=change(node.shift))
+        if isinstance(node, MatrixSelector):
+            return replace(node, selector=replace(node.selector, shift=change(node.selector.shift)))
+        return None
+
+    return rewritten(expr, shifted)
+
+
+def rewritten(expr: Expr, change: Callable[[Expr], Expr | None]) -> Expr:
+    """Return the expression with what ``change`` gives in place of nodes; below those it is not asked again."""
+    changed = change(expr)
+    if changed is not None:
+        return changed
+    match expr:
+        case Paren(expr=inner) | Unary(expr=inner) | Subquery(expr=inner):
+            return replace(expr, expr=rewritten(inner, change))
+        case Call(arguments=arguments):
+            return replace(expr, arguments=tuple(rewritten(argument, change) for argument in arguments))
+        case Aggregation(expr=inner, parameter=parameter):
+            new_parameter = None if parameter is None else rewritten(parameter, change)
+            return replace(expr, expr=rewritten(inner, change), parameter=new_parameter)
+        case Binary():
+            first, operations = left_chain(expr)
+            result = rewritten(first, change)
+            for operation in operations:
+                result = replace(operation, left=result, right=rewritten(operation.right, change))
+            return result
+    return expr

@@ -1,0 +1,87 @@
+"""Reads tokens one after the other and tells what was expected."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import NoReturn, TypeVar
+
+from sextant.metrics.promql.syntax import lexer
+from sextant.metrics.promql.syntax.ast import Span
+from sextant.metrics.promql.syntax.errors import ParseError
+from sextant.metrics.promql.syntax.lexer import Token
+
+T = TypeVar("T")
+
+
+class TokenReader:
+    """A position in a list of tokens. The first fault that was noted is the one that is told."""
+
+    def __init__(self, query: str, tokens: list[Token]) -> None:
+        self.query = query
+        self.tokens = tokens
+        self._at = 0
+        self._first_fault: ParseError | None = None
+        self._contexts: list[tuple[str, str]] = []
+
+    @property
+    def peek(self) -> Token:
+        return self.tokens[self._at]
+
+    @property
+    def following(self) -> Token:
+        return self.tokens[min(self._at + 1, len(self.tokens) - 1)]
+
+    @property
+    def previous_end(self) -> int:
+        return self.tokens[max(self._at - 1, 0)].span[1]
+
+    def take(self) -> Token:
+        """Return the current token and go on; the last one stays."""
+        token = self.peek
+        self._at = min(self._at + 1, len(self.tokens) - 1)
+        return token
+
+    def accept(self, *kinds: str) -> Token | None:
+        return self.take() if self.peek.kind in kinds else None
+
+    def expect(self, kind: str, context: str = "", expected: str = "") -> Token:
+        return self.accept(kind) or self.unexpected(context=context, expected=expected)
+
+    @contextmanager
+    def inside(self, context: str, expected: str = "") -> Iterator[None]:
+        """Name ``context`` and what it expects in faults that know no better one."""
+        self._contexts.append((context, expected))
+        yield
+        self._contexts.pop()
+
+    def whole(self, rule: Callable[[], T]) -> T:
+        """Apply a rule to all tokens.
+
+        Raises:
+            ParseError: the rule does not fit, or a fault was noted on the way.
+
+        """
+        result = rule()
+        if self.peek.kind != lexer.END:
+            self.unexpected()
+        if self._first_fault is not None:
+            raise self._first_fault
+        return result
+
+    def note(self, span: Span, reason: str) -> None:
+        """Note a fault that does not keep the rest from being read."""
+        if self._first_fault is None:
+            self._first_fault = ParseError(self.query, span, reason)
+
+    def fail(self, span: Span, reason: str) -> NoReturn:
+        self.note(span, reason)
+        assert self._first_fault is not None
+        raise self._first_fault
+
+    def unexpected(self, token: Token | None = None, *, context: str = "", expected: str = "") -> NoReturn:
+        found = token or self.peek
+        if found.kind == lexer.ERROR:
+            self.fail((found.start, len(self.query)), found.text)
+        if not context and self._contexts:
+            context, expected = self._contexts[-1]
+        where = f" in {context}" if context else ""
+        self.fail(found.span, f"unexpected {found}{where}{f', expected {expected}' if expected else ''}")

@@ -1,0 +1,1 @@
+"""What an evaluation reads, passes on and returns."""

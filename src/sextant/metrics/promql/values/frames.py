@@ -1,0 +1,180 @@
+"""Vectors over a grid of times: what every part of an expression evaluates to."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.metrics.promql.syntax.errors import QueryError
+from sextant.scrape.histogram import Histogram
+from sextant.scrape.labels import NAME, Labels
+
+Floats: TypeAlias = NDArray[np.float64]
+Bools: TypeAlias = NDArray[np.bool_]
+Ints: TypeAlias = NDArray[np.int64]
+Objects: TypeAlias = NDArray[Any]
+
+RESERVED: Final = frozenset((NAME, "__type__", "__unit__"))
+"""Labels that say what a metric is; they go when its meaning changes."""
+SAME_LABELS: Final = "vector cannot contain metrics with the same labelset"
+
+
+@dataclass(frozen=True, slots=True)
+class Grid:
+    """The times at which an expression is evaluated, in milliseconds."""
+
+    start: int
+    step: int
+    count: int
+
+    @classmethod
+    def between(cls, start: int, end: int, step: int) -> "Grid":
+        return cls(start, step, 0 if end < start else (end - start) // step + 1)
+
+    @property
+    def end(self) -> int:
+        return self.start + (self.count - 1) * self.step
+
+    @property
+    def times(self) -> Ints:
+        return self.start + self.step * np.arange(self.count, dtype=np.int64)
+
+    @property
+    def is_instant(self) -> bool:
+        return self.count == 1
+
+
+@dataclass(slots=True)
+class Frame:
+    """Series as rows, times as columns. Where ``present`` is false the value is without meaning."""
+
+    labels: list[Labels]
+    values: Floats
+    present: Bools
+    histograms: Objects | None = None
+    """Objects of the shape of ``values``, None where the sample is a float; None as a whole without any histogram."""
+    drops_name: Bools | None = None
+    """By series: whether its reserved labels go at the end. Only used when names are removed late."""
+
+    @property
+    def is_histogram(self) -> Bools:
+        """Where a histogram stands."""
+        if self.histograms is None:
+            return np.zeros_like(self.present)
+        found: Bools = self.histograms != None  # noqa: E711 - by element
+        return found & self.present
+
+    @property
+    def is_used(self) -> Bools:
+        """By series: whether it has a sample at any step."""
+        return np.asarray(self.present.any(axis=1))
+
+    def rows(self, chosen: Ints | Bools) -> "Frame":
+        indexes = np.flatnonzero(chosen) if chosen.dtype == np.bool_ else chosen
+        return Frame(
+            [self.labels[index] for index in indexes.tolist()],
+            self.values[indexes],
+            self.present[indexes],
+            None if self.histograms is None else self.histograms[indexes],
+            None if self.drops_name is None else self.drops_name[indexes],
+        )
+
+    def without_empty_rows(self) -> "Frame":
+        """Return the frame without series that have no sample."""
+        used = self.is_used
+        return self if used.all() else self.rows(used)
+
+    def repeated(self, count: int) -> "Frame":
+        """Return a frame of one column as one of ``count`` equal columns."""
+        histograms = None if self.histograms is None else np.repeat(self.histograms, count, axis=1)
+        values, present = np.repeat(self.values, count, axis=1), np.repeat(self.present, count, axis=1)
+        return Frame(self.labels, values, present, histograms, self.drops_name)
+
+    def floats_only(self) -> "Frame":
+        if self.histograms is None:
+            return self
+        return Frame(self.labels, self.values, self.present & ~self.is_histogram, None, self.drops_name)
+
+
+def empty_frame(count: int) -> Frame:
+    return Frame([], np.zeros((0, count)), np.zeros((0, count), dtype=np.bool_))
+
+
+def stacked(frames: Sequence[Frame], count: int) -> Frame:
+    """Return the series of all frames below each other."""
+    used = [frame for frame in frames if frame.labels]
+    if not used:
+        return empty_frame(count)
+    if len(used) == 1:
+        return used[0]
+    histograms = None
+    if any(frame.histograms is not None for frame in used):
+        histograms = np.concatenate([histograms_of(frame) for frame in used])
+    return Frame(
+        [labels for frame in used for labels in frame.labels],
+        np.concatenate([frame.values for frame in used]),
+        np.concatenate([frame.present for frame in used]),
+        histograms,
+        np.concatenate([drops_of(frame) for frame in used]),
+    )
+
+
+def histograms_of(frame: Frame) -> Objects:
+    return np.full(frame.values.shape, None, dtype=object) if frame.histograms is None else frame.histograms
+
+
+def drops_of(frame: Frame) -> Bools:
+    return np.zeros(len(frame.labels), dtype=np.bool_) if frame.drops_name is None else frame.drops_name
+
+
+def without_reserved(labels: Labels) -> Labels:
+    if labels and labels[0][0] == NAME and not (len(labels) > 1 and labels[1][0] in RESERVED):
+        return labels[1:]
+    return tuple(pair for pair in labels if pair[0] not in RESERVED)
+
+
+def without_names(all_labels: list[Labels]) -> list[Labels]:
+    return list(map(without_reserved, all_labels))
+
+
+def merged(frame: Frame) -> Frame:
+    """Return the frame with series of the same labels made one.
+
+    Raises:
+        QueryError: two of them have a sample at the same time.
+
+    """
+    if len(frame.labels) < 2 or _is_distinct(frame.labels):
+        return frame
+    first: dict[Labels, int] = {}
+    targets = np.fromiter((first.setdefault(labels, len(first)) for labels in frame.labels), np.int64)
+    shape = (len(first), frame.values.shape[1])
+    counts = np.zeros(shape, dtype=np.int64)
+    np.add.at(counts, targets, frame.present)
+    if (counts > 1).any():
+        raise QueryError(SAME_LABELS)
+    values, histograms = np.zeros(shape), None
+    rows, columns = np.nonzero(frame.present)
+    values[targets[rows], columns] = frame.values[rows, columns]
+    if frame.histograms is not None:
+        histograms = np.full(shape, None, dtype=object)
+        histograms[targets[rows], columns] = frame.histograms[rows, columns]
+    drops = np.zeros(len(first), dtype=np.bool_)
+    np.logical_or.at(drops, targets, drops_of(frame))
+    return Frame(list(first), values, counts > 0, histograms, drops)
+
+
+def _is_distinct(all_labels: list[Labels]) -> bool:
+    return len(set(all_labels)) == len(all_labels)
+
+
+def map_histograms(frame: Frame, function: Callable[[Histogram], float]) -> Frame:
+    """Return what ``function`` gives for each histogram; floats are left out."""
+    found = frame.is_histogram
+    values = np.zeros_like(frame.values)
+    if frame.histograms is not None:
+        for row, column in zip(*np.nonzero(found), strict=True):
+            values[row, column] = function(frame.histograms[row, column])
+    return Frame(frame.labels, values, found, None, frame.drops_name)

@@ -1,0 +1,37 @@
+"""Puts series into groups by their labels."""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import TypeAlias
+
+import numpy as np
+
+from sextant.metrics.promql.values.frames import RESERVED, Ints
+from sextant.scrape.labels import Labels
+
+Key: TypeAlias = Callable[[Labels], Labels]
+
+
+def keeping(names: Iterable[str]) -> Key:
+    """Return what leaves only the labels of these names."""
+    kept = frozenset(names)
+    if not kept:
+        return lambda _: ()
+    if len(kept) == 1:
+        (only,) = kept
+        return lambda labels: next(((pair,) for pair in labels if pair[0] == only), ())
+    return lambda labels: tuple(pair for pair in labels if pair[0] in kept)
+
+
+def dropping(names: Iterable[str]) -> Key:
+    """Return what takes away the labels of these names and those that say what a metric is."""
+    gone = RESERVED | frozenset(names)
+    return lambda labels: tuple(pair for pair in labels if pair[0] not in gone)
+
+
+def grouped(
+    all_labels: Sequence[Labels], key: Key, known: dict[Labels, int] | None = None
+) -> tuple[Ints, list[Labels]]:
+    """Return for each series the number of its group, and the labels of the groups in order of appearance."""
+    groups: dict[Labels, int] = {} if known is None else known
+    ids = np.fromiter((groups.setdefault(key(labels), len(groups)) for labels in all_labels), np.int64, len(all_labels))
+    return ids, list(groups)

@@ -1,0 +1,1 @@
+"""What heads and blocks share: series as numbers, their selection, and the joining of their samples."""

@@ -1,0 +1,61 @@
+"""Where series come from: the counts that help to find a label with too many values."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from sextant.metrics.tsdb.core.selection import ShapeView
+from sextant.metrics.tsdb.core.symbols import SymbolTable
+from sextant.scrape.labels import NAME
+
+Counts = Sequence[tuple[str, int]]
+"""The largest first."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cardinality:
+    """As in the HTTP API's ``status/tsdb``."""
+
+    series: int
+    label_pairs: int
+    """Different names with values."""
+    series_by_metric: Counts
+    values_by_label: Counts
+    bytes_by_label: Counts
+    """Of the values, counted with each series that has them."""
+    series_by_pair: Counts
+    """Pairs are written ``name=value``."""
+
+
+def cardinality(shapes: Iterable[ShapeView], symbols: SymbolTable, limit: int) -> Cardinality:
+    """Count the series of a head or a block; each list has up to ``limit`` items."""
+    series = 0
+    by_pair: dict[str, Counter[int]] = {}
+    for shape in shapes:
+        rows, _ = shape.view()
+        series += len(rows)
+        for place, name in enumerate(shape.names):
+            values, counts = np.unique(rows[:, place], return_counts=True)
+            by_pair.setdefault(name, Counter()).update(dict(zip(values.tolist(), counts.tolist(), strict=True)))
+    sizes = {
+        name: sum(len(symbols.text(value).encode()) * count for value, count in values.items())
+        for name, values in by_pair.items()
+    }
+    pairs: Counter[tuple[str, int]] = Counter()
+    for name, found in by_pair.items():
+        pairs.update({(name, value): count for value, count in found.most_common(limit)})
+    metrics = by_pair.get(NAME, Counter()).most_common(limit)
+    return Cardinality(
+        series,
+        sum(map(len, by_pair.values())),
+        [(symbols.text(value), count) for value, count in metrics],
+        _largest({name: len(values) for name, values in by_pair.items()}, limit),
+        _largest(sizes, limit),
+        [(f"{name}={symbols.text(value)}", count) for (name, value), count in pairs.most_common(limit)],
+    )
+
+
+def _largest(counts: Mapping[str, int], limit: int) -> Counts:
+    return Counter(counts).most_common(limit)

@@ -1,0 +1,1 @@
+"""Immutable columnar blocks: written, read, compacted and deleted."""

@@ -1,0 +1,302 @@
+"""Reads a block. Its files are mapped: opening one takes no memory that grows with it."""
+
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import numpy as np
+from isal.isal_zlib import crc32
+from numpy.typing import NDArray
+
+from sextant.foundation.files import write_atomic
+from sextant.metrics.model.samples import ABSENT
+from sextant.metrics.tsdb.core.deletions import Deletion, masked
+from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.core.pieces import Histograms, Piece, Times, Values
+from sextant.metrics.tsdb.core.selection import ShapeView, Verdicts, label_names, label_values, select
+from sextant.metrics.tsdb.core.shapes import Ids, Refs
+from sextant.metrics.tsdb.core.symbols import hash_text
+from sextant.metrics.tsdb.disk import pages
+from sextant.metrics.tsdb.disk.blockwriter import HISTOGRAMS, PAGE, PANEL, SAMPLES_MAGIC, SERIES_MAGIC, VERSION
+from sextant.metrics.tsdb.disk.meta import read_meta
+from sextant.metrics.tsdb.disk.sections import Sections, check_head, map_file
+from sextant.metrics.tsdb.heads.loose import ranges
+from sextant.metrics.tsdb.wal.records import pack_numbers, unpack_numbers
+from sextant.scrape.histogram import Histogram
+from sextant.scrape.labels import Labels, Matcher
+
+TOMBSTONES: Final = "tombstones"
+MOST_TIMES: Final = 4096
+"""Panels of a block whose times are remembered."""
+
+_FIRST_TIME, _LAST_TIME, _ROWS, _SIZE, _OFFSET = map(
+    list(PANEL.fields or ()).index, ("first_time", "last_time", "rows", "size", "offset")
+)
+
+
+class BlockSymbols:
+    """The texts of a block, in the order of their hashes."""
+
+    def __init__(self, series: Sections) -> None:
+        self._hashes: NDArray[np.uint64] = series.array("hashes", np.dtype("<u8"))
+        self._ends: NDArray[np.uint64] = series.array("text_ends", np.dtype("<u8"))
+        self._texts = series.bytes("texts")
+
+    def __len__(self) -> int:
+        return len(self._hashes)
+
+    def find(self, text: str) -> int | None:
+        number = int(np.searchsorted(self._hashes, np.uint64(hash_text(text))))
+        return number if number < len(self) and self.text(number) == text else None
+
+    def text(self, number: int) -> str:
+        start = int(self._ends[number - 1]) if number else 0
+        return str(self._texts[start : int(self._ends[number])], "utf-8", "surrogatepass")
+
+    def hashes(self) -> NDArray[np.uint64]:
+        return self._hashes
+
+
+@dataclass(frozen=True, slots=True)
+class BlockShape:
+    """The series whose labels have the same names."""
+
+    names: tuple[str, ...]
+    name_ids: tuple[int, ...]
+    values: Ids
+    members: Refs
+
+    def view(self) -> tuple[Ids, Refs]:
+        return self.values, self.members
+
+
+@dataclass(frozen=True, slots=True)
+class BlockPiece:
+    """Some columns of a panel."""
+
+    members: NDArray[np.intp]
+    times: Times
+    block: "Block"
+    rows: int
+    """How many times the panel has."""
+    columns: NDArray[np.intp]
+    first: int
+
+    def read(self, places: NDArray[np.intp]) -> tuple[Values, Histograms]:
+        return self.block.read(self.rows, self.columns[places], self.first, self.first + len(self.times))
+
+
+class Block:
+    """A part of a storage that does not change, but for what is deleted of it. Any thread may read."""
+
+    def __init__(self, directory: Path, report: Callable[[Damage], None]) -> None:
+        self.directory = directory
+        self.meta = read_meta(directory)
+        self.first_time = self.meta.start
+        self.last_time = self.meta.end - 1
+        self._series = Sections(directory / "series", SERIES_MAGIC, VERSION)
+        self._samples = map_file(directory / "samples")
+        check_head(self._samples, directory / "samples", SAMPLES_MAGIC, VERSION)
+        self.size = self._series.size + len(self._samples)
+        self.symbols = BlockSymbols(self._series)
+        self.count: int = self._series.facts["series"]
+        self._panels = self._series.array("panels", PANEL)
+        self.pages = self._series.array("pages", PAGE)
+        self._histograms = self._series.array("histograms", HISTOGRAMS)
+        # columns of a table of structures are copied at each search
+        self._panel_firsts: NDArray[np.uint32] = np.ascontiguousarray(self._panels["first_column"])
+        self._page_firsts: NDArray[np.uint32] = np.ascontiguousarray(self.pages["first_column"])
+        self._known_times: dict[int, Times] = {}
+        self._column_ends: NDArray[np.uint32] = self._series.array("column_ends", np.dtype("<u4"))
+        self._columns: NDArray[np.uint32] = self._series.array("columns", np.dtype("<u4"))
+        self._verdicts = Verdicts(self.symbols)
+        self._report = report
+        self._reported: set[int] = set()
+        self._lock = threading.Lock()
+        self.deletions = read_tombstones(directory / TOMBSTONES)
+
+    @cached_property
+    def _shapes(self) -> list[BlockShape]:
+        values: Ids = self._series.array("values", np.dtype("<u4"))
+        members: Refs = self._series.array("members", np.dtype("<i4"))
+        shapes, at, first = [], 0, 0
+        for name_ids, count in self._series.facts["shapes"]:
+            width = len(name_ids)
+            rows = values[at : at + count * width].reshape(count, width)
+            names = tuple(map(self.symbols.text, name_ids))
+            shapes.append(BlockShape(names, tuple(name_ids), rows, members[first : first + count]))
+            at, first = at + count * width, first + count
+        return shapes
+
+    @cached_property
+    def _places(self) -> tuple[Refs, Refs]:
+        """Of each series the number of its shape, and its row there."""
+        shape_of, row_of = np.zeros(self.count, np.int32), np.zeros(self.count, np.int32)
+        for number, shape in enumerate(self._shapes):
+            shape_of[shape.members] = number
+            row_of[shape.members] = np.arange(len(shape.members))
+        return shape_of, row_of
+
+    # series: see ``pieces.Source``
+
+    def shapes(self) -> Sequence[ShapeView]:
+        return self._shapes
+
+    def select(self, matchers: Sequence[Matcher]) -> Refs:
+        return select(self._shapes, self._verdicts, matchers)
+
+    def label_names(self, matchers: Sequence[Matcher]) -> set[str]:
+        return label_names(self._shapes, self._verdicts, matchers)
+
+    def label_values(self, name: str, matchers: Sequence[Matcher]) -> set[str]:
+        numbers = label_values(self._shapes, self._verdicts, name, matchers)
+        return set(map(self.symbols.text, numbers.tolist()))
+
+    def rows(self, refs: Refs) -> Iterator[tuple[tuple[int, ...], NDArray[np.intp], Ids]]:
+        shape_of, row_of = self._places
+        numbers = shape_of[refs]
+        for number in np.unique(numbers).tolist():
+            places = np.flatnonzero(numbers == number)
+            shape = self._shapes[number]
+            yield shape.name_ids, places, shape.values[row_of[refs[places]]]
+
+    def labels(self, refs: Refs) -> list[Labels]:
+        labels: list[Labels] = [()] * len(refs)
+        for names, places, rows in self.rows(refs):
+            texts = list(map(self.symbols.text, names))
+            values = {number: self.symbols.text(number) for number in np.unique(rows).tolist()}
+            for place, row in zip(places.tolist(), rows.tolist(), strict=True):
+                labels[place] = tuple(zip(texts, [values[number] for number in row], strict=True))
+        return labels
+
+    # samples
+
+    def pieces(self, refs: Refs, start: int, end: int) -> Iterator[Piece]:
+        if not len(refs):
+            return
+        ends = self._column_ends[refs].astype(np.intp)
+        counts = ends - np.where(refs > 0, self._column_ends[refs - 1], 0)
+        columns = self._columns[ranges(ends - counts, counts)].astype(np.intp)
+        members = np.repeat(np.arange(len(refs)), counts)
+        order = np.argsort(columns)
+        columns, members = columns[order], members[order]
+        of_panel = np.searchsorted(self._panel_firsts, columns, side="right") - 1
+        edges = np.flatnonzero(np.append(True, of_panel[1:] != of_panel[:-1]))
+        numbers = of_panel[edges]
+        panels = self._panels[numbers].tolist()
+        begins = edges.tolist()
+        for number, panel, begin, stop in zip(
+            numbers.tolist(), panels, begins, [*begins[1:], len(columns)], strict=True
+        ):
+            if panel[_FIRST_TIME] > end or panel[_LAST_TIME] < start:
+                continue
+            times = self._times(number, panel)
+            first, last = 0, len(times)
+            if panel[_FIRST_TIME] < start or panel[_LAST_TIME] > end:
+                first, last = int(times.searchsorted(start)), int(times.searchsorted(end, side="right"))
+            if first < last:
+                mine = slice(begin, stop)
+                piece = BlockPiece(members[mine], times[first:last], self, panel[_ROWS], columns[mine], first)
+                yield masked(piece, refs, self.deletions)
+
+    def _times(self, number: int, panel: tuple[int, ...]) -> Times:
+        """Return the times of a panel, none if they are damaged."""
+        times = self._known_times.get(number)
+        if times is None:
+            page = self._page(panel[_OFFSET], panel[_SIZE])
+            times = np.zeros(0, np.int64) if page is None else pages.decode_times(page, panel[_ROWS])
+            if len(self._known_times) >= MOST_TIMES:
+                self._known_times = {}
+            self._known_times[number] = times
+        return times
+
+    def read(self, rows: int, columns: NDArray[np.intp], first: int, last: int) -> tuple[Values, Histograms]:
+        """Return the samples of ``columns`` of a panel in the rows from ``first`` to before ``last``.
+
+        What is damaged is absent.
+        """
+        # mostly the series that are asked for stand side by side, as do their samples then
+        if len(columns) > 1 and (columns[1:] < columns[:-1]).any():
+            order = np.argsort(columns)
+            values, histograms = self.read(rows, columns[order], first, last)
+            back = np.argsort(order)
+            return values[back], {int(order[place]): found for place, found in histograms.items()}
+        of_page = self._page_firsts.searchsorted(columns, side="right") - 1
+        begins = [0, *(np.flatnonzero(of_page[1:] != of_page[:-1]) + 1).tolist()]
+        values = np.empty((len(columns), last - first))
+        for begin, end in zip(begins, [*begins[1:], len(columns)], strict=True):
+            offset, size, first_column, count, *_ = self.pages[of_page[begin]].item()
+            page = self._page(offset, size)
+            if page is None:
+                values[begin:end] = ABSENT
+                continue
+            found = pages.decode_values(page, count, rows)
+            low, high = int(columns[begin]) - first_column, int(columns[end - 1]) - first_column + 1
+            if high - low == end - begin:
+                values[begin:end] = found[low:high, first:last]
+            else:
+                values[begin:end] = found[columns[begin:end] - first_column, first:last]
+        if not len(self._histograms):
+            return values, {}
+        return values, dict(self._read_histograms(columns, first, last))
+
+    def _read_histograms(
+        self, columns: NDArray[np.intp], first: int, last: int
+    ) -> Iterator[tuple[int, dict[int, Histogram]]]:
+        at = np.searchsorted(self._histograms["column"], columns)
+        at[at == len(self._histograms)] = 0
+        for place in np.flatnonzero(self._histograms["column"][at] == columns).tolist():
+            entry = self._histograms[at[place]]
+            page = self._page(int(entry["offset"]), int(entry["size"]))
+            found = pages.decode_histograms(page) if page is not None else {}
+            mine = {time - first: value for time, value in found.items() if first <= time < last}
+            if mine:
+                yield place, mine
+
+    def _page(self, offset: int, size: int) -> memoryview | None:
+        """Return a page's content; None if it is damaged, which is reported once."""
+        data = self._samples[offset : offset + size]
+        if len(data) == size and crc32(data[4:]) == int.from_bytes(data[:4], "little"):
+            return data[4:]
+        with self._lock:
+            is_new = offset not in self._reported
+            self._reported.add(offset)
+        if is_new:
+            self._report(Damage(str(self.directory / "samples"), offset, size, "its checksum is wrong"))
+        return None
+
+    # deletion
+
+    def delete(self, refs: Refs, start: int, end: int) -> None:
+        """Leave out samples from now on, durably."""
+        deletions = [*self.deletions, Deletion(refs, start, end)]
+        write_tombstones(self.directory / TOMBSTONES, deletions)
+        self.deletions = deletions
+
+
+def write_tombstones(path: Path, deletions: Sequence[Deletion]) -> None:
+    found = [(len(gone.refs), pack_numbers(gone.refs), gone.start, gone.end) for gone in deletions]
+    body = msgspec.msgpack.encode((VERSION, found))
+    write_atomic(path, crc32(body).to_bytes(4, "little") + body)
+
+
+def read_tombstones(path: Path) -> list[Deletion]:
+    """Read what was deleted of a block.
+
+    Raises:
+        DamagedError: the file is damaged. It is not passed over: what was deleted would be there again.
+
+    """
+    if not path.exists():
+        return []
+    data = path.read_bytes()
+    if crc32(data[4:]) != int.from_bytes(data[:4], "little"):
+        raise DamagedError(f"{path}: its checksum is wrong")
+    version, found = msgspec.msgpack.decode(data[4:])
+    if version != VERSION:
+        raise DamagedError(f"{path} has version {version} of the format; this program reads {VERSION}")
+    return [Deletion(unpack_numbers(refs, count, np.int32), start, end) for count, refs, start, end in found]

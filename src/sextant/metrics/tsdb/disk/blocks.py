@@ -1,0 +1,168 @@
+"""The blocks of a storage: opened, written from heads, joined, and deleted when their time has come. For worker threads."""
+
+import logging
+import os
+import shutil
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+from sextant.foundation.files import fsync_dir, make_dir
+from sextant.metrics.tsdb.core.errors import Damage, DamagedError, StoppedError
+from sextant.metrics.tsdb.core.options import Options
+from sextant.metrics.tsdb.disk.block import Block
+from sextant.metrics.tsdb.disk.blockwriter import UNFINISHED, remove_block, write_block
+from sextant.metrics.tsdb.disk.meta import Compaction
+from sextant.metrics.tsdb.disk.ulids import ULID, new_ulid
+from sextant.metrics.tsdb.heads.head import Head
+
+MOST_LATE_BLOCKS: Final = 8
+"""So many small blocks may lie in the time of a large one before they are joined with it."""
+
+_logger: Final = logging.getLogger(__name__)
+
+
+class Blocks:
+    """The directory of the blocks. One thread at a time changes it; ``all`` may be read by any."""
+
+    def __init__(self, directory: Path, options: Options, report: Callable[[Damage], None]) -> None:
+        self.directory = directory
+        self.all: tuple[Block, ...] = ()
+        """Newest first."""
+        self.is_stopping = False
+        """Whether to give up what is being written: it is begun anew at the next start."""
+        self._options = options
+        self._report = report
+
+    def configure(self, options: Options) -> None:
+        self._options = options
+
+    def open(self) -> None:
+        """Open what is there. A damaged block is reported and left where it is."""
+        make_dir(self.directory)
+        found = []
+        for path in sorted(self.directory.iterdir(), reverse=True):
+            if path.name.endswith(UNFINISHED):
+                remove_block(path)
+            elif ULID.fullmatch(path.name):
+                if not (path / "meta.json").exists():
+                    # a deletion that was not finished
+                    remove_block(path)
+                    continue
+                try:
+                    found.append(Block(path, self._report))
+                except (DamagedError, OSError, ValueError) as exc:
+                    self._report(Damage(str(path), 0, 0, f"the block is left out: {exc}"))
+        replaced = {parent for block in found for parent in block.meta.compaction.parents}
+        self.all = tuple(block for block in found if block.meta.ulid not in replaced)
+        for block in found:
+            if block.meta.ulid in replaced:
+                remove_block(block.directory)
+
+    @property
+    def size(self) -> int:
+        return sum(block.size for block in self.all)
+
+    @property
+    def last_time(self) -> int | None:
+        return max((block.last_time for block in self.all), default=None)
+
+    def write_head(self, head: Head, now: int, duration: int = 0) -> None:
+        """Write a head that is not written to any more, as a block for each span of time.
+
+        The spans are the shortest that blocks have, or such that hold ``duration``.
+        """
+        if head.is_empty:
+            return
+        spans = self._options.block_ranges()
+        span = next((span for span in spans if span >= duration), spans[-1])
+        written = []
+        for start in head.spans(span):
+            directory = self.directory / new_ulid(now)
+            if write_block(directory, [head], start, start + span, Compaction(), self._go_on) is not None:
+                written.append(Block(directory, self._report))
+        self.all = (*written, *self.all)
+
+    def compact(self, now: int, newest: int) -> bool:
+        """Join the blocks of one span of time that is over; return whether there were any to join."""
+        for span in reversed(self._options.block_ranges()):
+            groups: dict[int, list[Block]] = {}
+            for block in self.all:
+                start = block.first_time // span * span
+                if block.last_time < start + span <= newest:
+                    groups.setdefault(start, []).append(block)
+            for start, group in sorted(groups.items()):
+                if _is_worth_joining(group):
+                    self.replace(group, start, start + span, now)
+                    return True
+        return False
+
+    def replace(self, group: Sequence[Block], start: int, end: int, now: int) -> None:
+        """Put one block in the place of ``group``, newest first, without what was deleted."""
+        directory = self.directory / new_ulid(now)
+        sources = {source for block in group for source in (*block.meta.compaction.sources,)}
+        level = max(block.meta.compaction.level for block in group) + 1
+        compaction = Compaction(level, sorted(sources), [block.meta.ulid for block in group])
+        meta = write_block(directory, group, start, end, compaction, self._go_on)
+        place = self.all.index(group[0])
+        kept = [*self.all[:place], *([Block(directory, self._report)] if meta else ()), *self.all[place:]]
+        self.all = tuple(block for block in kept if block not in group)
+        for block in group:
+            remove_block(block.directory)
+
+    def _go_on(self) -> None:
+        if self.is_stopping:
+            raise StoppedError("the storage stops")
+
+    def clean(self, now: int) -> None:
+        """Write the blocks anew of which something was deleted."""
+        for block in self.all:
+            if block.deletions:
+                self.replace([block], block.first_time, block.last_time + 1, now)
+
+    def retire(self, newest: int, other_bytes: int) -> None:
+        """Delete blocks that are older than the retention time, then the oldest ones that exceed the retention size."""
+        options = self._options
+        gone = []
+        if options.retention_time > 0:
+            gone = [block for block in self.all if block.last_time < newest - options.retention_time]
+        most = self._most_bytes()
+        if most > 0:
+            left = sorted((block for block in self.all if block not in gone), key=lambda block: block.last_time)
+            size = other_bytes + sum(block.size for block in left)
+            while left and size > most:
+                size -= left[0].size
+                gone.append(left.pop(0))
+        self.all = tuple(block for block in self.all if block not in gone)
+        for block in gone:
+            _logger.info("deleting block %s: it is beyond the retention", block.meta.ulid)
+            remove_block(block.directory)
+
+    def _most_bytes(self) -> int:
+        """Return how many bytes may be kept, 0 for any number."""
+        limits = [self._options.retention_size]
+        if self._options.retention_percentage > 0:
+            limits.append(int(shutil.disk_usage(self.directory).total * self._options.retention_percentage / 100))
+        return min((limit for limit in limits if limit > 0), default=0)
+
+    def link(self, target: Path) -> None:
+        """Put all blocks into the directory ``target`` too, without copying where the file system allows."""
+        make_dir(target)
+        for block in self.all:
+            make_dir(target / block.meta.ulid)
+            for path in block.directory.iterdir():
+                copy = target / block.meta.ulid / path.name
+                try:
+                    os.link(path, copy)
+                except OSError:
+                    shutil.copy2(path, copy)
+            fsync_dir(target / block.meta.ulid)
+        fsync_dir(target)
+
+
+def _is_worth_joining(group: Sequence[Block]) -> bool:
+    """Whether joining costs less than it saves: a large block is not written anew for every late sample."""
+    if len(group) < 2:
+        return False
+    largest = max(block.size for block in group)
+    return len(group) > MOST_LATE_BLOCKS or sum(block.size for block in group) >= largest + largest // 4

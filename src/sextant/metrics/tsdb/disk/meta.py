@@ -1,0 +1,100 @@
+"""A block's ``meta.json``, in Prometheus' form, so that tools which list blocks understand it."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from sextant.metrics.tsdb.core.errors import DamagedError
+
+
+@dataclass(frozen=True, slots=True)
+class Stats:
+    """What is in a block; ``chunks`` are pages."""
+
+    samples: int = 0
+    series: int = 0
+    chunks: int = 0
+    histograms: int = 0
+    """Of the samples those that are native histograms."""
+    tombstones: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Compaction:
+    """How a block came to be: 0 from the head, else how often it was joined with others."""
+
+    level: int = 0
+    sources: Sequence[str] = ()
+    """The blocks that the samples were first written to."""
+    parents: Sequence[str] = field(default_factory=tuple)
+    """The blocks that it replaces: what a crash leaves of them is deleted."""
+
+
+@dataclass(frozen=True, slots=True)
+class BlockMeta:
+    """Times are milliseconds; ``end`` is not included."""
+
+    ulid: str
+    start: int
+    end: int
+    stats: Stats = field(default_factory=Stats)
+    compaction: Compaction = field(default_factory=Compaction)
+
+
+def encode_meta(meta: BlockMeta) -> bytes:
+    stats = meta.stats
+    document = {
+        "ulid": meta.ulid,
+        "minTime": meta.start,
+        "maxTime": meta.end,
+        "stats": {
+            "numSamples": stats.samples,
+            "numFloatSamples": stats.samples - stats.histograms,
+            "numHistogramSamples": stats.histograms,
+            "numSeries": stats.series,
+            "numChunks": stats.chunks,
+        },
+        "compaction": {
+            "level": meta.compaction.level + 1,
+            "sources": list(meta.compaction.sources or (meta.ulid,)),
+            "parents": [{"ulid": parent, "minTime": 0, "maxTime": 0} for parent in meta.compaction.parents],
+        },
+        "version": 1,
+    }
+    return orjson.dumps(document, option=orjson.OPT_INDENT_2)
+
+
+def read_meta(directory: Path) -> BlockMeta:
+    """Read the ``meta.json`` of a block, of ours or of Prometheus.
+
+    Raises:
+        DamagedError: it is not there, or not such a file.
+
+    """
+    path = directory / "meta.json"
+    try:
+        document: dict[str, Any] = orjson.loads(path.read_bytes())
+        stats = document.get("stats", {})
+        compaction = document.get("compaction", {})
+        return BlockMeta(
+            str(document["ulid"]),
+            int(document["minTime"]),
+            int(document["maxTime"]),
+            Stats(
+                stats.get("numSamples", 0),
+                stats.get("numSeries", 0),
+                stats.get("numChunks", 0),
+                stats.get("numHistogramSamples", 0),
+                stats.get("numTombstones", 0),
+            ),
+            Compaction(
+                compaction.get("level", 1) - 1,
+                tuple(compaction.get("sources", ())),
+                tuple(parent["ulid"] for parent in compaction.get("parents") or ()),
+            ),
+        )
+    except (OSError, ValueError, LookupError, TypeError, AttributeError) as exc:
+        raise DamagedError(f"{path}: {exc}") from exc

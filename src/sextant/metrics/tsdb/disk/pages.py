@@ -1,0 +1,187 @@
+"""Samples as compressed bytes. No I/O.
+
+A page holds the samples of some series at the same times, one series after the other.
+"""
+
+import struct
+from collections.abc import Mapping, Sequence
+from enum import IntEnum
+from itertools import groupby
+from typing import Any, Final
+
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
+from pcodec import ChunkConfig, standalone
+
+from sextant.metrics.model.samples import ABSENT, ABSENT_BITS, STALE, STALE_BITS
+from sextant.metrics.tsdb.core.pieces import Times, Values
+from sextant.scrape.histogram import Histogram, ResetHint
+
+PAGE_VALUES: Final = 4096
+"""About how many samples a page has: fewer compress badly, of more too many are read in vain."""
+
+_HEAD: Final = struct.Struct("<BII")
+"""How the values are stored, bytes of the places that are absent, and of those that are stale."""
+
+
+class Coding(IntEnum):
+    """How values are stored."""
+
+    EMPTY = 0
+    CONSTANT = 1
+    INTEGERS = 2
+    FLOATS = 3
+
+
+def pack(numbers: NDArray[Any], level: int) -> bytes:
+    return bytes(standalone.simple_compress(np.ascontiguousarray(numbers), ChunkConfig(compression_level=level)))
+
+
+def unpack(data: bytes | memoryview, count: int, dtype: type[np.generic]) -> NDArray[Any]:
+    """Return ``count`` numbers.
+
+    Raises:
+        ValueError: there are not as many in ``data``.
+
+    """
+    numbers = np.empty(count, dtype)
+    if count:
+        progress = standalone.simple_decompress_into(bytes(data), numbers)
+        if progress.n_processed != count:
+            raise ValueError(f"{progress.n_processed} numbers instead of {count}")
+    return numbers
+
+
+def encode_values(values: Values, level: int) -> bytes:
+    """Return the samples of a matrix with one row for each series."""
+    flat = np.ascontiguousarray(values).reshape(-1)
+    bits = flat.view(np.uint64)
+    is_absent, is_stale = bits == np.uint64(ABSENT_BITS), bits == np.uint64(STALE_BITS)
+    is_marked = is_absent | is_stale
+    if is_marked.all():
+        return _assemble(Coding.EMPTY, is_absent, is_stale, b"", level)
+    if is_marked.any():
+        # the value before takes the place of a mark: that costs next to nothing
+        places = np.where(is_marked, 0, np.arange(len(flat)))
+        places[0] = np.argmin(is_marked)
+        flat = flat[np.maximum.accumulate(places)]
+        bits = flat.view(np.uint64)
+    if (bits == bits[0]).all():
+        return _assemble(Coding.CONSTANT, is_absent, is_stale, flat[:1].tobytes(), level)
+    with np.errstate(invalid="ignore"):
+        integers = flat.astype(np.int64)
+    if (integers.astype(np.float64).view(np.uint64) == bits).all():
+        return _assemble(Coding.INTEGERS, is_absent, is_stale, pack(integers, level), level)
+    return _assemble(Coding.FLOATS, is_absent, is_stale, pack(flat, level), level)
+
+
+def _assemble(
+    coding: Coding, is_absent: NDArray[np.bool_], is_stale: NDArray[np.bool_], values: bytes, level: int
+) -> bytes:
+    marks = [_encode_places(places, level) if places.any() else b"" for places in (is_absent, is_stale)]
+    return b"".join((_HEAD.pack(coding, *map(len, marks)), *marks, values))
+
+
+def _encode_places(is_there: NDArray[np.bool_], level: int) -> bytes:
+    """Return where runs of true and false end, beginning with false."""
+    edges = np.flatnonzero(np.diff(is_there, prepend=False, append=False)).astype(np.uint32)
+    return struct.pack("<I", len(edges)) + pack(edges, level)
+
+
+def _decode_places(data: memoryview, count: int) -> NDArray[np.bool_]:
+    edges = unpack(data[4:], int.from_bytes(data[:4], "little"), np.uint32)
+    changes = np.zeros(count + 1, np.bool_)
+    changes[edges] = True
+    result: NDArray[np.bool_] = np.logical_xor.accumulate(changes[:-1])
+    return result
+
+
+def decode_values(data: memoryview, series: int, times: int) -> Values:
+    """Return the matrix that ``encode_values`` was given.
+
+    Raises:
+        ValueError: ``data`` does not hold it.
+
+    """
+    coding, absent_size, stale_size = _HEAD.unpack_from(data)
+    count = series * times
+    absent_end = _HEAD.size + absent_size
+    body = data[absent_end + stale_size :]
+    values: Values
+    if coding == Coding.INTEGERS:
+        values = unpack(body, count, np.int64).astype(np.float64)
+    elif coding == Coding.FLOATS:
+        values = unpack(body, count, np.float64)
+    else:
+        values = np.full(count, ABSENT if coding == Coding.EMPTY else np.frombuffer(body, np.float64, 1)[0])
+    if absent_size:
+        values[_decode_places(data[_HEAD.size : absent_end], count)] = ABSENT
+    if stale_size:
+        values[_decode_places(data[absent_end : absent_end + stale_size], count)] = STALE
+    return values.reshape(series, times)
+
+
+def encode_times(times: Times, level: int) -> bytes:
+    return pack(times, level)
+
+
+def decode_times(data: memoryview, count: int) -> Times:
+    times: Times = unpack(data, count, np.int64)
+    return times
+
+
+def encode_histograms(histograms: Mapping[int, Histogram], level: int) -> bytes:
+    """Return the native histograms of one series, given by the places of their times.
+
+    Those in a row that have the same buckets' bounds are a matrix: a row for the counts, one for the sums, and so on.
+    """
+    runs = []
+    for form, members in groupby(sorted(histograms.items()), key=lambda item: _form(item[1])):
+        found = list(members)
+        positive = sorted({bucket for _, histogram in found for bucket in histogram.positive})
+        negative = sorted({bucket for _, histogram in found for bucket in histogram.negative})
+        matrix = np.array([_row(histogram, positive, negative) for _, histogram in found]).T
+        places = np.array([place for place, _ in found], np.uint32)
+        hints = [int(histogram.reset_hint) for _, histogram in found]
+        runs.append(
+            (form, positive, negative, len(found), pack(places, level), bytes(hints), encode_values(matrix, level))
+        )
+    return msgspec.msgpack.encode(runs)
+
+
+def decode_histograms(data: memoryview) -> dict[int, Histogram]:
+    """Return the histograms of one series by the places of their times."""
+    result: dict[int, Histogram] = {}
+    for form, positive, negative, count, places, hints, values in msgspec.msgpack.decode(data):
+        matrix = decode_values(memoryview(values), 3 + len(positive) + len(negative), count)
+        schema, zero_threshold, custom_values = form
+        middle = 3 + len(positive)
+        at = unpack(places, count, np.uint32).tolist()
+        for place, hint, row in zip(at, hints, matrix.T.tolist(), strict=True):
+            result[place] = Histogram(
+                schema,
+                row[0],
+                row[1],
+                zero_threshold,
+                row[2],
+                {bucket: value for bucket, value in zip(positive, row[3:middle], strict=True) if value},
+                {bucket: value for bucket, value in zip(negative, row[middle:], strict=True) if value},
+                tuple(custom_values),
+                ResetHint(hint),
+            )
+    return result
+
+
+def _form(histogram: Histogram) -> tuple[int, float, tuple[float, ...]]:
+    return histogram.schema, histogram.zero_threshold, histogram.custom_values
+
+
+def _row(histogram: Histogram, positive: Sequence[int], negative: Sequence[int]) -> list[float]:
+    return [
+        histogram.count,
+        histogram.sum,
+        histogram.zero_count,
+        *(histogram.positive.get(bucket, 0.0) for bucket in positive),
+        *(histogram.negative.get(bucket, 0.0) for bucket in negative),
+    ]

@@ -1,0 +1,94 @@
+"""A file of named arrays that is mapped, not read.
+
+A head, the sections at multiples of 8, then a directory in MessagePack, and at the end where that is.
+"""
+
+import mmap
+import os
+import struct
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, BinaryIO, Final
+
+import msgspec
+import numpy as np
+from isal.isal_zlib import crc32
+from numpy.typing import NDArray
+
+from sextant.metrics.tsdb.core.errors import DamagedError
+
+HEAD: Final = struct.Struct("<8sII")
+"""Magic, version, 0."""
+TAIL: Final = struct.Struct("<QII")
+"""Where the directory begins, its bytes, its CRC-32."""
+
+
+def write_sections(
+    path: Path, magic: bytes, version: int, sections: Mapping[str, bytes], facts: Mapping[str, Any]
+) -> None:
+    """Write a file and make it durable."""
+    directory = {}
+    with create_file(path) as file:
+        file.write(HEAD.pack(magic, version, 0))
+        for name, data in sections.items():
+            file.write(bytes(-file.tell() % 8))
+            directory[name] = (file.tell(), len(data), crc32(data))
+            file.write(data)
+        packed = msgspec.msgpack.encode((directory, facts))
+        at = file.tell()
+        file.write(packed + TAIL.pack(at, len(packed), crc32(packed)))
+        sync_file(file)
+
+
+def create_file(path: Path) -> BinaryIO:
+    """Open a new file for this user alone."""
+    return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600), "wb")
+
+
+def sync_file(file: BinaryIO) -> None:
+    file.flush()
+    os.fsync(file.fileno())
+
+
+def map_file(path: Path) -> memoryview:
+    with path.open("rb") as file:
+        if not os.fstat(file.fileno()).st_size:
+            raise DamagedError(f"{path} is empty")
+        return memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
+
+
+class Sections:
+    """A mapped file. Everything is checked when it is opened."""
+
+    def __init__(self, path: Path, magic: bytes, version: int) -> None:
+        data = map_file(path)
+        check_head(data, path, magic, version)
+        if len(data) < HEAD.size + TAIL.size:
+            raise DamagedError(f"{path} is cut off")
+        at, size, crc = TAIL.unpack_from(data, len(data) - TAIL.size)
+        packed = data[at : at + size]
+        if at + size + TAIL.size != len(data) or crc32(packed) != crc:
+            raise DamagedError(f"{path}: the directory at its end is damaged")
+        directory, self.facts = msgspec.msgpack.decode(packed)
+        self._sections: dict[str, memoryview] = {}
+        for name, (start, length, expected) in directory.items():
+            section = data[start : start + length]
+            if crc32(section) != expected:
+                raise DamagedError(f"{path}: section {name!r}, {length} bytes at {start}, is damaged")
+            self._sections[name] = section
+        self.size = len(data)
+
+    def bytes(self, name: str) -> memoryview:
+        return self._sections[name]
+
+    def array(self, name: str, dtype: np.dtype[Any]) -> NDArray[Any]:
+        return np.frombuffer(self._sections[name], dtype)
+
+
+def check_head(data: memoryview, path: Path, magic: bytes, version: int) -> None:
+    """Refuse a file that is not of this kind, or of another version."""
+    if len(data) < HEAD.size or data[:8] != magic:
+        raise DamagedError(f"{path} is not what its name says: it begins with {bytes(data[:8])!r}, not {magic!r}")
+    found = HEAD.unpack_from(data)[1]
+    if found != version:
+        raise DamagedError(f"{path} has version {found} of the format; this program reads {version}")

@@ -1,0 +1,1 @@
+"""The write-ahead log: what restores a head after a restart."""

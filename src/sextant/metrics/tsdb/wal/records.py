@@ -1,0 +1,168 @@
+"""What the log's frames say, as MessagePack arrays that begin with the kind. No I/O."""
+
+from collections.abc import Mapping, Sequence
+from enum import IntEnum
+from typing import Any, Final
+
+import msgspec
+import numpy as np
+from cramjam import lz4
+from numpy.typing import NDArray
+
+from sextant.metrics.tsdb.core.pieces import Times, Values
+from sextant.metrics.tsdb.core.shapes import Refs
+from sextant.metrics.tsdb.heads.index import Addition
+from sextant.scrape.batch import Exemplar, Metadata
+from sextant.scrape.histogram import Histogram, ResetHint
+from sextant.scrape.labels import Labels
+
+
+class Kind(IntEnum):
+    """The first item of a record."""
+
+    SERIES = 1
+    PANEL = 2
+    COLUMNS = 3
+    ROW = 4
+    SAMPLES = 5
+    DELETION = 6
+    METADATA = 7
+    EXEMPLARS = 8
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+decode: Final = msgspec.msgpack.Decoder().decode
+
+
+def pack_numbers(numbers: NDArray[Any]) -> bytes:
+    """Return the numbers' lowest bytes, then the next ones, compressed."""
+    size = numbers.itemsize
+    bytewise = numbers.view(np.uint8).reshape(-1, size).T.tobytes()
+    return bytes(lz4.compress_block(bytewise, store_size=False))
+
+
+def unpack_numbers(data: bytes, count: int, dtype: type[np.generic]) -> NDArray[Any]:
+    """Return ``count`` numbers.
+
+    Raises:
+        ValueError: there are not as many in ``data``.
+
+    """
+    size = np.dtype(dtype).itemsize
+    if not count:
+        return np.zeros(0, dtype)
+    raw = np.frombuffer(bytes(lz4.decompress_block(data, output_len=count * size)), np.uint8)
+    return np.ascontiguousarray(raw.reshape(size, count).T).view(dtype).reshape(count)
+
+
+def series_record(addition: Addition) -> bytes:
+    tables = [
+        (names, len(refs), pack_numbers(rows.reshape(-1)), pack_numbers(refs)) for names, rows, refs in addition.tables
+    ]
+    return _encode((Kind.SERIES, addition.first_text, addition.texts, tables))
+
+
+def read_series(first_text: int, texts: list[str], tables: list[Any]) -> Addition:
+    return Addition(
+        first_text,
+        texts,
+        [
+            (
+                tuple(names),
+                unpack_numbers(rows, count * len(names), np.uint32).reshape(count, len(names)),
+                unpack_numbers(refs, count, np.int32),
+            )
+            for names, count, rows, refs in tables
+        ],
+    )
+
+
+def panel_record(panel: int, refs: Refs, *, is_new: bool) -> bytes:
+    return _encode((Kind.PANEL if is_new else Kind.COLUMNS, panel, len(refs), pack_numbers(refs)))
+
+
+def row_record(
+    panel: int, number: int, time: int, values: Values, key: Values | None, histograms: Mapping[int, Histogram]
+) -> bytes:
+    """Return the record of a panel's row; ``key`` is the row that it is compared with, None if it is such a row itself."""
+    bits = values.view(np.uint64)
+    packed = pack_numbers(bits if key is None else bits ^ key.view(np.uint64))
+    return _encode((Kind.ROW, panel, number, time, len(values), packed, plain_histograms(histograms)))
+
+
+def samples_record(refs: Refs, times: Times, values: Values, histograms: Mapping[int, Histogram]) -> bytes:
+    return _encode(
+        (
+            Kind.SAMPLES,
+            len(refs),
+            pack_numbers(refs),
+            pack_numbers(times),
+            pack_numbers(values),
+            plain_histograms(histograms),
+        )
+    )
+
+
+def deletion_record(refs: Refs, start: int, end: int) -> bytes:
+    return _encode((Kind.DELETION, len(refs), pack_numbers(refs), start, end))
+
+
+def metadata_record(metric: str, metadata: Metadata) -> bytes:
+    return _encode((Kind.METADATA, metric, metadata.type, metadata.help, metadata.unit))
+
+
+def exemplars_record(exemplars: Sequence[tuple[Labels, Exemplar]]) -> bytes:
+    return _encode((Kind.EXEMPLARS, [(series, found.labels, found.value, found.time) for series, found in exemplars]))
+
+
+def read_exemplars(plain: list[Any]) -> list[tuple[Labels, Exemplar]]:
+    return [(_labels(series), Exemplar(_labels(labels), value, time)) for series, labels, value, time in plain]
+
+
+def _labels(plain: list[Any]) -> Labels:
+    return tuple((name, value) for name, value in plain)
+
+
+def plain_histograms(histograms: Mapping[int, Histogram]) -> dict[int, tuple[Any, ...]]:
+    return {
+        place: (
+            found.schema,
+            found.count,
+            found.sum,
+            found.zero_threshold,
+            found.zero_count,
+            dict(found.positive),
+            dict(found.negative),
+            found.custom_values,
+            int(found.reset_hint),
+        )
+        for place, found in histograms.items()
+    }
+
+
+def read_histograms(plain: Mapping[int, Any]) -> dict[int, Histogram]:
+    return {place: _histogram(*fields) for place, fields in plain.items()}
+
+
+def _histogram(
+    schema: int,
+    count: float,
+    total: float,
+    zero_threshold: float,
+    zero_count: float,
+    positive: dict[int, float],
+    negative: dict[int, float],
+    custom_values: list[float],
+    reset_hint: int,
+) -> Histogram:
+    return Histogram(
+        schema,
+        count,
+        total,
+        zero_threshold,
+        zero_count,
+        positive,
+        negative,
+        tuple(custom_values),
+        ResetHint(reset_hint),
+    )

@@ -1,0 +1,118 @@
+"""From a log back to a head."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import numpy as np
+
+from sextant.metrics.model.samples import ABSENT
+from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.core.pieces import Values
+from sextant.metrics.tsdb.heads.head import Head
+from sextant.metrics.tsdb.heads.panel import KEY_ROWS
+from sextant.metrics.tsdb.wal import records
+from sextant.metrics.tsdb.wal.log import read_log
+from sextant.metrics.tsdb.wal.records import Kind
+from sextant.scrape.batch import Exemplar, Metadata
+from sextant.scrape.labels import Labels
+
+
+@dataclass
+class Replayed:
+    """What a log held."""
+
+    head: Head = field(default_factory=Head)
+    metadata: dict[str, Metadata] = field(default_factory=dict)
+    exemplars: list[tuple[Labels, Exemplar]] = field(default_factory=list)
+    damages: list[Damage] = field(default_factory=list)
+
+
+def replay(path: Path) -> Replayed:
+    """Read a log. What is damaged is told in the result; all that does not depend on it is there."""
+    reader = _Reader()
+    try:
+        for frame in read_log(path, reader.result.damages):
+            try:
+                reader.take(msgspec.msgpack.decode(frame.payload))
+            except (ValueError, LookupError, TypeError) as exc:
+                # its checksum is right: it builds on a record that is lost
+                damage = Damage(str(path), frame.start, frame.end - frame.start, f"cannot be used: {exc}")
+                reader.result.damages.append(damage)
+    except (DamagedError, OSError) as exc:
+        reader.result.damages.append(Damage(str(path), 0, path.stat().st_size, str(exc)))
+    return reader.result
+
+
+class _Reader:
+    def __init__(self) -> None:
+        self.result = Replayed()
+        self._panels: dict[int, int] = {}
+        self._keys: dict[int, tuple[int, Values]] = {}
+        """Of each panel the last row that was stored in full, with its number."""
+
+    def take(self, record: list[Any]) -> None:
+        kind, *fields = record
+        readers: dict[Kind, Callable[..., None]] = {
+            Kind.SERIES: self._series,
+            Kind.PANEL: self._panel,
+            Kind.COLUMNS: self._columns,
+            Kind.ROW: self._row,
+            Kind.SAMPLES: self._samples,
+            Kind.DELETION: self._deletion,
+            Kind.METADATA: self._metadata,
+            Kind.EXEMPLARS: self._exemplars,
+        }
+        readers[Kind(kind)](*fields)
+
+    def _series(self, first_text: int, texts: list[str], tables: list[Any]) -> None:
+        self.result.head.index.repeat(records.read_series(first_text, texts, tables))
+
+    def _refs(self, count: int, packed: bytes) -> Any:
+        refs = records.unpack_numbers(packed, count, np.int32)
+        if count:
+            self.result.head.index.skip_to(int(refs.max()) + 1)
+        return refs
+
+    def _panel(self, number: int, count: int, packed: bytes) -> None:
+        self._panels[number] = self.result.head.add_panel(self._refs(count, packed)).number
+
+    def _columns(self, number: int, count: int, packed: bytes) -> None:
+        self.result.head.add_columns(self.result.head.panels[self._panels[number]], self._refs(count, packed))
+
+    def _row(self, number: int, row: int, time: int, count: int, packed: bytes, histograms: Mapping[int, Any]) -> None:
+        head = self.result.head
+        panel = head.panels[self._panels[number]]
+        if count != len(panel.refs):
+            raise ValueError("the row does not fit its panel")
+        values: Values = records.unpack_numbers(packed, count, np.float64)
+        key_number = row - row % KEY_ROWS
+        if row == key_number:
+            self._keys[number] = row, values
+        else:
+            found, key = self._keys[number]
+            if found != key_number:
+                raise ValueError(f"row {key_number}, which it is compared with, is missing")
+            padded = np.full(count, ABSENT)
+            padded[: len(key)] = key
+            values = (values.view(np.uint64) ^ padded.view(np.uint64)).view(np.float64)
+        head.add_row(panel, time, values, records.read_histograms(histograms))
+
+    def _samples(self, count: int, refs: bytes, times: bytes, values: bytes, histograms: Mapping[int, Any]) -> None:
+        self.result.head.add_loose(
+            self._refs(count, refs),
+            records.unpack_numbers(times, count, np.int64),
+            records.unpack_numbers(values, count, np.float64),
+            records.read_histograms(histograms),
+        )
+
+    def _deletion(self, count: int, refs: bytes, start: int, end: int) -> None:
+        self.result.head.delete(self._refs(count, refs), start, end)
+
+    def _metadata(self, metric: str, type_: str, help_: str, unit: str) -> None:
+        self.result.metadata[metric] = Metadata(type_, help_, unit)
+
+    def _exemplars(self, plain: list[Any]) -> None:
+        self.result.exemplars += records.read_exemplars(plain)
