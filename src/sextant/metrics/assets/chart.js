@@ -1,100 +1,137 @@
-// A line chart of series over time, with a cursor that reads all values at one moment.
-import { element, labels } from "./dom.js";
+// A line chart. The pointer reads all values at one moment; dragging zooms.
+import { button, element, fill, labels, quiet } from "./dom.js";
+import { bytes, number, short } from "./format.js";
 
-const COLORS = ["#4477aa", "#ee6677", "#228833", "#ccbb44", "#66ccee", "#aa3377", "#e08214", "#8c7ae6", "#4db6ac", "#888888"];
-const WIDTH = 1200, HEIGHT = 340, LEFT = 64, BOTTOM = 24, TOP = 8;
-const MOST = 100;
+const COLORS = ["#4c8dd6", "#ee6677", "#2e9e4b", "#c9a227", "#3fb6d8", "#bb55a0", "#e08214", "#8c7ae6", "#4db6ac", "#888888"];
+const TIME_STEPS = [1, 5, 15, 30, 60, 120, 300, 600, 1800, 3600, 10800, 21600, 43200, 86400];
+const LEFT = 72, RIGHT = 24, BOTTOM = 24, TOP = 10, MOST = 100;
 
-function svg(name, attributes, text) {
+function svg(name, attributes, text = "") {
   const found = document.createElementNS("http://www.w3.org/2000/svg", name);
   for (const [key, value] of Object.entries(attributes)) found.setAttribute(key, value);
-  if (text !== undefined) found.textContent = text;
+  found.textContent = text;
   return found;
 }
 
-export function short(value) {
-  if (!Number.isFinite(value)) return String(value);
-  const size = Math.abs(value);
-  for (const [limit, unit] of [[1e12, "T"], [1e9, "G"], [1e6, "M"], [1e4, "k"]]) {
-    if (size >= limit) return `${+(value / (unit === "k" ? 1e3 : limit)).toPrecision(4)}${unit}`;
-  }
-  return size && size < 1e-3 ? value.toExponential(2) : `${+value.toPrecision(5)}`;
+function multiples(low, high, step) {
+  const first = Math.ceil(low / step);
+  return Array.from({ length: Math.floor(high / step) - first + 1 }, (_, place) => (first + place) * step);
 }
 
-function ticks(low, high, count) {
-  const raw = (high - low) / count, power = 10 ** Math.floor(Math.log10(raw));
-  const step = [1, 2, 5, 10].map((factor) => factor * power).find((one) => one >= raw);
-  const found = [];
-  for (let at = Math.ceil(low / step) * step; at <= high + step * 1e-9; at += step) found.push(at);
-  return found;
+function roundStep(least) {
+  return [1, 2, 5, 10].map((factor) => factor * 10 ** Math.floor(Math.log10(least))).find((one) => one >= least);
 }
 
-export function chart(result, start, end, step) {
-  const series = result.slice(0, MOST).map((one, place) => ({
-    metric: one.metric, color: COLORS[place % COLORS.length], isShown: true,
-    points: (one.values || []).map(([time, value]) => [time, Number(value.replace("Inf", "Infinity"))]),
-  }));
-  const picture = svg("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": `${series.length} series over time` });
-  const moment = element("div", { class: "quiet" }, "\u00a0");
-  const legend = element("div", { class: "legend" });
-  const x = (time) => LEFT + ((time - start) / Math.max(end - start, 1)) * (WIDTH - LEFT - 8);
+const binaryStep = (least) => 2 ** Math.ceil(Math.log2(least));
 
-  function draw() {
-    const values = series.filter((one) => one.isShown).flatMap((one) => one.points.map((point) => point[1])).filter(Number.isFinite);
-    let low = values.reduce((a, b) => Math.min(a, b), Infinity), high = values.reduce((a, b) => Math.max(a, b), -Infinity);
-    if (!values.length) [low, high] = [0, 1];
-    if (low >= 0 && low < high / 2) low = 0;
-    if (low === high) [low, high] = [low - Math.abs(low || 1) / 10, high + Math.abs(high || 1) / 10];
-    const y = (value) => TOP + (1 - (value - low) / (high - low)) * (HEIGHT - TOP - BOTTOM);
-    picture.replaceChildren();
-    for (const value of ticks(low, high, 5)) {
-      picture.append(svg("line", { class: "grid", x1: LEFT, x2: WIDTH - 8, y1: y(value), y2: y(value) }));
-      picture.append(svg("text", { x: LEFT - 8, y: y(value) + 4, "text-anchor": "end" }, short(value)));
-    }
-    for (let part = 0; part <= 6; part++) {
-      const time = start + ((end - start) * part) / 6, date = new Date(time * 1000);
-      const text = end - start > 172800 ? date.toLocaleDateString() : date.toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", second: end - start < 600 ? "2-digit" : undefined });
-      picture.append(svg("text", { x: x(time), y: HEIGHT - 6, "text-anchor": part === 0 ? "start" : part === 6 ? "end" : "middle" }, text));
-    }
-    for (const one of series.filter((each) => each.isShown)) {
-      let path = "", last = -Infinity;
-      for (const [time, value] of one.points) {
-        if (!Number.isFinite(value)) continue;
-        path += `${time - last > step * 1.5 ? "M" : "L"}${x(time).toFixed(1)},${y(value).toFixed(1)}`;
-        last = time;
-      }
-      picture.append(svg("path", { d: one.points.length === 1 ? `${path}h2` : path, stroke: one.color, "vector-effect": "non-scaling-stroke" }));
-    }
+function extent(series) {
+  const values = series.flatMap((one) => [...one.points.values()]).filter(Number.isFinite);
+  if (!values.length) return [0, 1];
+  const low = values.reduce((a, b) => Math.min(a, b)), high = values.reduce((a, b) => Math.max(a, b));
+  const margin = (high - low > Math.abs(high) * 1e-9 ? high - low : Math.abs(high) || 1) / 20;
+  return [low >= 0 && low <= high / 2 ? 0 : low - margin, high + margin];
+}
+
+function timeTicks(start, end, count) {
+  const least = (end - start) / count, step = TIME_STEPS.find((one) => one >= least) ?? roundStep(least / 86400) * 86400;
+  const zone = new Date(end * 1000).getTimezoneOffset() * 60;
+  return multiples(start - zone, end - zone, step).map((local) => {
+    const text = new Date(local * 1000).toISOString();
+    return [local + zone, local % 86400 ? text.slice(11, step < 60 ? 19 : 16) : text.slice(5, 10)];
+  });
+}
+
+class Chart {
+  constructor(result, { start, end, step }, { height = 340, format = short, name = labels, zoom }) {
+    Object.assign(this, { start, end, step, height, format, zoom, anchor: null });
+    this.series = result.slice(0, MOST).map((one, place) => {
+      const samples = [...one.values ?? [], ...(one.histograms ?? []).map(([time, { count }]) => [time, count])].sort((a, b) => a[0] - b[0]);
+      const points = new Map(samples.map(([time, text]) => [Math.round((time - start) / step), number(text)]));
+      const series = { points, color: COLORS[place % COLORS.length], isShown: true, now: element("code", { class: "now" }) };
+      const mark = element("span", { class: "mark", style: { background: series.color } });
+      series.button = button([mark, name(one.metric), one.histograms && quiet("(count)"), series.now], (event) => this.choose(series, event));
+      return series;
+    });
+    this.moment = quiet();
+    this.cursor = svg("rect", { class: "cursor", y: TOP, height: height - TOP - BOTTOM });
+    this.picture = svg("svg", { height, role: "img", "aria-label": `${this.series.length} series over time` });
+    this.picture.onpointermove = (event) => this.point(this.timeAt(event));
+    this.picture.onpointercancel = () => { this.anchor = null; };
+    this.picture.onpointerup = (event) => this.release(this.timeAt(event));
+    this.picture.onpointerdown = (event) => {
+      if (!zoom || event.button) return;
+      this.anchor = this.timeAt(event);
+      this.picture.setPointerCapture(event.pointerId);
+    };
+    new ResizeObserver(() => this.draw()).observe(this.picture);
+    this.read(end);
   }
 
-  const shown = series.map((one) => {
-    const now = element("span", { class: "now" });
-    const button = element("button", { type: "button", "aria-pressed": "true", onclick: () => {
-      one.isShown = !one.isShown;
-      button.setAttribute("aria-pressed", String(one.isShown));
-      draw();
-    } }, element("span", { class: "mark", style: `background:${one.color}` }), labels(one.metric), now);
-    legend.append(button);
-    return [one, now];
-  });
-
-  function read(time) {
-    for (const [one, now] of shown) {
-      const nearest = one.points.reduce((best, point) => !best || Math.abs(point[0] - time) < Math.abs(best[0] - time) ? point : best, null);
-      now.textContent = nearest && Math.abs(nearest[0] - time) <= step ? short(nearest[1]) : "";
-    }
-    moment.textContent = new Date(time * 1000).toLocaleString();
+  x(time) {
+    return LEFT + ((time - this.start) / (this.end - this.start)) * this.width;
   }
 
-  picture.addEventListener("pointermove", (event) => {
-    const place = (event.offsetX / picture.clientWidth) * WIDTH;
-    const time = Math.min(end, Math.max(start, start + ((place - LEFT) / (WIDTH - LEFT - 8)) * (end - start)));
-    picture.querySelector(".cursor")?.remove();
-    picture.append(svg("line", { class: "cursor", x1: x(time), x2: x(time), y1: TOP, y2: HEIGHT - BOTTOM }));
-    read(time);
-  });
-  draw();
-  read(end);
-  const more = result.length > MOST ? element("p", { class: "note" }, `${MOST} of ${result.length} series are drawn.`) : null;
-  return element("div", {}, picture, moment, legend, more);
+  timeAt(event) {
+    const part = (event.clientX - this.picture.getBoundingClientRect().left - LEFT) / this.width;
+    return this.start + Math.min(1, Math.max(0, part)) * (this.end - this.start);
+  }
+
+  // A click shows one series alone, or all again; with Ctrl it adds or removes one.
+  choose(series, event) {
+    const wasAlone = this.series.every((one) => one.isShown === (one === series));
+    if (event.ctrlKey || event.metaKey) series.isShown = !series.isShown;
+    else for (const one of this.series) one.isShown = wasAlone || one === series;
+    this.draw();
+  }
+
+  draw() {
+    this.width = Math.max(this.picture.clientWidth - LEFT - RIGHT, 100);
+    const shown = this.series.filter((one) => one.isShown), [low, high] = extent(shown), gap = (this.format === bytes ? binaryStep : roundStep)((high - low) / 6);
+    const y = (value) => TOP + (1 - (value - low) / (high - low)) * (this.height - TOP - BOTTOM);
+    fill(this.picture,
+      multiples(low, high, gap).map((value) => [
+        svg("line", { x1: LEFT, x2: LEFT + this.width, y1: y(value), y2: y(value) }),
+        svg("text", { x: LEFT - 8, y: y(value) + 4, "text-anchor": "end" }, this.format(value, 7))]),
+      timeTicks(this.start, this.end, this.width / 80).map(([time, text]) => svg("text", { x: this.x(time), y: this.height - 6, "text-anchor": "middle" }, text)),
+      shown.map((one) => svg("path", { d: this.path(one.points, y), stroke: one.color })), this.cursor);
+    for (const one of this.series) one.button.setAttribute("aria-pressed", one.isShown);
+  }
+
+  path(points, y) {
+    return [...points].filter(([, value]) => Number.isFinite(value)).map(([place, value]) => {
+      const at = `${this.x(this.start + place * this.step).toFixed(1)},${y(value).toFixed(1)}`;
+      return Number.isFinite(points.get(place - 1)) ? `L${at}` : `M${at}h1`;
+    }).join("");
+  }
+
+  point(time) {
+    const here = this.x(time), there = this.x(this.anchor ?? time);
+    this.cursor.setAttribute("x", Math.min(here, there));
+    this.cursor.setAttribute("width", Math.abs(here - there) + 1);
+    this.read(time);
+  }
+
+  release(time) {
+    const anchor = this.anchor ?? time;
+    this.anchor = null;
+    if (Math.abs(this.x(time) - this.x(anchor)) > 5) this.zoom(Math.min(time, anchor), Math.max(time, anchor));
+  }
+
+  read(time) {
+    const place = Math.round((time - this.start) / this.step);
+    for (const one of this.series) one.now.textContent = one.points.has(place) ? this.format(one.points.get(place)) : "";
+    this.moment.textContent = new Date((this.start + place * this.step) * 1000).toLocaleString() + (this.zoom ? " · drag to zoom" : "");
+  }
+}
+
+// The parameters of a range query of about 250 steps, the last of them at `end`.
+export function grid(end, seconds) {
+  const step = Math.ceil(seconds / 250);
+  return { start: end - Math.ceil(seconds / step) * step, end, step };
+}
+
+export function chart(result, times, options = {}) {
+  const { picture, moment, series } = new Chart(result, times, options);
+  return [picture, moment, element("div", { class: "legend" }, series.map((one) => one.button)),
+    result.length > MOST && element("p", { class: "note" }, `${MOST} of ${result.length} series are drawn.`)];
 }

@@ -1,80 +1,100 @@
-// The page for queries: an expression, its answer as a table or over time.
-import { api, element, labels, table } from "./dom.js";
-import { chart } from "./chart.js";
+// The query page. Its address holds every panel, in the parameters that Prometheus' links use.
+import { api, request } from "./api.js";
+import { chart, grid } from "./chart.js";
+import { button, card, element, queryLink, quiet, row, show } from "./dom.js";
+import { editor } from "./editor.js";
+import { duration, localTime, parseDuration } from "./format.js";
+import { pods } from "./pods.js";
+import { explanation, resultTable } from "./results.js";
 
-const RANGES = { "15m": 900, "1h": 3600, "6h": 21600, "1d": 86400, "1w": 604800, "4w": 2419200 };
-const EXAMPLES = {
-  "Is everything there?": "up",
-  "Containers by memory": "topk(10, sum by (namespace, pod) (container_memory_working_set_bytes{pod!=''}))",
-  "Containers by processor": "topk(10, sum by (namespace, pod) (rate(container_cpu_usage_seconds_total{pod!=''}[5m])))",
-  "Requests of the API server": "sum by (verb, code) (rate(apiserver_request_total[5m]))",
-  "Scrape times": "topk(10, scrape_duration_seconds)",
-};
+const TABS = { table: "Table", graph: "Graph", explain: "Explain" };
+const EXAMPLES = { "Which targets are up": "up", "Slowest scrapes": "topk(10, scrape_duration_seconds)", "Memory of processes": "process_resident_memory_bytes" };
+
+class Panel {
+  constructor(prefix) {
+    this.prefix = prefix;
+    const run = () => this.run();
+    this.editor = editor(`${prefix}-completions`, run);
+    this.range = element("input", { "aria-label": "Range", size: 6, onchange: run });
+    this.end = element("input", { type: "datetime-local", step: 1, "aria-label": "Time", onchange: run });
+    this.tabs = Object.entries(TABS).map(([tab, title]) => button(title, () => { this.tab = tab; run(); }, { name: tab }));
+    this.zooming = row(button("−", () => this.scale(0.5), { "aria-label": "Shorter range" }), this.range, button("+", () => this.scale(2), { "aria-label": "Longer range" }));
+    this.answer = element("div", { class: "answer" });
+    this.node = card("", this.editor.node, row(
+      button("Execute", run, { class: "main" }), button("Format", () => this.format()), element("div", { class: "tabs" }, this.tabs),
+      this.zooming, this.end, button("Now", () => { this.end.value = ""; run(); })), this.answer);
+    this.restore();
+    this.update();
+  }
+
+  restore() {
+    const given = (name) => new URLSearchParams(location.search).get(`${this.prefix}.${name}`) ?? "";
+    const end = Date.parse(`${(given("end_input") || given("moment_input")).replace(" ", "T")}Z`);
+    this.editor.input.value = given("expr");
+    this.tab = Object.hasOwn(TABS, given("tab")) ? given("tab") : given("tab") === "0" ? "graph" : "table";
+    this.range.value = given("range_input") || "1h";
+    this.end.value = end ? localTime(end / 1000) : "";
+  }
+
+  run() {
+    const address = new URLSearchParams(location.search);
+    const end = this.end.value && new Date(this.end.value).toISOString().slice(0, 19).replace("T", " ");
+    const own = { expr: this.editor.input.value, tab: this.tab, range_input: this.range.value, end_input: end, moment_input: end };
+    for (const [name, text] of Object.entries(own)) address.set(`${this.prefix}.${name}`, text);
+    if (location.search !== `?${address}`) history.pushState(null, "", `query?${address}`);
+    this.update();
+  }
+
+  async update() {
+    for (const tab of this.tabs) tab.setAttribute("aria-pressed", tab.name === this.tab);
+    this.zooming.hidden = this.tab !== "graph";
+    this.running?.abort();
+    const { signal } = this.running = new AbortController();
+    this.answer.ariaBusy = true;
+    await show(this.answer, () => this.evaluate(signal));
+    if (!signal.aborted) this.answer.ariaBusy = false;
+  }
+
+  async evaluate(signal) {
+    const query = this.editor.input.value.trim(), began = performance.now();
+    const time = (this.end.value ? Date.parse(this.end.value) : Date.now()) / 1000;
+    if (!query) return row(quiet("Try:"), Object.entries(EXAMPLES).map(([title, text]) => queryLink(text, title, "graph")));
+    if (this.tab === "explain") return explanation(await api("explain_query", { query, time }, signal));
+    const times = this.tab === "graph" && grid(time, parseDuration(this.range.value));
+    const { data, warnings = [], infos = [] } = await request(times ? "query_range" : "query", { query, ...(times || { time }) }, signal);
+    const count = ["vector", "matrix"].includes(data.resultType) ? `${data.result.length} series` : "1 value";
+    return [
+      quiet(`${count} in ${duration((performance.now() - began) / 1000)}`),
+      [...warnings, ...infos].map((note) => element("p", { class: "note" }, note)),
+      !data.result.length ? element("p", {}, "The result is empty. Explain shows which part of the query finds nothing.")
+        : times ? chart(data.result, times, { zoom: (from, to) => this.zoom(from, to) }) : resultTable(data),
+    ];
+  }
+
+  zoom(from, to) {
+    this.range.value = duration(Math.max(1, to - from));
+    this.end.value = localTime(to);
+    this.run();
+  }
+
+  scale(factor) {
+    this.edit(() => { this.range.value = duration(Math.max(1, parseDuration(this.range.value) * factor)); });
+  }
+
+  format() {
+    this.edit(async () => { this.editor.input.value = await api("format_query", { query: this.editor.input.value }); });
+  }
+
+  // Runs the query after a change that may fail.
+  edit(change) {
+    show(this.answer, async () => { await change(); this.run(); return [...this.answer.childNodes]; });
+  }
+}
 
 export function query() {
-  const given = new URLSearchParams(location.search);
-  const expression = element("textarea", { rows: 2, spellcheck: "false", "aria-label": "PromQL expression", placeholder: "Expression, for example: up", list: "names" });
-  expression.value = given.get("g0.expr") || given.get("query") || "";
-  const range = element("select", { "aria-label": "Range" }, Object.keys(RANGES).map((name) => element("option", {}, name)));
-  range.value = given.get("g0.range_input") in RANGES ? given.get("g0.range_input") : "1h";
-  let isGraph = !["1", "table"].includes(given.get("g0.tab") || "table");
-  const answer = element("div", {});
-  const tabs = [["Table", false], ["Graph", true]].map(([name, value]) => element("button", { type: "button", onclick: () => { isGraph = value; run(); } }, name));
-  const search = element("input", { type: "search", list: "names", placeholder: "Add a metric…", "aria-label": "Add a metric", onchange: () => {
-    expression.setRangeText(search.value, expression.selectionStart, expression.selectionEnd, "end");
-    search.value = "";
-    expression.focus();
-  } });
-  const names = element("datalist", { id: "names" });
-  api("label/__name__/values").then((found) => names.append(...found.data.map((name) => element("option", { value: name }))), () => {});
-
-  async function run() {
-    tabs.forEach((tab, place) => tab.setAttribute("aria-pressed", String(Boolean(place) === isGraph)));
-    const text = expression.value.trim();
-    if (!text) return answer.replaceChildren(examples());
-    history.replaceState(null, "", `query?${new URLSearchParams({ "g0.expr": text, "g0.tab": isGraph ? "0" : "1", "g0.range_input": range.value })}`);
-    const began = performance.now();
-    try {
-      const end = Date.now() / 1000, seconds = RANGES[range.value], step = Math.max(Math.ceil(seconds / 250), 1);
-      const found = isGraph
-        ? await api("query_range", { query: text, start: end - seconds, end, step })
-        : await api("query", { query: text });
-      const took = element("p", { class: "quiet" }, `${found.data.result.length} result${found.data.result.length === 1 ? "" : "s"} in ${(performance.now() - began).toFixed(0)} ms`);
-      const notes = [...(found.warnings || []), ...(found.infos || [])].map((note) => element("p", { class: "note" }, note));
-      answer.replaceChildren(took, ...notes, isGraph ? chart(found.data.result, end - seconds, end, step) : rows(found.data));
-    } catch (error) {
-      answer.replaceChildren(element("p", { class: "problem", role: "alert" }, error.message));
-    }
-  }
-
-  function examples() {
-    const buttons = Object.entries(EXAMPLES).map(([title, text]) => element("button", { type: "button", title: text, onclick: () => { expression.value = text; run(); } }, title));
-    return element("div", {}, element("p", { class: "quiet" }, "Ask something, or begin with one of these:"), element("div", { class: "row" }, buttons));
-  }
-
-  expression.addEventListener("keydown", (event) => {
-    if (event.key === "Enter" && !event.shiftKey) { event.preventDefault(); run(); }
-  });
-  run();
-  return element("div", { class: "card" }, names, expression,
-    element("div", { class: "row", style: "margin:.6rem 0 1rem" },
-      element("button", { class: "main", type: "button", onclick: run }, "Execute"), tabs, range, search), answer);
-}
-
-function sample(value) {
-  return element("td", { class: "value" }, value);
-}
-
-function histogram(found) {
-  const bars = (found.buckets || []).map(([, low, high, count]) => element("div", {}, `${low} … ${high}: ${count}`));
-  return element("td", { class: "value" }, `count ${found.count}, sum ${found.sum}`, bars);
-}
-
-function rows(data) {
-  if (data.resultType === "scalar" || data.resultType === "string") return table(["Value"], [[sample(data.result[1])]]);
-  if (!data.result.length) return element("p", {}, "No series has a value at this time.");
-  const shown = data.result.slice(0, 5000).map((one) => [labels(one.metric),
-    one.value ? sample(one.value[1]) : one.histogram ? histogram(one.histogram[1])
-      : element("td", { class: "value" }, (one.values || []).map(([time, value]) => element("div", {}, `${value} @${time}`)))]);
-  return table(["Series", "Value"], shown);
+  const given = new URLSearchParams(location.search), panels = element("div"), overview = element("div");
+  const add = () => panels.append(new Panel(`g${panels.children.length}`).node);
+  do add(); while (given.has(`g${panels.children.length}.expr`));
+  if (!given.get("g0.expr")) show(overview, pods);
+  return [panels, row(button("Add query", add)), overview];
 }

@@ -32,7 +32,7 @@ _TYPES: Final = {
     ".png": "image/png",
     ".svg": "image/svg+xml",
 }
-_POLICY: Final = "default-src 'self'; img-src 'self' data:; style-src 'self' 'unsafe-inline'; frame-ancestors 'self'"
+_POLICY: Final = "default-src 'self'; img-src 'self' data:; frame-ancestors 'self'"
 
 
 class Pages:
