@@ -3,8 +3,11 @@
 import json
 from pathlib import Path
 
+import orjson
+
 from sextant.cli.cluster import load_settings
 from sextant.cli.layout import Layout
+from sextant.cli.scrapejobs import cluster_jobs
 from sextant.foundation.files import write_atomic
 
 TELEMETRY = """\
@@ -45,55 +48,22 @@ service:
 """
 
 METRICS = """\
-# What 'sextant up' starts its Prometheus with. Change it as you like: it is read at the next start.
+# The prometheus.yml of 'sextant up'. Change it as you like: it is read again within seconds.
 global:
   scrape_interval: 15s
+  evaluation_interval: 15s
+rule_files: []
+# The cluster's own components. That file is written anew at every start.
+scrape_config_files: [metrics/cluster-jobs.json]
 scrape_configs:
-  - job_name: apiserver
-    scheme: https
-    tls_config:
-      ca_file: {pki}/ca.crt
-      cert_file: {pki}/admin.crt
-      key_file: {pki}/admin.key
-    static_configs:
-      - targets: ["127.0.0.1:{port}"]
-  # Kubelets are asked through the API server, so that the same certificate serves for all.
-  - job_name: kubelet
-    scheme: https
-    tls_config: &access
-      ca_file: {pki}/ca.crt
-      cert_file: {pki}/admin.crt
-      key_file: {pki}/admin.key
-    kubernetes_sd_configs:
-      - role: node
-        kubeconfig_file: {kubeconfig}
-    relabel_configs:
-      - {{target_label: __address__, replacement: "127.0.0.1:{port}"}}
-      - source_labels: [__meta_kubernetes_node_name]
-        target_label: __metrics_path__
-        replacement: /api/v1/nodes/$1/proxy/metrics
-      - {{source_labels: [__meta_kubernetes_node_name], target_label: node}}
-      - {{source_labels: [__meta_kubernetes_node_name], target_label: instance}}
-  - job_name: cadvisor
-    scheme: https
-    tls_config: *access
-    kubernetes_sd_configs:
-      - role: node
-        kubeconfig_file: {kubeconfig}
-    relabel_configs:
-      - {{target_label: __address__, replacement: "127.0.0.1:{port}"}}
-      - source_labels: [__meta_kubernetes_node_name]
-        target_label: __metrics_path__
-        replacement: /api/v1/nodes/$1/proxy/metrics/cadvisor
-      - {{source_labels: [__meta_kubernetes_node_name], target_label: node}}
-      - {{source_labels: [__meta_kubernetes_node_name], target_label: instance}}
   # Pods that ask for it: with the annotations prometheus.io/scrape: "true", prometheus.io/port and prometheus.io/path.
   - job_name: pods
     kubernetes_sd_configs:
       - role: pod
-        kubeconfig_file: {kubeconfig}
+        kubeconfig_file: kubeconfig
     relabel_configs:
-      - {{source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_scrape], regex: "true", action: keep}}
+      - {source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_scrape], regex: "true", action: keep}
+      - {source_labels: [__meta_kubernetes_pod_phase], regex: Running, action: keep}
       - source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_path]
         regex: (.+)
         target_label: __metrics_path__
@@ -101,11 +71,8 @@ scrape_configs:
         separator: ":"
         regex: (.+:\\d+)
         target_label: __address__
-      - {{source_labels: [__meta_kubernetes_namespace], target_label: namespace}}
-      - {{source_labels: [__meta_kubernetes_pod_name], target_label: pod}}
-  - job_name: prometheus
-    static_configs:
-      - targets: ["127.0.0.1:9090"]
+      - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
+      - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
 """
 
 
@@ -117,9 +84,10 @@ def telemetry_configuration(layout: Layout) -> Path:
 def metrics_configuration(layout: Layout) -> Path:
     settings = load_settings(layout)
     assert settings is not None, "written by 'up' before anything starts"
-    return _written(
-        layout.root / "metrics.yaml", METRICS.format(pki=layout.pki, kubeconfig=layout.kubeconfig, port=settings.port)
-    )
+    jobs = orjson.dumps({"scrape_configs": cluster_jobs(layout, settings.port)}, option=orjson.OPT_INDENT_2)
+    (layout.root / "metrics").mkdir(mode=0o700, exist_ok=True)
+    write_atomic(layout.root / "metrics" / "cluster-jobs.json", jobs, mode=0o600)
+    return _written(layout.root / "metrics.yaml", METRICS)
 
 
 def _written(path: Path, text: str) -> Path:

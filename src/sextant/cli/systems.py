@@ -53,11 +53,14 @@ def _telemetry(layout: Layout) -> list[str]:
 
 def _metrics(layout: Layout) -> list[str]:
     from sextant.cli.defaults import metrics_configuration
+    from sextant.cli.scrapejobs import ADDRESS
 
     blocks = layout.root / "metrics"
     return [
         *("run", "prometheus", f"--config.file={metrics_configuration(layout)}"),
-        *(f"--storage.tsdb.path={blocks}", "--web.listen-address=127.0.0.1:9090"),
+        *(f"--storage.tsdb.path={blocks}", f"--web.listen-address={ADDRESS}"),
+        *(f"--kube-state.kubeconfig={layout.kubeconfig}", "--config.auto-reload", "--config.auto-reload-interval=5s"),
+        "--web.cors.origin=",  # no web site that the user visits may read the cluster's metrics
     ]
 
 
@@ -94,6 +97,7 @@ SYSTEMS = (
         "asks the others for their metrics, keeps them, and answers queries",
         ("Prometheus",),
         ports=(9090,),
+        after=(CONTROL_PLANE,),
         factory=("program", "prometheus"),
         arguments=_metrics,
     ),

@@ -22,6 +22,7 @@ from sextant.node.lifecycle.hooks import PostStartHooks
 from sextant.node.lifecycle.images import ImagePending
 from sextant.node.lifecycle.probes import ProbeManager
 from sextant.node.lifecycle.shared import PodServices
+from sextant.node.lifecycle.timing import PodTimer
 from sextant.node.logs.reader import log_files
 from sextant.node.logs.termination import TerminationMessages
 from sextant.node.pod.actions import FINAL_PHASES, Kill, Plan, Probes, Start, compute, garbage
@@ -74,6 +75,7 @@ class PodWorker:
         self._probes = ProbeManager(services.cri, services.clock, self.wake, self._warn)
         self._hooks = PostStartHooks(services.cri, services.clock, pod_dir, self.wake, self._warn)
         self._starter = ContainerStarter(services, self.wake)
+        self._timer = PodTimer(services.clock)
         self._ender = PodEnder(services, pod)
         self.update(pod)
 
@@ -151,7 +153,8 @@ class PodWorker:
     # ---------------------------------------------------------------------------------------------------------- syncing
     async def _sync_safely(self) -> None:
         try:
-            await self._sync()
+            with self._timer.sync():
+                await self._sync()
         except (CRIError, StatusError, TransportError, OSError) as error:
             logger.warning("pod %s: %s", self.label, one_sentence(error))
             self._retry = RETRY_SECONDS
@@ -342,7 +345,9 @@ class PodWorker:
             is_ending,
             services.runtime_name,
         )
-        services.statuses.set(self.pod, pod_status(pod, view, services.clock.now()))
+        status = pod_status(pod, view, services.clock.now())
+        self._timer.reported(status["phase"])
+        services.statuses.set(self.pod, status)
 
     def _tell_backoffs(self, plan: Plan, observed: Observed) -> None:
         for name in plan.waiting:

@@ -11,6 +11,7 @@ from typing import Any
 from sextant.foundation.cgroups import CgroupTree
 from sextant.node.pod.criconfig import cgroup_parent, linux_resources
 from sextant.node.pod.spec import every_container
+from sextant.node.usage import counters
 from sextant.node.usage.stats import NANO, NodeUsage, Samples
 
 JSONObject = Mapping[str, Any]
@@ -80,6 +81,10 @@ def _add_pod(samples: Samples, pod: JSONObject, linux: JSONObject, memory: int, 
         if key in interface:
             place = {**labels, "interface": str(interface.get("name") or "")}
             samples.add(name, "counter", _value(interface[key]), place)
+    if tree is not None and interface and (first := next(iter(linux.get("containers") or ()), None)):
+        _add_all(
+            samples, labels, counters.packets(tree, f"{group}/{first['attributes']['id']}", interface.get("name", ""))
+        )
     specs = {container["name"]: container for container in every_container(pod)}
     for one in linux.get("containers") or ():
         name, key = one["attributes"]["metadata"]["name"], one["attributes"]["id"]
@@ -88,10 +93,17 @@ def _add_pod(samples: Samples, pod: JSONObject, linux: JSONObject, memory: int, 
         labels = {"container": name, "id": path, "image": spec.get("image") or "", "name": key, **own}
         _add_usage(samples, labels, one)
         _add_throttling(samples, labels, read_throttling(tree, path))
+        if tree is not None:
+            _add_all(samples, labels, (*counters.memory(tree, path), *counters.block_io(tree, path)))
         for metric, value in _limits(pod, spec, memory):
             samples.add(metric, "gauge", value, labels)
         layer = one.get("writableLayer") or {}
         samples.add("container_fs_usage_bytes", "gauge", _value(layer.get("usedBytes")), {**labels, "device": ""})
+
+
+def _add_all(samples: Samples, labels: Mapping[str, str], readings: Iterable[counters.Reading]) -> None:
+    for metric, value, more in readings:
+        samples.add(metric, "counter" if metric.endswith("_total") else "gauge", value, {**labels, **more})
 
 
 def _add_usage(samples: Samples, labels: Mapping[str, str], stats: JSONObject) -> None:

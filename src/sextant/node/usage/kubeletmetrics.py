@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from sextant.foundation.exposition import process_lines
+from sextant.foundation.instruments import PROCESS
 from sextant.node.operations import OperationCounts
 from sextant.node.usage.stats import Samples
 
@@ -38,7 +39,7 @@ def kubelet_metrics(
             )
     for namespace, claim, place in claims:
         _add_volume(samples, {"namespace": namespace, "persistentvolumeclaim": claim}, place)
-    return samples.text() + "\n".join([*_durations(counts), *process_lines()]) + "\n"
+    return samples.text() + "\n".join([*_durations(counts), *PROCESS.lines(), *process_lines()]) + "\n"
 
 
 def _durations(counts: OperationCounts) -> list[str]:
