@@ -11,6 +11,7 @@ from sextant.metrics.config.document import Config, all_scrape_configs, read
 from sextant.metrics.flags import Flags
 from sextant.metrics.promql import Dialect
 from sextant.metrics.promql.syntax.functions import Function
+from sextant.metrics.querycost import Budget
 from sextant.metrics.rules.evaluation import Surroundings
 from sextant.metrics.rules.groups import Group
 from sextant.metrics.rules.loading import Defaults, load_groups
@@ -53,6 +54,9 @@ def load(flags: Flags, external_url: str, registry: Registry, functions: tuple[F
     """
     config = read(Path(flags.text("config.file")), registry, os.environ, is_agent=flags.is_on("agent"))
     jobs = all_scrape_configs(config, registry)
+    if flags.has_feature("extra-scrape-metrics"):
+        for job in jobs:
+            job.extra_scrape_metrics = True
     found = config.global_
     defaults = Defaults(
         interval=float(found.evaluation_interval),
@@ -62,6 +66,15 @@ def load(flags: Flags, external_url: str, registry: Registry, functions: tuple[F
         dialect=dialect(flags, functions),
     )
     return Loaded(config, jobs, load_groups(rule_files(config), defaults))
+
+
+def query_budget(flags: Flags, config: Config | None) -> Budget:
+    budget = Budget(flags.number("query.timeout") / 1000, flags.number("query.max-samples"))
+    if config is None or not flags.has_feature("query-cost"):
+        return budget
+    found = config.global_
+    seconds = float(found.query_max_duration) or budget.seconds
+    return Budget(seconds, budget.samples, found.query_max_series, found.query_max_samples_read)
 
 
 def rule_files(config: Config) -> list[Path]:
@@ -91,6 +104,7 @@ def storage_options(flags: Flags, config: Config | None) -> Options:
     options = Options(
         min_block_duration=flags.number("storage.tsdb.min-block-duration"),
         max_block_duration=flags.number("storage.tsdb.max-block-duration"),
+        max_target_series=Options().max_series,  # each job has its sample_limit
         has_lock_file=not flags.is_on(f"storage.{name}.no-lockfile"),
     )
     time, size = flags.number("storage.tsdb.retention.time"), flags.number("storage.tsdb.retention.size")

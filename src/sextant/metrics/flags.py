@@ -52,7 +52,7 @@ FLAGS: Final = (
     Flag("web.enable-lifecycle", "bool", "false", "Enable shutdown and reload via HTTP request."),
     Flag("web.enable-admin-api", "bool", "false", "Enable API endpoints for admin control actions."),
     Flag("web.enable-remote-write-receiver", "bool", "false", "Enable API endpoint accepting remote write requests."),
-    _nothing(
+    Flag(
         "web.remote-write-receiver.accepted-protobuf-messages",
         "list",
         "prometheus.WriteRequest,io.prometheus.write.v2.Request",
@@ -130,6 +130,15 @@ FLAGS: Final = (
     _nothing("auto-gomemlimit.ratio", "text", "0.9", "A setting of Go's runtime."),
     _nothing("auto-gomemlimit.refresh-interval", "duration", "0s", "A setting of Go's runtime."),
 )
+FEATURES: Final = frozenset(
+    {
+        *("created-timestamp-zero-ingestion", "extra-scrape-metrics", "type-and-unit-labels"),
+        *("promql-binop-fill-modifiers", "promql-delayed-name-removal", "promql-experimental-functions"),
+        *("promql-unquoted-utf8-names", "query-cost", "search-api"),
+        *("exemplar-storage", "metadata-wal-records", "promql-duration-expr", "promql-extended-range-selectors"),
+    }
+)
+"""What ``--enable-feature`` takes without a warning; those of the last line are always on."""
 BY_NAME: Final[Mapping[str, Flag]] = {flag.name: flag for flag in FLAGS}
 _CHOICES: Final = {"log.level": ("debug", "info", "warn", "error"), "log.format": ("logfmt", "json")}
 

@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 from sextant.foundation.component import Component, Host, Status
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.registry import Registry
-from sextant.metrics.configuring import Loaded, dialect, load, stamps, storage_options
-from sextant.metrics.flags import Flags
+from sextant.metrics.configuring import Loaded, dialect, load, query_budget, stamps, storage_options
+from sextant.metrics.flags import FEATURES, Flags
 from sextant.metrics.functions.runner import FunctionRunner
 from sextant.metrics.kubestate.exporter import StateExporter
 from sextant.metrics.notifier.manager import Notifier, NotifierOptions
@@ -31,6 +31,7 @@ from sextant.metrics.web.access import Access
 from sextant.metrics.web.building import Parts, build_site
 from sextant.metrics.web.notifications import Notifications
 from sextant.metrics.web.status import Runtime
+from sextant.metrics.zeros import ZeroingStorage
 from sextant.scrape.loop import Options as ScrapeOptions
 from sextant.scrape.manager import ScrapeManager
 from sextant.scrape.settings.quantities import Duration
@@ -66,10 +67,13 @@ class MetricsServer:
         self.runtime = Runtime(0.0)
         name = "agent" if flags.is_on("agent") else "tsdb"
         self.storage = Storage(Path(flags.text(f"storage.{name}.path")), storage_options(flags, None))
-        self._heard = HeardStorage(self.storage)
+        has_zeros = flags.has_feature("created-timestamp-zero-ingestion")
+        self._heard = HeardStorage(ZeroingStorage(self.storage) if has_zeros else self.storage)
         self._joint = JointStorage(self.storage, lambda: self.storage.figures().oldest_time)
         self.scrapes = ScrapeManager(
-            self._heard, registry, ScrapeOptions(start_times=flags.has_feature("created-timestamp-zero-ingestion"))
+            self._heard,
+            registry,
+            ScrapeOptions(start_times=has_zeros, type_labels=flags.has_feature("type-and-unit-labels")),
         )
         self.notifier = Notifier(registry, self._notifier_options())
         self.writers = RemoteWriters(
@@ -111,8 +115,7 @@ class MetricsServer:
         )
         return ManagerOptions(
             resend_delay=flags.number("rules.alert.resend-delay") / 1000,
-            query_timeout=flags.number("query.timeout") / 1000,
-            max_samples=flags.number("query.max-samples"),
+            budget=lambda: query_budget(flags, self._loaded.config if self._loaded else None),
             tolerance=Tolerance(outage, grace),
         )
 
@@ -124,6 +127,8 @@ class MetricsServer:
         for listener in self._listeners:
             if listener.host in _EVERYWHERE:
                 host.logger.warning("port %d is open to every machine that can reach this one", listener.port)
+        for feature in sorted(set(self.flags.texts("enable-feature")) - FEATURES):
+            host.logger.warning("--enable-feature=%s is not supported and has no effect", feature)
         loaded = await asyncio.to_thread(load, self.flags, self._external_url, self._registry, self._functions)
         self.storage.configure(storage_options(self.flags, loaded.config))
         self._http = self._http_server(host)

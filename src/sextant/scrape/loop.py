@@ -56,6 +56,8 @@ class Options:
     """The ``sample_limit`` of jobs that have none."""
     figures: ScrapeFigures = field(default_factory=ScrapeFigures, compare=False)
     """Where the loops count."""
+    type_labels: bool = False
+    """Add ``__type__`` and ``__unit__`` to every series."""
 
 
 def offset_of(target: Target, interval: float, now: float, seed: str) -> float:
@@ -92,6 +94,7 @@ class TargetLoop:
         self._grouping = Grouping(
             start_times=options.start_times,
             custom_buckets=target.flag(CONVERT_CLASSIC),
+            type_labels=options.type_labels,
             keep_classic=target.flag(KEEP_CLASSIC),
         )
         self._extra = (float(target.timeout), float(job.sample_limit)) if job.extra_scrape_metrics else None

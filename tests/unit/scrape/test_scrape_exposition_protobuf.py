@@ -156,3 +156,12 @@ def test_damaged_bytes_are_read_or_refused(place: int, inserted: bytes, removed:
         return
     assert len(columns.series) == len(columns.values)
     assert all(not math.isnan(histogram.count) for histogram in columns.histograms.values())
+
+
+def test_a_large_family_is_decoded_in_pieces():
+    metrics = [{"label": [{"name": "n", "value": f"{n:01000}"}], "gauge": {"value": n}} for n in range(3000)]
+    columns = read(ProtobufReader(), delimited({"name": "large", "type": 1, "metric": metrics}))
+    assert columns.values.tolist() == list(range(3000))
+    assert dict(columns.series[-1])["__name__"] == "large"
+    with pytest.raises(ExpositionError, match="a single metric of more than"):
+        read(ProtobufReader(), delimited({"name": "large", "metric": [{"label": [{"name": "n" * (3 << 20)}]}]}))

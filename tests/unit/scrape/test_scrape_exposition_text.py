@@ -319,3 +319,10 @@ def with_floats(labels: Labels) -> Labels:
 )  # fmt: skip
 def test_bounds_are_written_as_openmetrics_does(value: float, text: str) -> None:
     assert format_float(value) == text
+
+
+def test_blank_lines_are_no_samples_and_have_a_limit_of_their_own():
+    reader = TextReader(TEXT, sample_limit=1, keeps_all=True)
+    assert read(reader, b"\n" * 50 + b"  # remark\na 1\n").values.tolist() == [1]
+    with pytest.raises(SampleLimitError, match="more than 1500000 lines"):
+        read(reader, b"\n" * 2_000_000)

@@ -86,6 +86,7 @@ class _Run:
             infos=self._notes.infos(self._query),
             samples=self._reader.guard.read,
             peak_samples=self._reader.guard.peak,
+            series=self._reader.guard.series,
         )
 
     def text(self) -> Result:

@@ -2,20 +2,20 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final, TextIO
+from typing import Any, TextIO
 from urllib.parse import urlencode, urlsplit
 
 import orjson
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
+from sextant.metrics.promql.syntax.text import format_general, quote
 from sextant.scrape.http.client import WebClient
 from sextant.scrape.http.errors import RequestError
 from sextant.scrape.http.user_agent import USER_AGENT
 from sextant.scrape.labels import NAME, Labels, labels_of
 from sextant.scrape.settings.http_client import HttpClient
 
-_SECONDS: Final = 120.0
 Headers = Sequence[tuple[str, str]]
 
 
@@ -26,9 +26,13 @@ class ServerError(SextantError):
 class Server:
     """A Prometheus at ``url``, or ours."""
 
-    def __init__(self, url: str, headers: Headers = ()) -> None:
-        self._url = (url if "://" in url else f"http://{url}").rstrip("/")
-        if not urlsplit(self._url).hostname:
+    def __init__(
+        self, url: str, headers: Headers = (), settings: HttpClient | None = None, seconds: float = 120.0
+    ) -> None:
+        self._settings = settings or HttpClient()
+        self._seconds = seconds
+        self.url = (url if "://" in url else f"http://{url}").rstrip("/")
+        if not urlsplit(self.url).hostname:
             raise SextantError(f"{url!r} is no URL of a server")
         self._headers = headers
 
@@ -42,10 +46,12 @@ class Server:
         return asyncio.run(self._fetch(path, method, body, headers))
 
     async def _fetch(self, path: str, method: str, body: bytes, headers: Headers) -> tuple[int, bytes]:
-        client = WebClient(HttpClient(), SystemClock(), USER_AGENT)
+        client = WebClient(self._settings, SystemClock(), USER_AGENT)
         sent = [*self._headers, *headers]
         try:
-            reply = await client.request(method, self._url + path, headers=sent, body=body, timeout_seconds=_SECONDS)
+            reply = await client.request(
+                method, self.url + path, headers=sent, body=body, timeout_seconds=self._seconds
+            )
         finally:
             await client.close()
         return reply.status, reply.body
@@ -79,40 +85,47 @@ class Server:
             yield labels_of(one["metric"]), [(float(time), float(value)) for time, value in one.get("values", ())]
 
 
+def braced(labels: Mapping[str, str]) -> str:
+    return "{" + ", ".join(f"{name}={quote(value)}" for name, value in sorted(labels.items())) + "}"
+
+
 def shown(metric: Mapping[str, str]) -> str:
     """Return a series as PromQL writes it."""
-    labels = ", ".join(f'{name}="{value}"' for name, value in sorted(metric.items()) if name != NAME)
-    name = metric.get(NAME, "")
-    return f"{name}{{{labels}}}" if labels or not name else name
+    labels = dict(metric)
+    name = labels.pop(NAME, "")
+    return name + braced(labels) if labels or not name else name
 
 
-def print_result(data: Any, output: TextIO) -> None:
-    """Print what a query gave, as promtool does."""
+def result_text(data: Any) -> str:
+    """Return what a query gave, as promtool prints it."""
     kind, result = data["resultType"], data["result"]
     if kind in ("scalar", "string"):
-        output.write(f"{kind}: {result[1]} @[{result[0]}]\n" if kind == "scalar" else f"{result[1]}\n")
-        return
+        return f"scalar: {_sample(*result)}" if kind == "scalar" else str(result[1])
+    lines = []
     for one in result:
-        if "value" in one or "histogram" in one:
-            time, value = one.get("value") or one["histogram"]
-            output.write(
-                f"{shown(one['metric'])} => {value if isinstance(value, str) else _histogram(value)} @[{time}]\n"
-            )
-            continue
-        output.write(f"{shown(one['metric'])} =>\n")
-        for time, value in one.get("values", ()):
-            output.write(f"{value} @[{time}]\n")
+        if kind == "vector":
+            lines.append(f"{shown(one['metric'])} => {_sample(*one.get('value') or one['histogram'])}")
+        else:
+            lines.append(f"{shown(one['metric'])} =>")
+            lines += (_sample(*sample) for sample in (*one.get("values", ()), *one.get("histograms", ())))
+    return "\n".join(lines)
 
 
-def _histogram(value: Mapping[str, Any]) -> str:
-    buckets = "".join(f", [{low},{high}]:{count}" for _, low, high, count in value.get("buckets", ()))
-    return f"{{count:{value['count']}, sum:{value['sum']}{buckets}}}"
+def _sample(time: float, value: str | Mapping[str, Any]) -> str:
+    if not isinstance(value, str):
+        buckets = " ".join(
+            f"{'([(['[rule]}{format_general(float(low))},{format_general(float(high))}{']))]'[rule]}:{count}"
+            for rule, low, high, count in value.get("buckets", ())
+        )
+        value = f"Count: {float(value['count']):f}, Sum: {float(value['sum']):f}, Buckets: [{buckets}]"
+    return f"{value} @[{time}]"
 
 
-def check_alive(url: str, endpoint: str, errors: TextIO) -> int:
+def check_alive(server: Server, endpoint: str, errors: TextIO) -> int:
     """Ask a server whether it is healthy or ready, and return the exit code."""
+    url = server.url
     try:
-        status, body = Server(url).fetch(f"/-/{endpoint}")
+        status, body = server.fetch(f"/-/{endpoint}")
     except RequestError as error:
         errors.write(f'Get "{url}/-/{endpoint}": {error}\n')
         return 1

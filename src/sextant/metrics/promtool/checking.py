@@ -5,7 +5,7 @@ import os
 from collections.abc import Iterator, Sequence
 from glob import glob
 from pathlib import Path
-from typing import BinaryIO, Final, TextIO
+from typing import BinaryIO, TextIO
 
 import orjson
 
@@ -22,9 +22,6 @@ from sextant.scrape.discovery.groups import TargetGroup
 from sextant.scrape.settings.declared import SettingsError
 from sextant.scrape.targets import TargetError, discovered_labels, make_target
 
-_LINT_MOST: Final = 300.0
-"""Scrapes further apart than the time for which a sample counts leave gaps."""
-
 
 def check_config(
     files: Sequence[str],
@@ -36,6 +33,7 @@ def check_config(
     is_syntax_only: bool = False,
     is_agent: bool = False,
     finds_long_intervals: bool = False,
+    lookback: float = 300.0,
 ) -> int:
     """Check configurations with the rules that they name, and return the exit code."""
     code = SUCCESS
@@ -55,7 +53,7 @@ def check_config(
         if rules:
             output.write(f"  SUCCESS: {len(rules)} rule files found\n")
         output.write(f" SUCCESS: {name} is valid prometheus config file syntax\n\n")
-        long = [job.job_name for job in jobs if finds_long_intervals and job.scrape_interval > _LINT_MOST]
+        long = [job.job_name for job in jobs if finds_long_intervals and job.scrape_interval >= lookback]
         errors.writelines(f"  FAILED:\nlint error long scrape interval found. Job: {job}\n" for job in long)
         if long and options.is_lint_fatal:
             code = code or LINT_FAILURE

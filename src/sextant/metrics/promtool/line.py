@@ -1,9 +1,12 @@
 """Command lines with commands of several words, read as promtool reads them."""
 
-from collections.abc import Callable, Mapping, Sequence
+import re
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from sextant.foundation.errors import SextantError
+
+Defaults = Mapping[str, str | bool]
 
 
 class LineError(SextantError):
@@ -53,6 +56,26 @@ class Line:
     def is_on(self, flag: str) -> bool:
         return self.given.get(flag, ["false"])[-1] == "true"
 
+    def pairs(self, flag: str) -> list[tuple[str, str]]:
+        found = [re.split("[=:]", text, maxsplit=1) for text in self.texts(flag)]
+        if wrong := next((parts for parts in found if len(parts) < 2), None):
+            raise LineError(f"expected KEY=VALUE got '{wrong[0]}'")
+        return [(name.strip(), value.strip()) for name, value in found]
+
+    def words(self, flag: str) -> set[str]:
+        """Return the values of a flag that takes lists with commas."""
+        return {word for text in self.texts(flag) or [self.text(flag)] for word in text.split(",")}
+
+    def choice(self, flag: str, allowed: Collection[str]) -> str:
+        if self.text(flag) not in allowed:
+            raise LineError(f"enum value must be one of {','.join(allowed)}, got '{self.text(flag)}'")
+        return self.text(flag)
+
+    def require(self, *flags: str) -> None:
+        for flag in flags:
+            if flag not in self.given:
+                raise LineError(f"required flag --{flag} not provided")
+
     def argument(self, place: int, default: str = "") -> str:
         return self.arguments[place] if place < len(self.arguments) else default
 
@@ -74,8 +97,10 @@ def read_line(words: Sequence[str], commands: Sequence[Command], common: Mapping
             arguments += rest
             break
         if word.startswith("-") and word != "-":
-            known = {**common, **(found.flags if found else {})}
-            name, value = _flag(word, rest, known, found.short if found else {})
+            # a flag may stand before the last word of its command
+            possible = [one for one in commands if f"{one.words} ".startswith(f"{path} ")]
+            known = {**common, **{name: default for one in possible for name, default in one.flags.items()}}
+            name, value = _flag(word, rest, known, {key: name for one in possible for key, name in one.short.items()})
             given.setdefault(name, []).append(value)
         elif found is None:
             path = f"{path} {word}".strip()
@@ -93,6 +118,7 @@ def read_line(words: Sequence[str], commands: Sequence[Command], common: Mapping
 def _flag(word: str, rest: list[str], known: Mapping[str, str | bool], short: Mapping[str, str]) -> tuple[str, str]:
     name, equals, value = word.lstrip("-").partition("=")
     if not word.startswith("--"):
+        name, equals, value = word[1], word[2:], word[2:].removeprefix("=")
         if name not in short:
             raise LineError(f"unknown short flag '-{name}'")
         name = short[name]

@@ -1,11 +1,11 @@
 """The program promtool: its commands, flags, words and exit codes."""
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.frontend import Serve
 from sextant.foundation.registry import Deps, Factory, Registry
@@ -13,22 +13,25 @@ from sextant.metrics.promql import Dialect, format_query, parse
 from sextant.metrics.promql.syntax.editing import with_matcher, without_matcher
 from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.metrics.promtool import tsdb
-from sextant.metrics.promtool.asking import Server, check_alive, print_result
-from sextant.metrics.promtool.checking import check_config, check_discovery, check_metrics
-from sextant.metrics.promtool.line import Command, Line, LineError, read_line
+from sextant.metrics.promtool.checking import check_config, check_discovery, check_metrics, check_web_config
+from sextant.metrics.promtool.line import Command, Defaults, Line, LineError, read_line
+from sextant.metrics.promtool.server_commands import AT_URL, seconds_of, server_at, server_commands
 from sextant.metrics.promtool.tsdb_analyze import analyze
 from sextant.metrics.promtool.tsdb_bench import bench_write
-from sextant.metrics.promtool.tsdb_blocks import create_blocks_from_openmetrics, create_blocks_from_rules
+from sextant.metrics.promtool.tsdb_blocks import (
+    compatible_duration,
+    create_blocks_from_openmetrics,
+    create_blocks_from_rules,
+    create_blocks_from_storage,
+)
 from sextant.metrics.rules.checking import CheckOptions, check_rules
 from sextant.metrics.rules.unittests import RunOptions, run_tests
-from sextant.metrics.web.form import parse_time
+from sextant.metrics.web.status import PROMETHEUS_VERSION
 from sextant.scrape.http.errors import RequestError
 from sextant.scrape.labels import MatchOp
 
 _COMMON: Final[dict[str, str | bool]] = {"experimental": False, "enable-feature": "", "help": False, "version": False}
-_URL: Final = "http://localhost:9090"
 _LINT: Final[dict[str, str | bool]] = {"lint": "duplicate-rules", "lint-fatal": False, "ignore-unknown-fields": False}
-_RANGE: Final[dict[str, str | bool]] = {"start": "", "end": ""}
 _DUMP: Final[dict[str, str | bool]] = {"sandbox-dir-root": "", "min-time": "", "max-time": "", "match": ""}
 
 
@@ -37,15 +40,15 @@ class Promtool:
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
-        self._commands = (*self._checks(), *_queries(), *_storage(), *_backfills(), *_language())
+        self._commands = (*self._checks(), *server_commands(), *_storage(), *_backfills(), *_language())
 
     def __call__(self, arguments: Sequence[str], serve: Serve) -> int:
         del serve
-        if not arguments or {"--help", "-h", "help", "--help-long"} & set(arguments):
-            sys.stdout.write(self.usage())
+        if not arguments or arguments[0] == "help" or {"--help", "-h", "--help-long"} & set(arguments):
+            sys.stdout.write(self.usage(arguments))
             return 0
         if "--version" in arguments:
-            sys.stdout.write("promtool (Sextant)\n")
+            sys.stdout.write(f"promtool, version {PROMETHEUS_VERSION} (Sextant)\n")
             return 0
         try:
             line = read_line(arguments, self._commands, _COMMON)
@@ -57,6 +60,8 @@ class Promtool:
             return 1
         try:
             return line.command.run(line)
+        except LineError as error:
+            sys.stderr.write(f"promtool: error: {error}, try --help\n")
         except RequestError as error:
             sys.stderr.write(f"{error}\n")
         except (SextantError, OSError, ValueError) as error:
@@ -64,9 +69,20 @@ class Promtool:
             sys.stderr.write(f"{kind}{error}\n")
         return 1
 
-    def usage(self) -> str:
-        head = "usage: promtool [<flags>] <command> [<args> ...]\n\nTooling for the Prometheus monitoring system.\n\nCommands:\n"
-        return head + "\n".join(f"{one.usage}\n    {one.text}\n" for one in self._commands)
+    def usage(self, arguments: Sequence[str] = ()) -> str:
+        """List all commands, or those that the arguments begin to name with their flags."""
+        path = " ".join(word for word in arguments if word != "help" and not word.startswith("-"))
+        named = [one for one in self._commands if path and one.words.startswith(path)]
+        lines = [
+            "usage: promtool [<flags>] <command> [<args> ...]\n\nTooling for the Prometheus monitoring system.\n\nCommands:"
+        ]
+        for one in named or self._commands:
+            flags = [
+                f"    --{name}" if default is False else f'    --{name}="{default}"'
+                for name, default in one.flags.items()
+            ]
+            lines += [one.usage, f"    {one.text}", *(flags if named else ()), ""]
+        return "\n".join(lines)
 
     # -------------------------------------------------------------------------------------------------------------- commands
     def _checks(self) -> tuple[Command, ...]:
@@ -83,7 +99,7 @@ class Promtool:
                 "Check if the config files are valid or not.",
                 self._check_config,
                 ("config-files...",),
-                {**_LINT, "syntax-only": False, "agent": False},
+                {**_LINT, "syntax-only": False, "agent": False, "query.lookback-delta": "5m"},
             ),
             Command(
                 "check rules", "Check if the rule files are valid or not.", _check_rules, ("rule-files?...",), _LINT
@@ -95,16 +111,10 @@ class Promtool:
                 flags={"extended": False, "lint": "all"},
             ),
             Command(
-                "check healthy",
-                "Check if the Prometheus server is healthy.",
-                _alive("healthy"),
-                flags={"url": _URL, "http.config.file": ""},
-            ),
-            Command(
-                "check ready",
-                "Check if the Prometheus server is ready.",
-                _alive("ready"),
-                flags={"url": _URL, "http.config.file": ""},
+                "check web-config",
+                "Check if the web config files are valid or not.",
+                lambda line: check_web_config(line.arguments, sys.stderr),
+                ("web-config-files...",),
             ),
             Command(
                 "test rules",
@@ -132,18 +142,9 @@ class Promtool:
             sys.stderr,
             is_syntax_only=line.is_on("syntax-only"),
             is_agent=line.is_on("agent"),
-            finds_long_intervals=line.text("lint") in ("all", "too-long-scrape-interval"),
+            finds_long_intervals=bool(line.words("lint") & {"all", "too-long-scrape-interval"}),
+            lookback=parse_duration(line.text("query.lookback-delta")) / 1000,
         )
-
-
-def _queries() -> tuple[Command, ...]:
-    times: dict[str, str | bool] = {"time": "", "header": ""}
-    return (
-        Command("query instant", "Run instant query.", _instant, ("server", "expr"), times),
-        Command("query range", "Run range query.", _range, ("server", "expr"), {**_RANGE, "step": "", "header": ""}),
-        Command("query series", "Run series query.", _series, ("server",), {**_RANGE, "match": ""}),
-        Command("query labels", "Run labels query.", _labels, ("server", "name"), {**_RANGE, "match": ""}),
-    )
 
 
 def _storage() -> tuple[Command, ...]:
@@ -188,33 +189,45 @@ def _storage() -> tuple[Command, ...]:
 
 
 def _backfills() -> tuple[Command, ...]:
-    labels: dict[str, str | bool] = {"label": ""}
-    backfill = {
-        "url": _URL,
-        "start": "",
-        "end": "",
-        "output-dir": "data/",
-        "eval-interval": "60s",
-        "http.config.file": "",
+    common: Defaults = {
+        "human-readable": False,
+        "quiet": False,
+        "max-block-duration": "2h",
+        "allow-incompatible-block-duration": False,
     }
+    command = partial(Command, short={"r": "human-readable", "q": "quiet"})
     return (
-        Command(
+        command(
             "tsdb create-blocks-from openmetrics",
             "Import samples from OpenMetrics input and produce TSDB blocks.",
             lambda line: create_blocks_from_openmetrics(
-                line.argument(0), line.argument(1, "data/"), labels=dict(_pairs(line.texts("label")))
+                line.argument(0), line.argument(1, "data/"), labels=dict(line.pairs("label")), **_block_options(line)
             ),
             ("input file", "output directory?"),
-            labels,
+            {**common, "label": ""},
         ),
-        Command(
+        command(
             "tsdb create-blocks-from rules",
             "Create blocks of data for new recording rules.",
             _backfill,
             ("rule-files...",),
-            dict(backfill),
+            {**common, **AT_URL, "start": "", "end": "", "output-dir": "data/", "eval-interval": "60s"},
+        ),
+        command(
+            "tsdb create-blocks-from sextant",
+            "Write a Sextant data directory as blocks that Prometheus reads. (Sextant only.)",
+            lambda line: create_blocks_from_storage(line.argument(0), line.argument(1), **_block_options(line)),
+            ("db path", "output directory"),
+            common,
         ),
     )
+
+
+def _block_options(line: Line) -> dict[str, Any]:
+    duration = parse_duration(line.text("max-block-duration"))
+    if not duration or not line.is_on("allow-incompatible-block-duration"):
+        duration = compatible_duration(duration)
+    return {"duration": duration, "is_readable": line.is_on("human-readable"), "is_quiet": line.is_on("quiet")}
 
 
 def _language() -> tuple[Command, ...]:
@@ -246,16 +259,22 @@ def _language() -> tuple[Command, ...]:
 
 
 def _dialect(line: Line) -> Dialect:
-    names = {name for text in line.texts("enable-feature") for name in text.split(",")}
+    names = line.words("enable-feature")
     return Dialect(
         experimental_functions="promql-experimental-functions" in names,
+        fill_modifiers="promql-binop-fill-modifiers" in names,
         unquoted_names="promql-unquoted-utf8-names" in names,
     )
 
 
 def _options(line: Line) -> CheckOptions:
-    finds = line.text("lint") in ("all", "duplicate-rules")
-    return CheckOptions(finds_duplicates=finds, is_lint_fatal=line.is_on("lint-fatal"), dialect=_dialect(line))
+    finds = bool(line.words("lint") & {"all", "duplicate-rules"})
+    return CheckOptions(
+        finds_duplicates=finds,
+        is_lint_fatal=line.is_on("lint-fatal"),
+        dialect=_dialect(line),
+        is_strict=not line.is_on("ignore-unknown-fields"),
+    )
 
 
 def _check_rules(line: Line) -> int:
@@ -269,74 +288,13 @@ def _check_metrics(line: Line) -> int:
     )
 
 
-def _alive(endpoint: str) -> Callable[[Line], int]:
-    return lambda line: check_alive(line.text("url").rstrip("/"), endpoint, sys.stderr)
-
-
-def _pairs(texts: Sequence[str], mark: str = "=") -> list[tuple[str, str]]:
-    found = [text.partition(mark) for text in texts]
-    wrong = next((name for name, equals, _ in found if not equals), None)
-    if wrong is not None:
-        raise ValueError(f"expected KEY{mark}VALUE got '{wrong}'")
-    return [(name.strip(), value.strip()) for name, _, value in found]
-
-
-def _server(line: Line) -> Server:
-    return Server(line.argument(0), _pairs(line.texts("header")))
-
-
-def _seconds(line: Line, flag: str, default: float) -> float:
-    text = line.text(flag)
-    if not text:
-        return default
-    found = parse_time(text)
-    if found is None:
-        raise ValueError(f'error parsing {flag} time: cannot parse "{text}" to a valid timestamp')
-    return found / 1000
-
-
-def _instant(line: Line) -> int:
-    now = SystemClock().now()
-    print_result(
-        _server(line).ask("query", {"query": line.argument(1), "time": _seconds(line, "time", now)}), sys.stdout
-    )
-    return 0
-
-
-def _range(line: Line) -> int:
-    end = _seconds(line, "end", SystemClock().now())
-    start = _seconds(line, "start", end - 300)
-    if start > end:
-        raise ValueError("start time is not before end time")
-    # as many steps as the original takes without a step
-    step = parse_duration(line.text("step")) / 1000 if line.text("step") else max(int((end - start) // 250), 1)
-    asked = {"query": line.argument(1), "start": start, "end": end, "step": step}
-    print_result(_server(line).ask("query_range", asked), sys.stdout)
-    return 0
-
-
-def _span(line: Line) -> dict[str, Any]:
-    found = {flag: _seconds(line, flag, 0.0) for flag in ("start", "end") if line.text(flag)}
-    return {**found, "match[]": line.texts("match")}
-
-
-def _series(line: Line) -> int:
-    if not line.texts("match"):
-        raise LineError("required flag --match not provided, try --help")
-    for metric in _server(line).ask("series", _span(line)):
-        names = ", ".join(f'{name}="{value}"' for name, value in sorted(metric.items()))
-        sys.stdout.write(f"{{{names}}}\n")
-    return 0
-
-
-def _labels(line: Line) -> int:
-    for value in _server(line).ask(f"label/{line.argument(1)}/values", _span(line)):
-        sys.stdout.write(f"{value}\n")
-    return 0
-
-
 def _test_rules(line: Line) -> int:
-    options = RunOptions(run=line.texts("run"), dialect=_dialect(line))
+    options = RunOptions(
+        run=line.texts("run"),
+        dialect=_dialect(line),
+        removes_names_late="promql-delayed-name-removal" in line.words("enable-feature"),
+        is_strict=not line.is_on("ignore-unknown-fields"),
+    )
     if not line.text("junit"):
         return run_tests(line.arguments, options, sys.stdout, sys.stderr)
     with Path(line.text("junit")).open("w") as report:
@@ -364,13 +322,13 @@ def _dump_openmetrics(line: Line) -> int:
 
 
 def _backfill(line: Line) -> int:
-    if not line.text("start"):
-        raise LineError("required flag --start not provided, try --help")
+    line.require("start")
     return create_blocks_from_rules(
         line.arguments,
-        Server(line.text("url")).range,
-        start=_seconds(line, "start", 0.0),
-        end=_seconds(line, "end", 0.0) or None,
+        server_at(line.text("url"), line).range,
+        start=seconds_of(line, "start"),
+        end=seconds_of(line, "end") or None,
+        duration=_block_options(line)["duration"],
         output=line.text("output-dir"),
         evaluation_interval=parse_duration(line.text("eval-interval")) / 1000,
     )

@@ -28,6 +28,7 @@ MOST_WAITING: Final = 10_000
 MOST_EACH: Final = 10
 _MOST_TOLD: Final = 20
 """Problems that a reply names."""
+_MESSAGE_TYPES: Final = ("prometheus.WriteRequest", "io.prometheus.write.v2.Request")
 _MEDIA_TYPE: Final = "application/x-protobuf"
 _V1_NAME: Final = "prometheus.WriteRequest"
 _V2_NAME: Final = "io.prometheus.write.v2.Request"
@@ -163,7 +164,8 @@ def _shown(labels: Iterable[tuple[str, str]]) -> str:
 class WriteReceiver:
     """The handler of ``/api/v1/write``: what is not valid is left out and told, the rest is stored."""
 
-    def __init__(self, storage: Appendable, clock: Clock) -> None:
+    def __init__(self, storage: Appendable, clock: Clock, accepted: Sequence[str] = _MESSAGE_TYPES) -> None:
+        self._accepted = accepted
         self._storage = storage
         self._clock = clock
         self._exemplars: dict[Labels, list[Exemplar]] = {}
@@ -179,6 +181,11 @@ class WriteReceiver:
             is_second = _is_second(request.headers.get("content-type") or _MEDIA_TYPE)
         except ValueError as error:
             return _refusal(415, str(error))
+        if (message := _MESSAGE_TYPES[is_second]) not in self._accepted:
+            return _refusal(
+                415,
+                f"{message} protobuf message is not accepted by this server; only accepts {', '.join(self._accepted)}",
+            )
         try:
             body = unpack(await request.body(LARGEST_BODY))
             read = read_v2 if is_second else read_v1

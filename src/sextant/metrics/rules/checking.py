@@ -22,16 +22,26 @@ class CheckOptions:
     finds_duplicates: bool = True
     is_lint_fatal: bool = False
     dialect: Dialect = field(default_factory=Dialect)
+    is_strict: bool = True
+    """Whether unknown fields in rule files are refused."""
 
 
 def check_rules(files: Sequence[str], options: CheckOptions, source: TextIO, output: TextIO, errors: TextIO) -> int:
     """Check rule files, or the rules from ``source`` if there are none, and return the exit code."""
     has_errors = has_lint = False
     readings: Iterator[tuple[str, Reading]] = (
-        (f"Checking {name}", read_rules(Path(name), dialect=options.dialect)) for name in files
+        (f"Checking {name}", read_rules(Path(name), dialect=options.dialect, is_strict=options.is_strict))
+        for name in files
     )
     if not files:
-        readings = iter([("Checking standard input", parse_rules(source.read(), dialect=options.dialect))])
+        readings = iter(
+            [
+                (
+                    "Checking standard input",
+                    parse_rules(source.read(), dialect=options.dialect, is_strict=options.is_strict),
+                )
+            ]
+        )
     for title, reading in readings:
         output.write(f"{title}\n")
         if reading.problems:

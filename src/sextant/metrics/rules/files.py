@@ -78,6 +78,8 @@ def read_rules(
     path: Path,
     names: NameScheme = NameScheme.UTF8,
     dialect: Dialect = Dialect(),  # noqa: B008 - frozen
+    *,
+    is_strict: bool = True,
 ) -> Reading:
     """Read and check a file; its name stands before every problem."""
     try:
@@ -85,7 +87,7 @@ def read_rules(
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
         return Reading(RuleFile(), (f"{path}: open {path}: {reason}",))
-    found = parse_rules(content, names, dialect)
+    found = parse_rules(content, names, dialect, is_strict=is_strict)
     return Reading(found.file, tuple(f"{path}: {problem}" for problem in found.problems))
 
 
@@ -93,10 +95,12 @@ def parse_rules(
     text: str | bytes,
     names: NameScheme = NameScheme.UTF8,
     dialect: Dialect = Dialect(),  # noqa: B008 - frozen
+    *,
+    is_strict: bool = True,
 ) -> Reading:
     """Read and check the text of a file."""
     try:
-        file = load(text, RuleFile)
+        file = load(text, RuleFile, is_strict=is_strict)
     except SettingsError as error:
         return Reading(RuleFile(), (str(error),))
     if sum(len(group.rules) for group in file.groups) > MAX_RULES:

@@ -54,7 +54,7 @@ class Group:
         interval = round(self.interval * 1e9)
         offset = hash_labels((("file", self.file), ("name", self.name))) % interval
         elapsed = round(now * 1e9) - offset
-        return (elapsed - elapsed % interval + offset) / 1e9
+        return (elapsed - elapsed % interval + offset) // 1_000_000 / 1000
 
     def ask(self, rule: Rule, query: Query, time: float) -> "Any | RuleError | QueryError | ParseError | OSError":
         """Return what a rule's expression gives, or the error. It changes nothing, and may run in another thread."""

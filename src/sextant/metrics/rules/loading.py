@@ -29,6 +29,8 @@ class Defaults:
     surroundings: Surroundings = field(default_factory=Surroundings)
     names: NameScheme = NameScheme.UTF8
     dialect: Dialect = field(default_factory=Dialect)
+    is_strict: bool = True
+    """Whether unknown fields in rule files are refused."""
 
 
 def load_groups(paths: Iterable[Path], defaults: Defaults) -> list[Group]:
@@ -41,7 +43,7 @@ def load_groups(paths: Iterable[Path], defaults: Defaults) -> list[Group]:
     groups: list[Group] = []
     problems: list[str] = []
     for path in paths:
-        reading = files.read_rules(path, defaults.names, defaults.dialect)
+        reading = files.read_rules(path, defaults.names, defaults.dialect, is_strict=defaults.is_strict)
         problems += reading.problems
         if not problems:
             groups += [_group(str(path), group, defaults) for group in reading.file.groups]

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -12,6 +12,7 @@ from sextant.foundation.tasks import TaskSet
 from sextant.metrics.model.storage import Appendable, Queryable
 from sextant.metrics.promql import Engine, Expr, Limits, QueryError, ValueType
 from sextant.metrics.promql.evaluation.plan import Times
+from sextant.metrics.querycost import Budget
 from sextant.metrics.querylog import QueryLog
 from sextant.metrics.rules.alerts import Notify
 from sextant.metrics.rules.evaluation import Query, Vector
@@ -27,8 +28,7 @@ class ManagerOptions:
     """How rules are evaluated; times are seconds."""
 
     resend_delay: float = 60.0
-    query_timeout: float = 120.0
-    max_samples: int = 50_000_000
+    budget: Callable[[], Budget] = Budget
     tolerance: Tolerance = field(default_factory=Tolerance)
 
 
@@ -141,7 +141,7 @@ class RuleManager:
         started = clock.monotonic()
         for rule in group.rules:
             began = clock.monotonic()
-            query = self._query(began + self._options.query_timeout)
+            query = querying(self._engine, self._source, self._options.budget().limits(clock))
             found = await asyncio.to_thread(group.ask, rule, query, time)
             if problem := group.settle(rule, found, time, self._outlet):
                 self._logger.warning(
@@ -161,12 +161,6 @@ class RuleManager:
             group.end_series(time, self._outlet.storage)
         except OSError as error:
             self._logger.warning("stale markers were not written", extra={"group": group.name, "problem": str(error)})
-
-    def _query(self, deadline: float) -> Query:
-        assert self._host is not None
-        clock = self._host.clock
-        limits = Limits(self._options.max_samples, is_timed_out=lambda: clock.monotonic() > deadline)
-        return querying(self._engine, self._source, limits)
 
     def _restore(self, group: Group) -> None:
         assert self._host is not None

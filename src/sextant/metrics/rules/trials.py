@@ -36,6 +36,8 @@ class Settings:
     dialect: Dialect = field(default_factory=Dialect)
     removes_names_late: bool = False
     is_fuzzy: bool = False
+    is_strict: bool = True
+    """Whether unknown fields in rule files are refused."""
 
 
 class _Told(NamedTuple):
@@ -124,7 +126,12 @@ class Trial:
 
     def _groups(self) -> list[Group]:
         surroundings = Surroundings(self._group.external_labels, self._group.external_url)
-        defaults = Defaults(float(self._group.interval), surroundings=surroundings, dialect=self._settings.dialect)
+        defaults = Defaults(
+            float(self._group.interval),
+            surroundings=surroundings,
+            dialect=self._settings.dialect,
+            is_strict=self._settings.is_strict,
+        )
         groups = load_groups(self._settings.rule_files, defaults)
         return sorted(groups, key=lambda group: self._settings.order.get(group.name, 0))
 

@@ -30,6 +30,8 @@ class RunOptions:
     removes_names_late: bool = False
     started: str = ""
     """When the tests began, for the JUnit report."""
+    is_strict: bool = True
+    """Whether unknown fields in rule files are refused."""
 
 
 class _AbortError(Exception):
@@ -88,7 +90,13 @@ def _run_groups(path: Path, options: RunOptions, suite: Suite, errors: TextIO) -
             continue
         group.interval = group.interval or interval
         settings = Settings(
-            float(interval), order, rule_files, options.dialect, options.removes_names_late, file.fuzzy_compare
+            float(interval),
+            order,
+            rule_files,
+            options.dialect,
+            options.removes_names_late,
+            file.fuzzy_compare,
+            options.is_strict,
         )
         found = Trial(group, settings).run()
         suite.cases.append(Case(group.name or f"unnamed#{number}", found))

@@ -19,6 +19,7 @@ class Kind(Enum):
 
     BAD_DATA = ("bad_data", 400)
     EXECUTION = ("execution", 422)
+    COST_LIMIT = ("cost_limit", 422)
     CANCELED = ("canceled", 499)
     TIMEOUT = ("timeout", 503)
     UNAVAILABLE = ("unavailable", 500)

@@ -13,10 +13,12 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.exposition import family
 from sextant.metrics.config.document import Config
 from sextant.metrics.config.sections import Otlp
+from sextant.metrics.configuring import query_budget
 from sextant.metrics.flags import Flags
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.notifier.manager import Notifier
 from sextant.metrics.promql import Engine
+from sextant.metrics.querycost import Budget, Estimate
 from sextant.metrics.querylog import QueryLog
 from sextant.metrics.remote.otlp.receiving import OtlpReceiver
 from sextant.metrics.remote.reading import ReadHandler
@@ -83,6 +85,12 @@ class Parts:
     notifications: Notifications
     cluster: Handler | None
 
+    def budget(self) -> Budget:
+        return query_budget(self.flags, self.config())
+
+    def estimate(self) -> Estimate:
+        return Estimate(self.source, float((self.config() or Config()).global_.scrape_interval))
+
     def external_labels(self) -> Mapping[str, str]:
         config = self.config()
         return config.global_.external_labels if config else {}
@@ -120,14 +128,14 @@ def build_site(parts: Parts) -> Site:
 
 
 def _endpoints(parts: Parts, series: Series) -> dict[str, tuple[tuple[str, ...], Endpoint]]:
-    flags = parts.flags
+    flags, has_cost = parts.flags, parts.flags.has_feature("query-cost")
     queries = Queries(
         parts.engine,
         parts.source,
         parts.clock,
         parts.query_log,
-        timeout_seconds=flags.number("query.timeout") / 1000,
-        max_samples=flags.number("query.max-samples"),
+        budget=parts.budget,
+        estimate=parts.estimate if has_cost else None,
         most_at_once=flags.number("query.max-concurrency"),
     )
     targets, alerting = Targets(parts.scrapes, _global_url(parts)), Alerting(parts.rules, parts.notifier)
@@ -137,7 +145,9 @@ def _endpoints(parts: Parts, series: Series) -> dict[str, tuple[tuple[str, ...],
         return Answer(as_documents(parts.own_metrics(), form.text("metric_name_pattern")))
 
     admin = Administration(parts.storage, is_enabled=flags.is_on("web.enable-admin-api"))
+    costs = {"/query_cost": (BOTH, queries.instant_cost), "/query_range_cost": (BOTH, queries.range_cost)}
     return {
+        **(costs if has_cost else {}),
         "/query": (BOTH, queries.instant),
         "/query_range": (BOTH, queries.range),
         "/query_exemplars": (BOTH, Exemplars(parts.storage)),
@@ -219,7 +229,9 @@ def _receivers(parts: Parts) -> dict[str, tuple[tuple[str, ...], Handler]]:
         found = config()
         return found.otlp if found else Otlp()
 
-    write: Handler = WriteReceiver(parts.heard, parts.clock)
+    write: Handler = WriteReceiver(
+        parts.heard, parts.clock, flags.texts("web.remote-write-receiver.accepted-protobuf-messages")
+    )
     take: Handler = OtlpReceiver(parts.heard, parts.clock, otlp)
     if not flags.is_on("web.enable-remote-write-receiver"):
         write = _disabled("remote write receiver needs to be enabled with --web.enable-remote-write-receiver")

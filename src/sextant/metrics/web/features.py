@@ -6,7 +6,7 @@ from sextant.metrics.flags import Flags
 from sextant.metrics.promql.syntax.functions import FUNCTIONS
 
 _OPERATORS: Final = "!= !~ % * + - / < <= == =~ > >= @ ^ and atan2 avg bottomk count count_values group max min or quantile stddev stdvar sum topk unless"
-_LANGUAGE: Final = "at_modifier bool by group_left group_right ignoring negative_offset offset on per_query_lookback_delta subqueries without"
+_LANGUAGE: Final = "anchored at_modifier bool by duration_expr smoothed group_left group_right ignoring negative_offset offset on per_query_lookback_delta subqueries without"
 
 
 def features(flags: Flags) -> dict[str, dict[str, bool]]:
@@ -28,7 +28,7 @@ def features(flags: Flags) -> dict[str, dict[str, bool]]:
             "lifecycle": flags.is_on("web.enable-lifecycle"),
             "otlp_write_receiver": flags.is_on("web.enable-otlp-receiver"),
             "remote_write_receiver": flags.is_on("web.enable-remote-write-receiver"),
-            "query_cost": False,
+            "query_cost": flags.has_feature("query-cost"),
             "search": flags.has_feature("search-api"),
         },
         "prometheus": {"agent_mode": flags.is_on("agent"), "server_mode": not flags.is_on("agent")},

@@ -94,20 +94,20 @@ class Form:
         except ValueError as error:
             raise invalid(name, f"cannot parse {_quoted(text)} to a valid duration") from error
 
-    def limit(self) -> int:
+    def limit(self, name: str = "limit") -> int:
         """Return how many results are wanted; 0 is all.
 
         Raises:
             ApiError: it is no such number.
 
         """
-        text = self.text("limit")
+        text = self.text(name)
         if not text:
             return 0
-        if not re.fullmatch(r"[+-]?\d+", text, re.ASCII):
-            raise invalid("limit", f"strconv.Atoi: parsing {_quoted(text)}: invalid syntax")
+        if not re.fullmatch(r"[+-]?\d{1,19}", text, re.ASCII):
+            raise invalid(name, f"strconv.Atoi: parsing {_quoted(text)}: invalid syntax")
         if int(text) < 0:
-            raise invalid("limit", "limit must be non-negative")
+            raise invalid(name, f"{name} must be non-negative")
         return int(text)
 
     def matchers(self, *, must_have_any: bool = False, names_parameter: bool = False) -> list[tuple[Matcher, ...]]:

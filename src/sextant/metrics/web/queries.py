@@ -29,6 +29,8 @@ from sextant.metrics.promql import (
 )
 from sextant.metrics.promql.evaluation.plan import Times
 from sextant.metrics.promql.syntax.ast import VectorSelector, walk
+from sextant.metrics.promql.syntax.errors import CostLimitError
+from sextant.metrics.querycost import Budget, Estimate
 from sextant.metrics.querylog import QueryLog
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.answers import TRUNCATED, Answer, ApiError, Kind, invalid
@@ -52,30 +54,42 @@ class Queries:
         clock: Clock,
         log: QueryLog,
         *,
-        timeout_seconds: float = 120.0,
-        max_samples: int = 50_000_000,
-        most_at_once: int = 20,
+        budget: Callable[[], Budget],
+        estimate: Callable[[], Estimate] | None,
+        most_at_once: int,
     ) -> None:
         self._engine = engine
         self._source = source
         self._clock = clock
         self._log = log
-        self._timeout = timeout_seconds
-        self._max_samples = max_samples
+        self._budget = budget
+        self._estimate = estimate
+        """None without the feature ``query-cost``."""
         self._gate = asyncio.Semaphore(most_at_once)
         # Not the loop's own pool: slow queries must not hold up the syncs of the log, or rules.
         self._threads = ThreadPoolExecutor(most_at_once, "query")
 
     async def instant(self, form: Form) -> Answer:
-        limit, time = form.limit(), form.time("time", round(self._clock.now() * 1000))
-        await self._parsed(form)
-        text, engine = form.text("query"), self._engine_for(form)
-        return await self._answer(
-            form, limit, Times(time, time, 0), lambda limits: engine.instant(text, self._source, time, limits)
-        )
+        return await self._answer(form, await self._instant_times(form))
 
     async def range(self, form: Form) -> Answer:
-        limit, start, end = form.limit(), form.time("start"), form.time("end")
+        return await self._answer(form, await self._range_times(form))
+
+    async def instant_cost(self, form: Form) -> Answer:
+        times = await self._instant_times(form)
+        return await self._run(form, lambda limits: Answer({"estimate": self._cost(form, times, limits)}))
+
+    async def range_cost(self, form: Form) -> Answer:
+        times = await self._range_times(form)
+        return await self._run(form, lambda limits: Answer({"estimate": self._cost(form, times, limits)}))
+
+    async def _instant_times(self, form: Form) -> Times:
+        time = form.time("time", round(self._clock.now() * 1000))
+        await self._parsed(form)
+        return Times(time, time, 0)
+
+    async def _range_times(self, form: Form) -> Times:
+        start, end = form.time("start"), form.time("end")
         if end < start:
             raise invalid("end", "end timestamp must not be before start time")
         step = form.duration("step")
@@ -89,13 +103,18 @@ class Queries:
         if kind not in (ValueType.VECTOR, ValueType.SCALAR):
             text = f'invalid expression type "{kind.documented}" for range query, must be Scalar or instant Vector'
             raise invalid("query", text)
+        return Times(start, end, step)
+
+    def _evaluate(self, form: Form, times: Times, source: Queryable, limits: Limits) -> Result:
         text, engine = form.text("query"), self._engine_for(form)
-        return await self._answer(
-            form,
-            limit,
-            Times(start, end, step),
-            lambda limits: engine.range(text, self._source, start, end, step, limits),
-        )
+        if times.step:
+            return engine.range(text, source, times.start, times.end, times.step, limits)
+        return engine.instant(text, source, times.start, limits)
+
+    def _cost(self, form: Form, times: Times, limits: Limits) -> dict[str, int]:
+        assert self._estimate is not None
+        self._evaluate(form, times, estimate := self._estimate(), limits)
+        return estimate.cost
 
     async def format(self, form: Form) -> Answer:
         return Answer(format_query(await self._parsed(form)))
@@ -117,18 +136,21 @@ class Queries:
 
         return await self._run(form, work)
 
-    async def _answer(self, form: Form, limit: int, times: Times, evaluate: Callable[[Limits], Result]) -> Answer:
-        began = self._clock.monotonic()
+    async def _answer(self, form: Form, times: Times) -> Answer:
+        limit, began = form.limit(), self._clock.monotonic()
         details: JSONObject = {"httpRequest": form.origin}
 
         def work(limits: Limits) -> Answer:
-            result = evaluate(limits)
+            result = self._evaluate(form, times, self._source, limits)
             stats = details["stats"] = _statistics(result, self._clock.monotonic() - began)
             data, is_cut = render(result, limit)
             if form.text("stats"):
                 data = b'%s,"stats":%s}' % (data[:-1], orjson.dumps(stats))
-            warnings = (*result.warnings, TRUNCATED) if is_cut else result.warnings
-            return Answer(orjson.Fragment(data), warnings, result.infos)
+            if self._estimate and form.text("cost").lower() in ("1", "t", "true"):
+                cost = {"estimated": self._cost(form, times, limits), "actual": _actual_cost(result)}
+                data = b'%s,"cost":%s}' % (data[:-1], orjson.dumps(cost))
+            warnings, infos = result.notes()
+            return Answer(orjson.Fragment(data), [*warnings, TRUNCATED] if is_cut else warnings, infos)
 
         self._log.running.add(1)
         try:
@@ -141,14 +163,14 @@ class Queries:
             self._log.record(self._clock, form.text("query"), times, self._clock.monotonic() - began, details)
 
     async def _run(self, form: Form, work: Callable[[Limits], Answer]) -> Answer:
-        allowed = self._timeout
+        budget = _lowered(self._budget(), form) if self._estimate else self._budget()
+        allowed = budget.seconds
         if form.text("timeout"):
             wished = form.duration("timeout")
             if wished <= 0:
                 raise invalid("timeout", f"timeout must be positive, got {form.text('timeout')}")
             allowed = min(allowed, wished / 1000)
-        deadline = self._clock.monotonic() + allowed
-        limits = Limits(self._max_samples, lambda: self._clock.monotonic() > deadline)
+        limits = replace(budget, seconds=allowed).limits(self._clock)
         try:
             async with timeout(self._clock, allowed):
                 await self._gate.acquire()
@@ -158,6 +180,8 @@ class Queries:
             return await _beside(self._threads, lambda canceled: work(replace(limits, is_canceled=canceled.is_set)))
         except QueryTimeoutError as error:
             raise ApiError(Kind.TIMEOUT, str(error)) from error
+        except CostLimitError as error:
+            raise ApiError(Kind.COST_LIMIT, str(error)) from error
         except QueryCanceledError as error:
             raise ApiError(Kind.CANCELED, str(error)) from error
         except (QueryError, OSError) as error:
@@ -189,10 +213,32 @@ async def _beside(threads: ThreadPoolExecutor, work: Callable[[Event], _T]) -> _
         canceled.set()
 
 
+def _lowered(budget: Budget, form: Form) -> Budget:
+    """Return the budget with the ceilings of a request, which may tighten them only."""
+
+    def lower(name: str, ceiling: int, read: Callable[[str], int] = form.limit, unit: str = "") -> int:
+        wished = read(name) if form.text(name) else 0
+        if 0 < ceiling < wished:
+            text = f"requested {name} of {wished}{unit} exceeds the server limit of {ceiling}{unit}"
+            raise ApiError(Kind.BAD_DATA, text)
+        return wished or ceiling
+
+    return replace(
+        budget,
+        seconds=lower("max_query_duration", round(budget.seconds * 1000), form.duration, "ms") / 1000,
+        series=lower("max_series", budget.series),
+        samples_read=lower("max_samples_read", budget.samples_read),
+    )
+
+
+def _actual_cost(result: Result) -> dict[str, int]:
+    return {"seriesTouched": result.series, "samplesRead": result.samples, "peakSamples": result.peak_samples}
+
+
 def _statistics(result: Result, took: float) -> dict[str, Any]:
     timings: dict[str, float] = dict.fromkeys(("resultSortTime", "queryPreparationTime", "execQueueTime"), 0)
     timings |= {"evalTotalTime": took, "innerEvalTime": took, "execTotalTime": took}
-    samples = {"totalQueryableSamples": result.samples, "peakSamples": result.peak_samples}
+    samples = {"totalQueryableSamples": result.samples, **_actual_cost(result)}
     return {"timings": timings, "samples": samples}
 
 

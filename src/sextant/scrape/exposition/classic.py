@@ -59,6 +59,8 @@ class Grouping:
     """Convert classic histograms."""
     keep_classic: bool = False
     """Keep the series that were converted."""
+    type_labels: bool = False
+    """Add the type and the unit of its family to each series."""
 
     @property
     def is_needed(self) -> bool:

@@ -17,6 +17,11 @@ Floats = NDArray[np.float64]
 Integers = NDArray[np.int64]
 
 
+def most_entries(sample_limit: int) -> int:
+    """Return how many lines or metrics are looked at, those that relabelling drops and comments included."""
+    return max(1_500_000, 3 * sample_limit) if sample_limit else 1 << 62
+
+
 class ExpositionError(SextantError):
     """What a target exposes is not in the form that it claims, or goes beyond a limit."""
 

@@ -18,9 +18,12 @@ from sextant.scrape.exposition.columns import (
     Reading,
     SampleLimitError,
     Selection,
+    most_entries,
 )
+from sextant.scrape.exposition.delimited import messages_in, pieces_of
 from sextant.scrape.exposition.label_floats import format_float
 from sextant.scrape.exposition.schema import messages
+from sextant.scrape.exposition.type_labels import with_type_labels
 from sextant.scrape.histogram import Histogram, ResetHint
 from sextant.scrape.labels import NAME, Labels, labels_of
 
@@ -89,17 +92,27 @@ class ProtobufReader:
     def reading(self, body: bytes) -> Reading:
         """Read ``body``."""
         found = _Found()
-        read = 0
-        for family in _families(body):
-            self._note_metadata(family, found)
-            for metric in family.metric:
-                self._read_metric(family, metric, found)
-                read += 1
-                if read % METRICS_BETWEEN_PAUSES == 0:
-                    yield
+        most = most_entries(self._limit)
+        for step, _ in enumerate(self._read_metrics(body, found), 1):
+            if max(step, count := len(found.keys)) > most:
+                self._families.clear()
+                raise SampleLimitError(f"sample limit exceeded: more than {most} entries", scraped=count, kept=count)
+            if step % METRICS_BETWEEN_PAUSES == 0:
+                yield
         if found.keys != self._keys:
             yield from self._select(found)
         return self._columns(found)
+
+    def _read_metrics(self, body: bytes, found: _Found) -> Iterator[None]:
+        """Yield after each metric, and after a family without any."""
+        for family in _families(body):
+            if not family.metric:
+                yield
+                continue
+            self._note_metadata(family, found)
+            for metric in family.metric:
+                self._read_metric(family, metric, found)
+                yield
 
     def _select(self, found: _Found) -> Iterator[None]:
         """Find the labels of the samples, which are not those of the last exposition."""
@@ -107,7 +120,8 @@ class ProtobufReader:
         kept = 0
         for place, key in enumerate(found.keys):
             if key not in self._known:
-                admitted = self._admit(_labels_of_key(key))
+                own = _labels_of_key(key)
+                admitted = self._admit(with_type_labels(own, self._families) if self._grouping.type_labels else own)
                 self._known[key] = None if admitted is None else self._same.setdefault(admitted, admitted)
             labels.append(self._known[key])
             kept += labels[-1] is not None
@@ -203,34 +217,21 @@ class ProtobufReader:
 
 
 def _families(body: bytes) -> Iterator[Any]:
-    """Yield the messages, each behind its length."""
-    view = memoryview(body)
-    at = 0
-    while at < len(body):
-        size = shift = 0
-        while True:
-            if at >= len(body) or shift > 28:
-                raise ExpositionError("unexpected EOF in the length of a metric family")
-            byte = body[at]
-            at += 1
-            size |= (byte & 0x7F) << shift
-            shift += 7
-            if byte < 0x80:
-                break
-        if at + size > len(body):
-            raise ExpositionError(f"unexpected EOF: a metric family of {size} bytes, {len(body) - at} left")
-        try:
-            family = MESSAGES["MetricFamily"].FromString(view[at : at + size])
-        except DecodeError as exc:
-            raise ExpositionError(f"malformed metric family at byte {at}: {exc}") from exc
-        at += size
-        if not family.metric:
-            continue
-        if not family.name:
-            raise ExpositionError("invalid metric name: ")
-        if not 0 <= family.type < len(_TYPES):
-            raise ExpositionError(f'unknown metric type for metric "{family.name}": {family.type}')
-        yield family
+    """Yield the families, a large one several times with some of its metrics."""
+    for at, message in messages_in(body):
+        head: dict[str, Any] = {}
+        for piece in pieces_of(message):
+            family = MESSAGES["MetricFamily"](**head)
+            try:
+                family.MergeFromString(piece)
+            except DecodeError as exc:
+                raise ExpositionError(f"malformed metric family at byte {at}: {exc}") from exc
+            if family.metric and not family.name:
+                raise ExpositionError("invalid metric name: ")
+            if family.metric and not 0 <= family.type < len(_TYPES):
+                raise ExpositionError(f'unknown metric type for metric "{family.name}": {family.type}')
+            head = {"name": family.name, "help": family.help, "type": family.type}
+            yield family
 
 
 def _add(found: _Found, key: Key, value: float) -> None:

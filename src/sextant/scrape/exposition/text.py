@@ -1,5 +1,6 @@
 """The reader of the text format and of OpenMetrics."""
 
+import re
 from collections.abc import Generator
 from typing import Final
 
@@ -14,6 +15,7 @@ from sextant.scrape.exposition.columns import (
     Integers,
     Reading,
     SampleLimitError,
+    most_entries,
 )
 from sextant.scrape.exposition.dialects import Dialect
 from sextant.scrape.exposition.exemplars import exemplars_apart, parse_exemplars
@@ -22,19 +24,18 @@ from sextant.scrape.exposition.layout import Layout, Samples
 from sextant.scrape.exposition.lines import Follower, Lines, Piece, join, pieces, value_places
 from sextant.scrape.exposition.numbers import Numbers, read_numbers
 from sextant.scrape.exposition.series_text import parse_series, shown, unescape
+from sextant.scrape.exposition.type_labels import with_type_labels
 from sextant.scrape.labels import NAME, Labels
 
 LINES_BETWEEN_PAUSES: Final = 500
 """New lines that are read before others get their turn."""
+_REMARK: Final = re.compile(rb"\n(?=[ \t\r]*[#\n])")
 _UNKNOWN: Final = object()
-_SHORT_LINE: Final = 16
-"""An exposition with fewer bytes for each allowed sample is read without counting its lines first."""
 
 
 def _samples_in(content: bytes) -> int:
     """Count the lines that have samples."""
-    remarks = content.count(b"\n#") + content.startswith(b"#") + content.count(b"\n\n")
-    return content.count(b"\n") - remarks
+    return content.count(b"\n") - sum(1 for _ in _REMARK.finditer(b"\n" + content))
 
 
 class TextReader:
@@ -67,6 +68,7 @@ class TextReader:
         self._admit: Admission = admit or AdmitAll()
         self._limit = sample_limit
         chosen = grouping or Grouping()
+        self._has_type_labels = chosen.type_labels
         self._is_countable = keeps_all and sample_limit > 0 and not chosen.is_needed
         """Whether the lines of an exposition tell how many samples are kept."""
         self._grouper = Grouper(chosen, self._admit_once) if chosen.is_needed else None
@@ -76,10 +78,6 @@ class TextReader:
     def reading(self, body: bytes) -> Reading:
         """Read ``body``."""
         content = self._dialect.content(body)
-        if self._is_countable and len(content) > self._limit * _SHORT_LINE:
-            count = _samples_in(content)
-            if count > self._limit:
-                raise self._too_many(count, count)
         samples = Samples()
         follower = Follower(self._lines)
         exemplars: dict[bytes, Exemplar] = {}
@@ -87,6 +85,8 @@ class TextReader:
             for piece in pieces(content):
                 places = self._lines.values_in(piece, follower.line)
                 if places is None:
+                    if not follower.read:
+                        self._check_size(content)
                     lines = yield from self._read_lines(piece, samples)
                     places = value_places(piece, lines.lengths, lines.are_samples)
                     follower.take(lines)
@@ -116,6 +116,14 @@ class TextReader:
         self._exemplars = {}
         if self._grouper is not None:
             self._grouper.clear()
+
+    def _check_size(self, content: bytes) -> None:
+        """Refuse by the number of lines, before any is read."""
+        lines, most = content.count(b"\n"), most_entries(self._limit)
+        if lines > most:
+            raise SampleLimitError(f"sample limit exceeded: more than {most} lines", scraped=lines, kept=lines)
+        if self._is_countable and lines > self._limit and (count := _samples_in(content)) > self._limit:
+            raise self._too_many(count, count)
 
     def _check_limit(self, kept: int, content: bytes) -> None:
         """Refuse too many samples. What was not looked at counts as kept."""
@@ -166,7 +174,7 @@ class TextReader:
 
     def _admit_once(self, labels: Labels) -> Labels | None:
         """Admit a series, with one object for labels that are equal."""
-        admitted = self._admit(labels)
+        admitted = self._admit(with_type_labels(labels, self._families) if self._has_type_labels else labels)
         return None if admitted is None else self._same.setdefault(admitted, admitted)
 
     def _read_metadata(self, line: bytes, samples: Samples) -> None:

@@ -20,6 +20,7 @@ MAX_DEPTH: Final = 100
 MOST_NODES: Final = 5_000_000
 """What aliases may expand to."""
 
+_UNKNOWN_FIELD: Final = "not found in type"
 _PREFIX: Final = "tag:yaml.org,2002:"
 _GO_TYPES: Final = {str: "string", bool: "bool", int: "int", float: "float64", Unsigned: "uint", Unsigned64: "uint64"}
 _TAGS: Final = {str: "!!str", bool: "!!bool", int: "!!int", float: "!!float"}
@@ -71,7 +72,7 @@ class Unmarshaler:
             elif name in self.kinds and (found := _found_kinds(section)) is not None:
                 found.add(name, self._list(value, self.kinds[name], f"empty or null section in {name}"))
             else:
-                self.problems.append(f"line {_line(key)}: field {name} not found in type {section.go_type}")
+                self.problems.append(f"line {_line(key)}: field {name} {_UNKNOWN_FIELD} {section.go_type}")
 
     def _set(self, owner: Settings, item: Declared, node: Node) -> None:
         value = self.value(node, item.type, item.empty)
@@ -198,8 +199,8 @@ class FoundKinds(Settings):
             self.by_key[key] = sections
 
 
-def load(text: str | bytes, kind: type[S], kinds: Kinds | None = None) -> S:
-    """Read a document as a section; an empty one has the defaults.
+def load(text: str | bytes, kind: type[S], kinds: Kinds | None = None, *, is_strict: bool = True) -> S:
+    """Read a document as a section; an empty one has the defaults. Unknown fields are refused if ``is_strict``.
 
     Raises:
         SettingsError: it is no YAML, or not what Prometheus takes.
@@ -215,8 +216,8 @@ def load(text: str | bytes, kind: type[S], kinds: Kinds | None = None) -> S:
         raise SettingsError(f"yaml: {' '.join(str(exc).split())}") from exc
     reader = Unmarshaler(kinds or {})
     found: S = reader.section(yaml.MappingNode(f"{_PREFIX}map", []) if node is None or _is_null(node) else node, kind)
-    if reader.problems:
-        raise SettingsError("\n  ".join(["yaml: unmarshal errors:", *reader.problems]))
+    if problems := [one for one in reader.problems if is_strict or _UNKNOWN_FIELD not in one]:
+        raise SettingsError("\n  ".join(["yaml: unmarshal errors:", *problems]))
     return found
 
 

@@ -81,3 +81,8 @@ def test_the_command_prints_failures_and_a_summary(tmp_path):
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=50)
     assert done.stdout.splitlines() == [f"{bad}:1: 1 + 1: expected scalar 3.0 but got 2.0", "1 passed, 1 failed"]
     assert done.returncode == 1
+
+
+def test_a_huge_value_before_a_reset_leaves_later_windows_exact():
+    script = "load 1m\n  c 1e20 1 2 3 1\n\neval range from 1m to 4m step 1m increase(c[2m])\n  {} 0 2 2 2\n"
+    assert run_script(script).failures == []

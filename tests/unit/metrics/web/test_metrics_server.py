@@ -1,12 +1,7 @@
 """A whole metrics server on a socket of its own: its files, its API, its pages."""
 
 import asyncio
-from collections.abc import AsyncIterator
-from pathlib import Path
-from typing import Any
-from urllib.parse import urlencode
 
-import orjson
 import pytest
 
 from sextant.distribution import BUILTIN_FACTORIES
@@ -15,62 +10,7 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.registry import Registry
 from sextant.metrics.flags import FlagError, parse, usage
-from sextant.metrics.model.storage import Sample
 from sextant.metrics.server import MetricsServer
-from sextant.scrape.labels import labels_of
-from sextant.wire.http.client import HttpClient
-
-CONFIG = """\
-global: {external_labels: {site: here}}
-rule_files: [rules.yml]
-scrape_configs:
-  - job_name: none
-    static_configs: []
-"""
-RULES = """\
-groups:
-  - name: g
-    rules:
-      - {record: "job:up:sum", expr: sum by (job) (up)}
-      - {alert: Down, expr: up == 0, labels: {team: a}}
-"""
-
-
-class Client:
-    def __init__(self, server: MetricsServer) -> None:
-        self.server = server
-        host, port = server.addresses[0]
-        self.http = HttpClient(f"http://{host}:{port}")
-
-    async def get(self, path: str, method: str = "GET", **parameters: Any) -> tuple[int, Any]:
-        query = f"?{urlencode(parameters, doseq=True)}" if parameters else ""
-        reply = await self.http.request(method, f"{path}{query}")
-        is_json = reply.headers.get("content-type").startswith("application/json")
-        return reply.status, orjson.loads(reply.body) if is_json else reply.body.decode()
-
-    async def data(self, path: str, **parameters: Any) -> Any:
-        status, answer = await self.get(f"/api/v1/{path}", **parameters)
-        assert status == 200, answer
-        return answer["data"]
-
-
-@pytest.fixture
-async def client(tmp_path: Path) -> AsyncIterator[Client]:
-    (tmp_path / "prometheus.yml").write_text(CONFIG)
-    (tmp_path / "rules.yml").write_text(RULES)
-    words = ["--web.listen-address=127.0.0.1:0", "--web.enable-admin-api", "--web.enable-lifecycle"]
-    flags = parse([f"--config.file={tmp_path}/prometheus.yml", f"--storage.tsdb.path={tmp_path}/data", *words])
-    server = MetricsServer(flags, Registry(BUILTIN_FACTORIES))
-    async with StandaloneHost("metrics", SystemClock()) as host:
-        await server.start(host)
-        client = Client(server)
-        now = round(SystemClock().now() * 1000)
-        for job, value in (("a", 1.0), ("b", 0.0)):
-            labels = labels_of({"__name__": "up", "job": job})
-            assert not server.storage.append([Sample(labels, now - 20_000, 0.5), Sample(labels, now - 10_000, value)])
-        yield client
-        await client.http.close()
-        await server.stop()
 
 
 async def test_queries_answer_in_the_forms_of_the_api(client):

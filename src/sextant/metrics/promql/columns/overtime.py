@@ -6,8 +6,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.promql.columns.rates import delta, idelta, increase, irate, rate
-from sextant.metrics.promql.columns.windows import ColumnFunction, ColumnWindows
 from sextant.metrics.promql.columns.reductions import compensated_columns
+from sextant.metrics.promql.columns.windows import ColumnFunction, ColumnWindows
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints
 from sextant.metrics.promql.values.samples import rows_of
 from sextant.metrics.promql.windows.overtime import float_mean

@@ -5,6 +5,9 @@ import numpy as np
 from sextant.metrics.promql.columns.windows import ColumnWindows
 from sextant.metrics.promql.values.frames import Bools, Floats
 
+_FEW_RESETS = 16
+"""So many in a window are added one by one: in a running sum, a large value of long ago would swallow them."""
+
 
 def rate(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
     values, present = _extrapolated(windows, is_counter=True)
@@ -19,21 +22,31 @@ def delta(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]
     return _extrapolated(windows, is_counter=False)
 
 
-def without_resets(values: Floats) -> Floats:
-    """Return counters that go on counting where they began anew."""
+def _lost_in_resets(windows: ColumnWindows) -> Floats | float:
+    """Return what counters had reached before the resets in each window: exactly 0 in a window without one."""
+    values = windows.block.values
     drops = values[:, 1:] < values[:, :-1]
-    if not drops.any():
-        return values
-    rows = np.flatnonzero(drops.any(axis=1))
-    result = values.copy()
-    result[rows, 1:] += np.cumsum(np.where(drops[rows], values[rows, :-1], 0.0), axis=1)
-    return result
+    columns = np.flatnonzero(drops.any(axis=0))
+    if not len(columns):
+        return 0.0
+    amounts = np.where(drops[:, columns], values[:, columns], 0.0)
+    first, last = np.searchsorted(columns, windows.first), np.searchsorted(columns, windows.last)
+    if (most := int((last - first).max())) > _FEW_RESETS:
+        sums = np.zeros((len(values), len(columns) + 1), np.longdouble)
+        np.cumsum(amounts, axis=1, dtype=np.longdouble, out=sums[:, 1:])
+        return np.asarray(windows.at(sums, last) - windows.at(sums, first), np.float64)
+    lost = np.zeros(windows.shape)
+    for place in range(most):
+        lost += windows.at(amounts, first + place) * (first + place < last)
+    return lost
 
 
 def _extrapolated(windows: ColumnWindows, *, is_counter: bool) -> tuple[Floats, Bools]:
     """Return the change in each window, taken to its borders if samples are near them."""
-    counted = without_resets(windows.block.values) if is_counter else windows.block.values
-    change = windows.at(counted, windows.last) - windows.at(counted, windows.first)
+    begin = windows.at(windows.block.values, windows.first)
+    change = windows.at(windows.block.values, windows.last) - begin
+    if is_counter:
+        change += _lost_in_resets(windows)
     first = windows.at(windows.block.times, windows.first)
     last = windows.at(windows.block.times, windows.last)
     with np.errstate(all="ignore"):
@@ -44,7 +57,6 @@ def _extrapolated(windows: ColumnWindows, *, is_counter: bool) -> tuple[Floats, 
         to_start = np.where(to_start >= average * 1.1, average / 2, to_start)
         to_end = np.where(to_end >= average * 1.1, average / 2, to_end)
         if is_counter:
-            begin = windows.at(windows.block.values, windows.first)
             to_zero = sampled * (begin / change)
             is_nearer = (change > 0) & (begin >= 0) & (to_zero < to_start)
             to_start = np.where(is_nearer, to_zero, to_start)

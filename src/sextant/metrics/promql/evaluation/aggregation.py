@@ -6,8 +6,8 @@ from typing import Final
 
 import numpy as np
 
-from sextant.metrics.promql.evaluation.matching import metric_name
 from sextant.metrics.promql.columns.reductions import Groups, extremes, means, quantiles, sums, variances
+from sextant.metrics.promql.evaluation.matching import metric_name
 from sextant.metrics.promql.histograms.arithmetic import HistogramSum, IncompatibleHistogramsError, mean
 from sextant.metrics.promql.histograms.buckets import describe
 from sextant.metrics.promql.syntax.ast import Aggregation, StringLiteral

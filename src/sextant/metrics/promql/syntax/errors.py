@@ -22,6 +22,10 @@ class TooManySamplesError(QueryError):
     """The query needs more samples at once than it may."""
 
 
+class CostLimitError(QueryError):
+    """The query reads more series or samples than it may."""
+
+
 class QueryTimeoutError(QueryError):
     """The query took longer than it may."""
 

@@ -40,6 +40,8 @@ class Result:
     """How many samples were read."""
     peak_samples: int = 0
     """How many were held at once."""
+    series: int = 0
+    """How many series were read."""
 
     def notes(self, most: int = 10) -> tuple[list[str], list[str]]:
         """Return warnings and infos as the HTTP API lists them: the first ones, and how many more there are."""

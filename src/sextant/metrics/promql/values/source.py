@@ -6,7 +6,12 @@ from typing import Final
 
 from sextant.metrics.model.samples import SeriesGroup
 from sextant.metrics.model.storage import Queryable
-from sextant.metrics.promql.syntax.errors import QueryCanceledError, QueryTimeoutError, TooManySamplesError
+from sextant.metrics.promql.syntax.errors import (
+    CostLimitError,
+    QueryCanceledError,
+    QueryTimeoutError,
+    TooManySamplesError,
+)
 from sextant.metrics.promql.values.frames import Frame
 from sextant.metrics.promql.values.samples import Samples, read
 from sextant.scrape.labels import Matcher
@@ -43,6 +48,9 @@ class Limits:
     max_samples: int = 50_000_000
     is_timed_out: Callable[[], bool] = lambda: False
     is_canceled: Callable[[], bool] = lambda: False
+    max_series: int = 0
+    max_read: int = 0
+    """Series and samples read from the storage in all; 0 is any number."""
 
 
 @dataclass(slots=True)
@@ -52,6 +60,7 @@ class Guard:
     limits: Limits
     read: int = 0
     peak: int = 0
+    series: int = 0
 
     def check(self) -> None:
         """Return if the query may go on.
@@ -75,6 +84,14 @@ class Guard:
         """
         if samples > self.limits.max_samples:
             raise TooManySamplesError("query processing would load too many samples into memory in query execution")
+
+    def charge(self, series: int, samples: int) -> None:
+        self.series += series
+        self.read += samples
+        if 0 < self.limits.max_series < self.series:
+            raise CostLimitError("query would load too many series into memory in query execution")
+        if 0 < self.limits.max_read < self.read:
+            raise CostLimitError("query would read too many samples in query execution")
 
     def hold(self, frame: Frame) -> None:
         self.peak = max(self.peak, frame.values.size)
@@ -108,5 +125,5 @@ class Reader:
 
     def _sorted(self, groups: list[SeriesGroup], *, keeps_stale: bool) -> Samples:
         samples = read(groups, keeps_stale=keeps_stale, uses_start_times=self.options.uses_start_times)
-        self.guard.read += samples.count
+        self.guard.charge(sum(len(group.labels) for group in groups), samples.count)
         return samples

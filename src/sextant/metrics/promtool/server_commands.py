@@ -1,0 +1,141 @@
+"""The commands that talk to a server: ``query``, ``push``, ``check healthy`` and ``check ready``."""
+
+import sys
+from collections.abc import Iterable
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import orjson
+
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError
+from sextant.metrics.promql.syntax.text import parse_duration
+from sextant.metrics.promtool.asking import Server, braced, check_alive, result_text
+from sextant.metrics.promtool.buckets import bucket_report
+from sextant.metrics.promtool.line import Command, Defaults, Line
+from sextant.metrics.promtool.pushing import FORMS, push
+from sextant.metrics.web.form import parse_time
+from sextant.scrape.settings.declared import place_files
+from sextant.scrape.settings.decode import load
+from sextant.scrape.settings.http_client import HttpClient
+
+AT_URL: Final[Defaults] = {"url": "http://localhost:9090", "http.config.file": ""}
+_PUSH: Final[Defaults] = {
+    "http.config.file": "",
+    "label": "",
+    "header": "",
+    "timeout": "30s",
+    "protobuf_message": "prometheus.WriteRequest",
+    "remote-write.path": "/api/v1/write",
+}
+
+
+def server_commands() -> tuple[Command, ...]:
+    def flags(names: str) -> Defaults:
+        return {"format": "promql", "http.config.file": "", **dict.fromkeys(names.split(), "")}
+
+    query = partial(Command, short={"o": "format"})
+    return (
+        Command("check healthy", "Check if the Prometheus server is healthy.", _alive, flags=AT_URL),
+        Command("check ready", "Check if the Prometheus server is ready.", _alive, flags=AT_URL),
+        query("query instant", "Run instant query.", _instant, ("server", "expr"), flags("time header")),
+        query("query range", "Run range query.", _range, ("server", "expr"), flags("start end step header")),
+        query("query series", "Run series query.", _series, ("server",), flags("start end match")),
+        query("query labels", "Run labels query.", _labels, ("server", "name"), flags("start end match")),
+        query("query analyze", "Analyze the use of buckets.", _analyze, (), flags("server type duration time match")),
+        Command(
+            "push metrics", "Push metrics by remote write.", _push, ("remote-write-url", "metric-files?..."), _PUSH
+        ),
+    )
+
+
+def server_at(url: str, line: Line) -> Server:
+    settings = HttpClient()
+    if name := line.text("http.config.file"):
+        settings = place_files(load(Path(name).read_bytes(), HttpClient), str(Path(name).parent))
+    return Server(url, line.pairs("header"), settings, parse_duration(line.text("timeout") or "2m") / 1000)
+
+
+def seconds_of(line: Line, flag: str, default: float = 0.0) -> float:
+    text = line.text(flag)
+    if not text:
+        return default
+    found = parse_time(text)
+    if found is None:
+        raise ValueError(f'error parsing {flag} time: cannot parse "{text}" to a valid timestamp')
+    return found / 1000
+
+
+def _alive(line: Line) -> int:
+    return check_alive(server_at(line.text("url"), line), line.command.words.split()[1], sys.stderr)
+
+
+def _ask(line: Line, path: str, parameters: dict[str, Any]) -> Any:
+    return server_at(line.argument(0, line.text("server")), line).ask(path, parameters)
+
+
+def _print(line: Line, document: object, texts: Iterable[str]) -> int:
+    if line.choice("format", ("promql", "json")) == "json":
+        texts = [orjson.dumps(document).decode()]
+    sys.stdout.writelines(f"{text}\n" for text in texts)
+    return 0
+
+
+def _instant(line: Line) -> int:
+    data = _ask(line, "query", {"query": line.argument(1), "time": seconds_of(line, "time", SystemClock().now())})
+    return _print(line, data["result"], [result_text(data)])
+
+
+def _range(line: Line) -> int:
+    end = seconds_of(line, "end", SystemClock().now())
+    start = seconds_of(line, "start", end - 300)
+    if start > end:
+        raise ValueError("start time is not before end time")
+    # as many steps as the original takes without a step
+    step = parse_duration(line.text("step")) / 1000 if line.text("step") else max(int((end - start) // 250), 1)
+    data = _ask(line, "query_range", {"query": line.argument(1), "start": start, "end": end, "step": step})
+    return _print(line, data["result"], [result_text(data)])
+
+
+def _span(line: Line) -> dict[str, Any]:
+    found = {flag: seconds_of(line, flag) for flag in ("start", "end") if line.text(flag)}
+    return {**found, "match[]": line.texts("match")}
+
+
+def _series(line: Line) -> int:
+    line.require("match")
+    found = _ask(line, "series", _span(line))
+    return _print(line, found, map(braced, found))
+
+
+def _labels(line: Line) -> int:
+    found = _ask(line, f"label/{line.argument(1)}/values", _span(line))
+    return _print(line, found, found)
+
+
+def _analyze(line: Line) -> int:
+    line.require("server", "type", "match")
+    line.choice("type", ("histogram",))
+    time, length = seconds_of(line, "time", SystemClock().now()), line.text("duration") or "1h"
+    answers = (_ask(line, "query", {"query": f"{match}[{length}]", "time": time}) for match in line.texts("match"))
+    sys.stdout.writelines(f"{text}\n" for text in bucket_report([one for data in answers for one in data["result"]]))
+    return 0
+
+
+def _push(line: Line) -> int:
+    path, message = "/" + line.text("remote-write.path").lstrip("/"), line.choice("protobuf_message", FORMS)
+    server = server_at(line.argument(0).rstrip("/").removesuffix(path) + path, line)
+    labels, code = dict(line.pairs("label")) or {"job": "promtool"}, 0
+    for name in line.arguments[1:] or [""]:
+        what = f"metrics file {name}" if name else ""
+        sys.stdout.write(f"Parsing {what or 'standard input'}\n")
+        try:
+            text = Path(name).read_bytes() if name else sys.stdin.buffer.read()
+            push(server, text, labels, message, round(SystemClock().now() * 1000))
+        except (SextantError, OSError) as error:
+            sys.stderr.write(f"  FAILED: {error}\n")
+            code = 1
+        else:
+            sys.stdout.write(f"  SUCCESS: {what or 'metrics'} pushed to remote write.\n")
+    return code

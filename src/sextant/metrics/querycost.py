@@ -1,0 +1,44 @@
+"""What a query may cost, and what it is likely to."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from sextant.foundation.clock import Clock
+from sextant.metrics.memory import MemoryStorage
+from sextant.metrics.model.samples import SeriesGroup
+from sextant.metrics.model.storage import Queryable
+from sextant.metrics.promql import Limits
+from sextant.scrape.labels import Matcher
+
+
+@dataclass(frozen=True, slots=True)
+class Budget:
+    """The ceilings of one query, of the API or of a rule. ``series`` and ``samples_read`` of 0 are unlimited."""
+
+    seconds: float = 120.0
+    samples: int = 50_000_000
+    series: int = 0
+    samples_read: int = 0
+
+    def limits(self, clock: Clock) -> Limits:
+        """Return the limits of a query that begins now."""
+        deadline = clock.monotonic() + self.seconds
+        return Limits(
+            self.samples, lambda: clock.monotonic() > deadline, max_series=self.series, max_read=self.samples_read
+        )
+
+
+class Estimate(MemoryStorage):
+    """An empty storage that counts, from the index of ``source``, what a query would have read there."""
+
+    def __init__(self, source: Queryable, scrape_seconds: float) -> None:
+        super().__init__()
+        self._source = source
+        self._interval = scrape_seconds * 1000
+        self.cost = {"seriesTouched": 0, "samplesRead": 0}
+
+    def select(self, matchers: Sequence[Matcher], start: int, end: int) -> list[SeriesGroup]:
+        count = len(self._source.series([matchers], start, end))
+        self.cost["seriesTouched"] += count
+        self.cost["samplesRead"] += count * max(1, round((end - start) / self._interval))
+        return []
