@@ -13,8 +13,8 @@ from sextant.scrape.targets import Target
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
 from sextant.wire.http.pool import Origin
 
-LARGEST_BODY: Final = 256 * 1024 * 1024
-"""What a target may send unpacked if ``body_size_limit`` does not say less."""
+LARGEST_BODY: Final = 128 * 1024 * 1024
+"""What a target may send unpacked if ``body_size_limit`` is not set."""
 _REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
 
 

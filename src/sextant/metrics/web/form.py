@@ -1,5 +1,6 @@
 """The parameters of a request, from its query and from its body."""
 
+import asyncio
 import math
 import re
 from collections.abc import Sequence
@@ -17,11 +18,15 @@ FIRST: Final = -9223309901257974
 """The earliest and the latest time that a request may name, in milliseconds; the default of most ranges."""
 LAST: Final = 9223309901257974
 LARGEST_FORM: Final = 10 << 20
+_SHORT_FORM: Final = 16 << 10
+"""Longer ones are decoded beside the event loop."""
+_LARGEST_FIELD: Final = 3 << 20
+"""The longest query with every byte escaped."""
 _MOST_FIELDS: Final = 100_000
 _FIRST_TEXT: Final = "-292273086-05-16T16:47:06Z"
 _LAST_TEXT: Final = "+292277025-08-18T07:12:54.999999999Z"
 _TIME: Final = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:[.,](\d+))?(Z|[+-]\d\d:\d\d)")
-_NUMBER: Final = re.compile(r"[+-]?(\d[\d_]*\.?\d*|\.\d+)([eE][+-]?\d+)?|[+-]?(inf|infinity)|nan", re.IGNORECASE)
+_NUMBER: Final = re.compile(r"[+-]?(\d[\d_]*+\.?\d*|\.\d+)([eE][+-]?\d+)?|[+-]?(inf|infinity)|nan", re.IGNORECASE)
 
 
 class Form:
@@ -47,9 +52,8 @@ class Form:
         if request.method in ("POST", "PUT") and kind == "application/x-www-form-urlencoded":
             texts.insert(0, (await request.body(LARGEST_FORM)).decode("utf-8", "replace"))
         try:
-            pairs = [
-                pair for text in texts for pair in parse_qsl(text, keep_blank_values=True, max_num_fields=_MOST_FIELDS)
-            ]
+            text = "&".join(texts)
+            pairs = _pairs(text) if len(text) < _SHORT_FORM else await asyncio.to_thread(_pairs, text)
         except ValueError as error:
             raise ApiError(Kind.BAD_DATA, f"error parsing form values: {error}") from error
         return cls(pairs, clientIP=request.peer.address.rpartition(":")[0], method=request.method, path=request.path)
@@ -130,10 +134,17 @@ class Form:
         return found
 
 
+def _pairs(text: str) -> list[tuple[str, str]]:
+    longest = max(text.split("&", _MOST_FIELDS), key=len)
+    if len(longest) > _LARGEST_FIELD:
+        raise ValueError(f"{_quoted(longest[:50].partition('=')[0])} has {len(longest)} bytes: limit {_LARGEST_FIELD}")
+    return parse_qsl(text, keep_blank_values=True, max_num_fields=_MOST_FIELDS)
+
+
 def parse_time(text: str) -> int | None:
     """Return milliseconds since 1970 of seconds or of a date as RFC 3339 has it."""
     seconds = _number(text)
-    if seconds is not None and math.isfinite(seconds):
+    if seconds is not None and abs(seconds) * 1000 < 1 << 62:
         return round(seconds * 1000)
     if text in (_FIRST_TEXT, _LAST_TEXT):
         return FIRST if text == _FIRST_TEXT else LAST
@@ -148,7 +159,7 @@ def parse_time(text: str) -> int | None:
 
 
 def _number(text: str) -> float | None:
-    return float(text) if _NUMBER.fullmatch(text) and not text.endswith("_") else None
+    return float(text) if _NUMBER.fullmatch(text) and not re.search(r"_(?!\d)", text) else None
 
 
 def _quoted(text: str) -> str:

@@ -41,6 +41,8 @@ async def test_queries_answer_in_the_forms_of_the_api(client):
             'invalid parameter "query": invalid',
         ),
         ("query", {"query": "up + on(x) up"}, 422, "found duplicate series for the match group"),
+        ("query", {"query": "up", "time": "1e300"}, 400, 'invalid parameter "time"'),
+        ("query", {"query": "up", "time": "1__0"}, 400, 'invalid parameter "time"'),
         ("series", {}, 400, "no match[] parameter provided"),
         ("labels", {"match[]": "{}"}, 400, "match[] must contain at least one non-empty matcher"),
         ("rules", {"group_next_token": "x"}, 400, 'invalid parameter "group_next_token": group_limit needs to be'),
