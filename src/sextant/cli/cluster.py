@@ -37,6 +37,8 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     """The systems that the user leaves out; ``node`` is true where this machine can run one as well."""
     displaced: tuple[str, ...] = ()
     """Those that others' programs leave no port, this time."""
+    added: tuple[str, ...] = ()
+    """The optional systems that the user has asked for."""
 
     @property
     def server_url(self) -> str:

@@ -38,7 +38,8 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "api-resources": ("api_resources:api_resources", "List the types that the server knows."),
     },
     "Images": {
-        "image": ("image:image", "Load, pull and list the node's images."),
+        "image": ("image:image", "Build, push, sign and verify images; load, pull and list the node's."),
+        "registry": ("supply.upkeep:registry", "Check a registry's audit log, and free its space."),
     },
     "Single systems": {
         "run": ("run:run", "Run one system in the foreground."),

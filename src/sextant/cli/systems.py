@@ -30,6 +30,8 @@ class System:
     """What must be registered for the system to be there; empty for those that always are."""
     arguments: Callable[[Layout], list[str]] | None = None
     """The words that start it, where they are not ``run NAME --data-dir DIRECTORY``."""
+    is_optional: bool = False
+    """Whether it starts only where ``up`` was given ``--with NAME``."""
 
     def log_file(self, layout: Layout) -> Path:
         return layout.logs / f"{self.name}.log"
@@ -66,6 +68,10 @@ def _metrics(layout: Layout) -> list[str]:
 
 def _mesh(layout: Layout) -> list[str]:
     return ["run", "mesh", f"--directory={layout.root / 'mesh'}", f"--kubeconfig={layout.kubeconfig}"]
+
+
+def _registry(layout: Layout) -> list[str]:
+    return [*_registered("registry")(layout), f"--directory={layout.root / 'registry'}"]
 
 
 SYSTEMS = (
@@ -109,6 +115,14 @@ SYSTEMS = (
         factory=("program", "otelcol"),
         arguments=_telemetry,
     ),
+    System(
+        "registry",
+        "keeps images and their signatures",
+        ("distribution",),
+        ports=(5000,),
+        arguments=_registry,
+        is_optional=True,
+    ),
 )
 _PROVIDED = frozenset({"store", "store-server", "apiserver", "controllers", "scheduler", "runtime"})
 """Systems that are parts of those above."""
@@ -134,4 +148,5 @@ def _registered(name: str) -> Callable[[Layout], list[str]]:
 def chosen(settings: ClusterSettings) -> list[System]:
     """Return the systems of a cluster with these settings."""
     left_out = {*settings.without, *settings.displaced, *([] if settings.node else [NODE])}
+    left_out |= {system.name for system in SYSTEMS if system.is_optional} - set(settings.added)
     return [system for system in systems() if system.name not in left_out]

@@ -11,13 +11,15 @@ from typing import Any
 import click
 
 from sextant.cli import exit_codes
+from sextant.cli.commands.supply.building import build, push, sbom
+from sextant.cli.commands.supply.signing import attest, generate_key_pair, policy_crd, sign, verify
 from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.tables import format_table
 
 
-@click.group()
+@click.group(commands=[attest, build, generate_key_pair, policy_crd, push, sbom, sign, verify])
 def image() -> None:
-    """Load, pull and list the node's images.
+    """Build, push, sign and verify images; load, pull and list the node's.
 
     \b
     Examples:
@@ -25,6 +27,8 @@ def image() -> None:
       docker save hello:1 | sextant image load -
       sextant image pull registry.example/app:1.0
       sextant image ls
+      sextant image build --push -t localhost:5000/app:1.0
+      sextant image verify --key cosign.pub localhost:5000/app:1.0
     """
 
 

@@ -42,6 +42,7 @@ class SystemNames(_ParamType):
 @click.option("--node-ip", callback=checked_address, help="The address the node gives as its own.  [default: the last one, else 10.88.0.1, on the pod bridge]")  # fmt: skip
 @click.option("--node/--no-node", "with_node", default=None, help="Run a node that can start containers.  [default: as the last time, else with one]")  # fmt: skip
 @click.option("--only", type=SystemNames(), metavar="NAME,...", help="Start these systems and what they need.")
+@click.option("--with", "added", type=SystemNames(), metavar="NAME,...", help="Start these optional systems as well.")
 @click.option("--without", type=SystemNames(), metavar="NAME,...", help="Leave these systems out; '' leaves none out.")
 @click.option("--detach", is_flag=True, help="Return when the cluster is ready and leave it running.")
 @click.option("--install", is_flag=True, help="Install missing system programs first (Debian-like systems, as root).")
@@ -86,6 +87,7 @@ def settings_for(
     with_node: bool | None,
     only: tuple[str, ...] | None,
     without: tuple[str, ...] | None,
+    added: tuple[str, ...] | None = None,
 ) -> ClusterSettings:
     """Return the settings of the last ``up`` with what this one was told instead."""
     from sextant.cli.requirements import can_run_node
@@ -96,7 +98,9 @@ def settings_for(
     if only is not None:
         wanted = {*only, *(needed for system in systems() if system.name in only for needed in system.after)}
         without = tuple(system.name for system in systems() if system.name not in wanted)
-    left_out = set(last.without if without is None else without)
+    left_out = set(last.without if without is None else without) - set(added or ())
+    optional = {system.name for system in systems() if system.is_optional}
+    changes["added"] = tuple(sorted(optional & {*last.added, *(added or ()), *(only or ())} - left_out))
     if with_node is not None:
         left_out = left_out - {NODE} if with_node else left_out | {NODE}
     is_node = NODE not in left_out and can_run_node()

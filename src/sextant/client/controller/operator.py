@@ -155,22 +155,7 @@ class Operator:
 
     async def install(self, client: RestClient) -> None:
         """Apply the definitions and wait until the server serves them."""
-        for manifest in self.manifests():
-            await client.apply(CUSTOMRESOURCEDEFINITIONS, manifest, field_manager=self.name, force=True)
-        for manifest in self.manifests():
-            await self._established(client, manifest["metadata"]["name"])
-
-    async def _established(self, client: RestClient, name: str) -> None:
-        deadline = client.clock.monotonic() + ESTABLISH_SECONDS
-        while True:
-            definition = await client.get(CUSTOMRESOURCEDEFINITIONS, name)
-            found = {entry["type"]: entry for entry in (definition.get("status") or {}).get("conditions") or ()}
-            if found.get("Established", {}).get("status") == "True":
-                return
-            if client.clock.monotonic() > deadline:
-                reasons = "; ".join(entry.get("message", "") for entry in found.values() if entry["status"] == "False")
-                raise NotEstablishedError(f"{name} is not established after {ESTABLISH_SECONDS:g} s: {reasons}")
-            await client.clock.sleep(0.05)
+        await install_definitions(client, self.manifests(), self.name)
 
     async def _run_installed(self, client: RestClient) -> None:
         informers = InformerFactory(client)
@@ -206,6 +191,27 @@ class _Managed:
 
     async def run(self) -> None:
         await self.operator.run(self.client)
+
+
+async def install_definitions(client: RestClient, definitions: Sequence[JSONObject], field_manager: str) -> None:
+    """Apply CustomResourceDefinitions and wait until the server serves them."""
+    for manifest in definitions:
+        await client.apply(CUSTOMRESOURCEDEFINITIONS, manifest, field_manager=field_manager, force=True)
+    for manifest in definitions:
+        await _established(client, manifest["metadata"]["name"])
+
+
+async def _established(client: RestClient, name: str) -> None:
+    deadline = client.clock.monotonic() + ESTABLISH_SECONDS
+    while True:
+        definition = await client.get(CUSTOMRESOURCEDEFINITIONS, name)
+        found = {entry["type"]: entry for entry in (definition.get("status") or {}).get("conditions") or ()}
+        if found.get("Established", {}).get("status") == "True":
+            return
+        if client.clock.monotonic() > deadline:
+            reasons = "; ".join(entry.get("message", "") for entry in found.values() if entry["status"] == "False")
+            raise NotEstablishedError(f"{name} is not established after {ESTABLISH_SECONDS:g} s: {reasons}")
+        await client.clock.sleep(0.05)
 
 
 class _Work:

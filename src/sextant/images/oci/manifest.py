@@ -1,6 +1,7 @@
 """Descriptors, indexes, manifests and image configs: parsing with the checks that keep confused documents out."""
 
 import hashlib
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -13,6 +14,7 @@ OCI_INDEX = "application/vnd.oci.image.index.v1+json"
 OCI_MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 OCI_CONFIG = "application/vnd.oci.image.config.v1+json"
 OCI_LAYER = "application/vnd.oci.image.layer.v1.tar"
+OCI_EMPTY = "application/vnd.oci.empty.v1+json"
 DOCKER_LIST = "application/vnd.docker.distribution.manifest.list.v2+json"
 DOCKER_MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 DOCKER_CONFIG = "application/vnd.docker.container.image.v1+json"
@@ -38,6 +40,11 @@ class Descriptor:
     size: int
     platform: dict[str, Any] = field(default_factory=dict)
     annotations: dict[str, str] = field(default_factory=dict)
+    artifact_type: str = ""
+
+    @classmethod
+    def of(cls, media_type: str, data: bytes, annotations: dict[str, str] | None = None) -> "Descriptor":
+        return cls(media_type, digest_of(data), len(data), annotations=annotations or {})
 
     def to_json(self) -> dict[str, Any]:
         document: dict[str, Any] = {"mediaType": self.media_type, "digest": self.digest, "size": self.size}
@@ -45,6 +52,8 @@ class Descriptor:
             document["platform"] = self.platform
         if self.annotations:
             document["annotations"] = self.annotations
+        if self.artifact_type:
+            document["artifactType"] = self.artifact_type
         return document
 
 
@@ -87,13 +96,40 @@ def parse_descriptor(document: Any, place: str) -> Descriptor:
     if not isinstance(size, int) or isinstance(size, bool) or size < 0:
         message = f"{place}.size: {size!r} is not a size"
         raise ImageError(message)
+    platform = document.get("platform") or {}
+    if not isinstance(platform, dict):
+        raise ImageError(f"{place}.platform: must be an object")
+    artifact_type = str(document.get("artifactType") or "")
     return Descriptor(
-        str(document.get("mediaType", "")),
-        digest,
-        size,
-        document.get("platform") or {},
-        document.get("annotations") or {},
+        str(document.get("mediaType", "")), digest, size, platform, _annotations(document, place), artifact_type
     )
+
+
+def _annotations(document: dict[str, Any], place: str) -> dict[str, str]:
+    found = document.get("annotations") or {}
+    if not isinstance(found, dict) or not all(isinstance(value, str) for value in found.values()):
+        raise ImageError(f"{place}.annotations: must map names to strings")
+    return found
+
+
+def describe_referrer(data: bytes, media_type: str) -> tuple[str, Descriptor]:
+    """Return the digest of a manifest's subject ("" without one) and the manifest's entry in a list of referrers."""
+    document = load_object(data, "manifest")
+    subject = parse_descriptor(document["subject"], "manifest.subject").digest if document.get("subject") else ""
+    config = parse_descriptor(document["config"], "manifest.config").media_type if "config" in document else ""
+    kind = str(document.get("artifactType") or config)
+    return subject, Descriptor(media_type, digest_of(data), len(data), {}, _annotations(document, "manifest"), kind)
+
+
+def write_manifest(config: Descriptor, layers: Iterable[Descriptor], **fields: Any) -> bytes:
+    """Encode an OCI manifest; of ``fields`` (``artifactType``, ``subject``, ``annotations``) the empty ones are left out."""
+    parts = {"config": config.to_json(), "layers": [layer.to_json() for layer in layers]}
+    given = {name: value for name, value in fields.items() if value}
+    return orjson.dumps({"schemaVersion": 2, "mediaType": OCI_MANIFEST, **parts, **given})
+
+
+def write_index(manifests: Iterable[Descriptor]) -> bytes:
+    return orjson.dumps({"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": [one.to_json() for one in manifests]})
 
 
 def parse_manifest(data: bytes, content_type: str = "") -> Index | Manifest:

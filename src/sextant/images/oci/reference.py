@@ -49,6 +49,15 @@ def is_digest(text: str) -> bool:
     return _DIGEST.match(text) is not None
 
 
+def is_tag(text: str) -> bool:
+    return _TAG.match(text) is not None
+
+
+def is_path(text: str) -> bool:
+    """Whether ``text`` can name a repository within a registry."""
+    return len(text) <= 255 and _PATH.match(text) is not None
+
+
 def parse_reference(text: str) -> Reference:
     """Read a reference as docker, crictl and kubelet do; a name without tag and digest means ``:latest``."""
     rest, _, digest = text.partition("@")

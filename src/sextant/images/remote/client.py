@@ -2,7 +2,7 @@
 
 Promises: credentials go to the registry and to the token server it names, never along a redirect to another host;
 a blob is verified while it streams and resumed where it broke off.
-Does not: push, or read other programs' credential files.
+Does not: choose among mirrors, or read other programs' credential files.
 Upstream counterpart: containerd's docker resolver.
 """
 
@@ -65,7 +65,7 @@ class Registry:
     async def resolve(self, reference: Reference) -> str:
         """The digest of what a reference names now, "" where the server does not say: asking does not count as a pull."""
         path = f"/{reference.path}/manifests/{reference.target}"
-        stream = await self._request("HEAD", reference, path, [("accept", ACCEPT)])
+        stream = await self.request("HEAD", reference, path, [("accept", ACCEPT)])
         await stream.close()
         digest = stream.headers.get("docker-content-digest")
         return digest if is_digest(digest) else ""
@@ -73,7 +73,7 @@ class Registry:
     async def manifest(self, reference: Reference, target: str) -> tuple[str, bytes, str]:
         """Fetch a manifest by tag or digest; returns its digest, bytes and content type."""
         path = f"/{reference.path}/manifests/{target}"
-        stream = await self._request("GET", reference, path, [("accept", ACCEPT)])
+        stream = await self.request("GET", reference, path, [("accept", ACCEPT)])
         try:
             data = await read_all(stream, MAX_MANIFEST_BYTES)
         finally:
@@ -107,7 +107,7 @@ class Registry:
             return
         path = f"/{reference.path}/blobs/{blob.digest}"
         extra = [("range", f"bytes={writer.offset}-")] if writer.offset else []
-        stream = await self._request("GET", reference, path, extra)
+        stream = await self.request("GET", reference, path, extra)
         try:
             expected = f"bytes {writer.offset}-"
             if writer.offset and not (
@@ -124,17 +124,22 @@ class Registry:
 
     # --- requests -------------------------------------------------------------------------------------------------
 
-    async def _request(
-        self, method: str, reference: Reference, path: str, headers: list[tuple[str, str]]
+    async def request(
+        self, method: str, reference: Reference, path: str, headers: list[tuple[str, str]], payload: bytes = b""
     ) -> RegistryReply:
-        """Ask with authentication, redirects and retries; returns a reply with a 2xx status."""
-        scope = f"repository:{reference.path}:pull"
-        url = self.server.origin + self.server.path + path
-        url += f"?{urlencode({'ns': self._namespace})}" if self._namespace else ""
+        """Ask with authentication, redirects and retries; returns a reply with a 2xx status.
+
+        ``path`` lies below ``/v2``, or is a whole URL that the server has named.
+        """
+        is_read = method in ("GET", "HEAD")
+        scope = f"repository:{reference.path}:{'pull' if is_read else 'pull,push'}"
+        url = self.server.origin + self.server.path + path if path.startswith("/") else path
+        if self._namespace:
+            url += ("&" if "?" in url else "?") + urlencode({"ns": self._namespace})
         attempt = challenges = 0
         while True:
             shown = self._authorizer.header(scope)
-            stream = await self._follow(method, url, headers, shown)
+            stream = await self._follow(method, url, headers, shown, payload)
             if stream.status < 300:
                 return stream
             try:
@@ -144,7 +149,7 @@ class Registry:
             if stream.status == 401 and challenges < _CHALLENGES:
                 challenges += 1
                 await self._authorizer.answer(stream.headers.get_all("www-authenticate"), scope, shown)
-            elif stream.status == 416:
+            elif stream.status == 416 and any(name == "range" for name, _ in headers):
                 headers = [pair for pair in headers if pair[0] != "range"]
             elif stream.status == 405 and method == "HEAD":
                 method = "GET"
@@ -152,7 +157,7 @@ class Registry:
                 attempt += 1
                 await self._clock.sleep(self._pause(stream.headers, attempt))
             else:
-                raise _refusal(reference, stream.status, body)
+                raise (_refusal if is_read else _push_refusal)(reference, stream.status, body)
 
     def _pause(self, headers: Headers, attempt: int) -> float:
         """How long an overloaded server wants to be left alone: it may say seconds or a date."""
@@ -165,15 +170,17 @@ class Registry:
             return float(0.2 * 2**attempt)
         return min(max(seconds, 0.0), _LONGEST_PAUSE_SECONDS)
 
-    async def _follow(self, method: str, url: str, headers: list[tuple[str, str]], authorization: str) -> RegistryReply:
-        first = urlsplit(url)
+    async def _follow(
+        self, method: str, url: str, headers: list[tuple[str, str]], authorization: str, payload: bytes
+    ) -> RegistryReply:
+        first = urlsplit(self.server.origin)
         for _ in range(_REDIRECTS):
             parts = urlsplit(url)
             sent = [*headers, ("user-agent", "sextant")]
             if parts.netloc == first.netloc:
                 sent += self.server.header
                 sent += [("authorization", authorization)] if authorization else []
-            stream = await self._http.send(method, url, sent)
+            stream = await self._http.send(method, url, sent, payload)
             if stream.status not in _REDIRECTED:
                 return stream
             location = urljoin(url, stream.headers.get("location"))
@@ -182,6 +189,12 @@ class Registry:
                 raise UnavailableError(f"registry {first.netloc} redirects from https to {location!r}")
             url = location
         raise UnavailableError(f"registry {first.netloc} redirects more than {_REDIRECTS} times")
+
+
+def _push_refusal(reference: Reference, status: int, body: bytes) -> CodedError:
+    kind = PermissionDeniedError if status in (401, 403) else UnavailableError
+    text = body[:300].decode(errors="replace").strip()
+    return kind(f'failed to push "{reference}": the registry answered {status}: {text}')
 
 
 def _refusal(reference: Reference, status: int, body: bytes) -> CodedError:

@@ -15,8 +15,8 @@ from urllib.parse import urlsplit
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.reference import DEFAULT_HOST
 
-PULL, RESOLVE = "pull", "resolve"
-_CAPABILITIES = frozenset({PULL, RESOLVE, "push", "referrers"})
+PULL, RESOLVE, PUSH = "pull", "resolve", "push"
+_CAPABILITIES = frozenset({PULL, RESOLVE, PUSH, "referrers"})
 _HUB = "registry-1.docker.io"
 _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0}
 

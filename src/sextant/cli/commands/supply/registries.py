@@ -1,0 +1,57 @@
+"""What the commands that talk to a registry share."""
+
+import functools
+import tempfile
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from sextant.cli import exit_codes
+
+if TYPE_CHECKING:
+    from sextant.images.content import ContentStore
+
+FILE = click.Path(path_type=Path, exists=True, dir_okay=False)
+NEW_FILE = click.Path(path_type=Path, dir_okay=False, writable=True)
+
+
+def with_access(command: Callable[..., Awaitable[None]]) -> Callable[..., int]:
+    """Run an async command, giving it ``access``: the user's ``docker login``, and the options declared here."""
+
+    @click.option(
+        "--insecure-registry",
+        multiple=True,
+        metavar="HOST",
+        envvar="SEXTANT_INSECURE_REGISTRY",
+        help="Speak plain HTTP to this registry, as to loopback.",
+    )
+    @click.option(
+        "--hosts-dir",
+        type=click.Path(path_type=Path, exists=True, file_okay=False),
+        help="Mirrors and certificates, in containerd's form.",
+    )
+    @functools.wraps(command)
+    def run(insecure_registry: tuple[str, ...], hosts_dir: Path | None, **options: Any) -> int:
+        import asyncio
+
+        from sextant.images.remote.access import HOSTS_DIRECTORIES, Access, user_credentials
+
+        async def main() -> None:
+            directories = [hosts_dir] if hosts_dir else HOSTS_DIRECTORIES
+            await command(access=Access(user_credentials(), insecure_registry, directories), **options)
+
+        asyncio.run(main())
+        return exit_codes.OK
+
+    return run
+
+
+@contextmanager
+def scratch_content() -> Iterator["ContentStore"]:
+    from sextant.images.content import ContentStore
+
+    with tempfile.TemporaryDirectory(prefix="sextant-image-") as directory:
+        yield ContentStore(Path(directory))

@@ -1,0 +1,188 @@
+"""``sextant image generate-key-pair``, ``sign``, ``attest``, ``verify`` and ``policy-crd``, in cosign's words."""
+
+import os
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from sextant.cli.commands.supply.registries import FILE, with_access
+
+if TYPE_CHECKING:
+    from sextant.images.policy.model import Policy
+    from sextant.images.remote.access import Access
+    from sextant.images.signing.attach import Form
+    from sextant.images.signing.keys import PrivateKey
+
+_key_option = click.option("--key", type=FILE, required=True, help="The private key; its password is $COSIGN_PASSWORD.")
+_form_option = click.option(
+    "--form",
+    type=click.Choice(["referrers", "tag"]),
+    default="referrers",
+    show_default=True,
+    help="Store it as cosign 3 does, or as cosign 2.",
+)
+
+
+@click.command("generate-key-pair")
+@click.option(
+    "--output-key-prefix", "prefix", default="cosign", show_default=True, help="The files' name before .key and .pub."
+)
+def generate_key_pair(prefix: str) -> None:
+    """Write a new key pair in cosign's format, the private key encrypted with $COSIGN_PASSWORD."""
+    from sextant.foundation.files import write_atomic
+    from sextant.images.signing.keys import PrivateKey
+
+    private, public, key = Path(f"{prefix}.key"), Path(f"{prefix}.pub"), PrivateKey.generate()
+    if private.exists() or public.exists():
+        raise click.ClickException(f"{private} or {public} exists already: choose another --output-key-prefix")
+    write_atomic(private, key.encrypted_pem(_password(is_new=True)))
+    write_atomic(public, key.public.pem(), 0o644)
+    click.echo(f"Private key written to {private}\nPublic key written to {public}", err=True)
+
+
+@click.command()
+@click.argument("name")
+@_key_option
+@_form_option
+@with_access
+async def sign(name: str, key: Path, form: "Form", access: "Access") -> None:
+    """Sign an image in its registry; prints NAME@DIGEST. No transparency log is told."""
+    from sextant.images.oci.reference import parse_reference
+    from sextant.images.signing import attach
+
+    signer = _private_key(key)
+    async with access.open(parse_reference(name)) as repository:
+        top = await repository.resolve()
+        await attach.sign(repository, top, signer, form)
+    click.echo(repository.reference.with_digest(top.digest))
+
+
+@click.command()
+@click.argument("name")
+@_key_option
+@click.option("--predicate", type=FILE, required=True, help="The JSON object that is attested.")
+@click.option("--type", "kind", required=True, help="Its type: a URI, or cyclonedx, spdxjson, slsaprovenance1, …")
+@_form_option
+@with_access
+async def attest(name: str, key: Path, predicate: Path, kind: str, form: "Form", access: "Access") -> None:
+    """Store a signed in-toto statement beside an image; prints NAME@DIGEST."""
+    from sextant.images.oci.documents import decode
+    from sextant.images.oci.reference import parse_reference
+    from sextant.images.signing import attach
+    from sextant.images.signing.dsse import Statement, Subject, predicate_uri
+
+    try:
+        uri = predicate_uri(kind)
+    except ValueError as problem:
+        raise click.UsageError(str(problem)) from problem
+    said, signer = decode(predicate.read_bytes(), dict[str, Any], str(predicate)), _private_key(key)
+    async with access.open(parse_reference(name)) as repository:
+        top = await repository.resolve()
+        image = repository.reference.with_digest(top.digest)
+        await attach.attest(
+            repository, top, signer, Statement(subject=[Subject.of(image)], predicate_type=uri, predicate=said), form
+        )
+    click.echo(image)
+
+
+@click.command()
+@click.argument("name")
+@click.option(
+    "--policy", type=FILE, multiple=True, help="A file of ClusterImagePolicies; one of them must cover the image."
+)
+@click.option("--key", type=FILE, help="The public key that must have signed.")
+@click.option("--certificate-identity", help="Keyless: who must have signed.")
+@click.option("--certificate-identity-regexp", help="Keyless: the same as a pattern.")
+@click.option("--certificate-oidc-issuer", help="Keyless: who must have vouched for the signer.")
+@click.option("--certificate-oidc-issuer-regexp", help="Keyless: the same as a pattern.")
+@click.option("--trusted-root", type=FILE, help="Keyless: the trusted_root.json of a private Sigstore.")
+@click.option("--type", "kind", help="Demand an attestation of this type in place of a signature.")
+@click.option("--builder-id", help="Demand SLSA provenance from this builder.")
+@click.option(
+    "-o",
+    "--output",
+    type=click.Choice(["name", "json"]),
+    default="name",
+    show_default=True,
+    help="Print NAME@DIGEST, or the verified statements.",
+)
+@with_access
+async def verify(name: str, policy: tuple[Path, ...], output: str, access: "Access", **demands: Any) -> None:
+    """Verify an image by a key, an identity or a policy, asking nobody but its registry."""
+    import msgspec
+
+    from sextant.images.oci.reference import parse_reference
+    from sextant.images.policy.model import load_policies
+    from sextant.images.policy.verifier import verify_image
+
+    if bool(policy) == any(value is not None for value in demands.values()):
+        raise click.UsageError("give either --policy, or --key, or a --certificate-identity with its issuer")
+    policies = [one for file in policy for one in load_policies(file)] if policy else [_policy_of(demands)]
+    async with access.open(parse_reference(name)) as repository:
+        image = repository.reference.with_digest((await repository.resolve()).digest)
+        verdict = await verify_image(image, repository, policies, must_be_covered=True)
+    for warning in verdict.warnings:
+        click.echo(f"Warning: {warning}", err=True)
+    click.echo(msgspec.json.encode(verdict.statements) if output == "json" else image)
+
+
+@click.command("policy-crd")
+def policy_crd() -> None:
+    """Print what a cluster needs to take ClusterImagePolicies, for 'sextant apply -f -'."""
+    from sextant.foundation import yamlio
+    from sextant.imagepolicy.definition import manifests
+
+    click.echo(yamlio.dump_all(manifests()), nl=False)
+
+
+def _policy_of(demands: dict[str, Any]) -> "Policy":
+    from sextant.images.oci.documents import as_utf8
+    from sextant.images.policy.model import Attestation, Authority, Identity, Key, Keyless, Policy
+    from sextant.images.signing.keys import load_public_keys
+
+    if "" in demands.values():
+        raise click.UsageError("an option is empty, and would demand nothing")
+    names = [
+        demands[f"certificate_{one}"] or ""
+        for one in ("oidc_issuer", "identity", "oidc_issuer_regexp", "identity_regexp")
+    ]
+    file, root, kind, builder = demands["key"], demands["trusted_root"], demands["kind"], demands["builder_id"]
+    if bool(file) == any(names) or (file and root):
+        raise click.UsageError("give either --key, or a --certificate-identity with its issuer")
+    try:
+        wanted = (Attestation(kind or "slsaprovenance1", builder=builder or ""),) if kind or builder else ()
+        if file:
+            key = Key("".join(one.pem().decode() for one in load_public_keys(file.read_bytes(), str(file))))
+            return Policy.trusting(Authority(key=key, attestations=wanted), "--key")
+        keyless = Keyless((Identity(*names),), trusted_root=as_utf8(root.read_bytes()).decode() if root else "")
+        return Policy.trusting(Authority(keyless=keyless, attestations=wanted), "--certificate-identity")
+    except ValueError as problem:
+        raise click.UsageError(str(problem)) from problem
+
+
+def _private_key(file: Path) -> "PrivateKey":
+    from sextant.images.oci.documents import as_utf8
+    from sextant.images.signing.keys import load_private_key
+
+    pem = as_utf8(file.read_bytes())
+    return load_private_key(pem, _password(is_new=False) if b"ENCRYPTED" in pem else b"", str(file))
+
+
+def _password(*, is_new: bool) -> bytes:
+    """As cosign: from the environment, else asked for, else from standard input."""
+    if (given := os.environb.get(b"COSIGN_PASSWORD")) is not None:
+        return given
+    if not sys.stdin.isatty():
+        return sys.stdin.buffer.read()
+    return os.fsencode(
+        click.prompt(
+            "Enter password for private key",
+            "",
+            hide_input=True,
+            confirmation_prompt=is_new,
+            show_default=False,
+            err=True,
+        )
+    )

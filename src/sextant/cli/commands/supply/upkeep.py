@@ -1,0 +1,48 @@
+"""``sextant registry``: work on the directory of ``sextant run registry``."""
+
+from pathlib import Path
+
+import click
+
+_directory_argument = click.argument("directory", type=click.Path(path_type=Path, exists=True, file_okay=False))
+
+
+@click.group()
+def registry() -> None:
+    """Check a registry's audit log, and free its space."""
+
+
+@registry.command()
+@_directory_argument
+@click.option(
+    "--head", metavar="DIGEST", help="A head that an earlier check printed: the log must still lead through it."
+)
+def audit(directory: Path, head: str | None) -> None:
+    """Verify the hash chain of the audit log; names the first broken link."""
+    from sextant.images.registry.audit import GENESIS, verify_log
+
+    count, last = verify_log(_audit_log(directory), GENESIS if head is None else head)
+    click.echo(f"{count} records, head {last}")
+
+
+@registry.command("garbage-collect")
+@_directory_argument
+@click.option("-d", "--dry-run", is_flag=True, help="Only count.")
+def garbage_collect(directory: Path, dry_run: bool) -> None:
+    """Remove the blobs that no manifest names. The registry must be stopped."""
+    from sextant.images.registry.storage import Storage
+
+    _audit_log(directory)
+    with Storage(directory) as storage:
+        count, size = storage.collect_garbage(dry_run=dry_run)
+    click.echo(f"{count} blobs of {size} bytes {'would be ' if dry_run else ''}removed")
+
+
+def _audit_log(directory: Path) -> Path:
+    from sextant.images.registry.audit import FILE_NAME
+
+    if not (directory / FILE_NAME).exists():
+        raise click.ClickException(
+            f"{directory} has no {FILE_NAME}: it is not a registry's directory, or the log is gone"
+        )
+    return directory / FILE_NAME

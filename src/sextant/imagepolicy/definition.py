@@ -1,0 +1,47 @@
+"""The custom resource, and the nodes' right to read it."""
+
+from sextant.client.resources import ResourceType
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.policy.model import KIND
+
+POLICIES = ResourceType("policy.sigstore.dev", "v1beta1", "clusterimagepolicies", KIND, namespaced=False)
+_RBAC = "rbac.authorization.k8s.io"
+
+
+def manifests() -> list[JSONObject]:
+    """The schema keeps unknown fields so that admission can refuse them: pruning would weaken a policy unseen."""
+    schema = {
+        "type": "object",
+        "properties": {"spec": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}},
+    }
+    versions = [
+        {"name": name, "served": True, "storage": name == POLICIES.version, "schema": {"openAPIV3Schema": schema}}
+        for name in (POLICIES.version, "v1alpha1")
+    ]
+    reader = {"name": "sextant:image-policy-reader"}
+    return [
+        {
+            "apiVersion": f"{_RBAC}/v1",
+            "kind": "ClusterRole",
+            "metadata": reader,
+            "rules": [{"apiGroups": [POLICIES.group], "resources": [POLICIES.plural], "verbs": ["list", "watch"]}],
+        },
+        {
+            "apiVersion": f"{_RBAC}/v1",
+            "kind": "ClusterRoleBinding",
+            "metadata": reader,
+            "roleRef": {"apiGroup": _RBAC, "kind": "ClusterRole", **reader},
+            "subjects": [{"apiGroup": _RBAC, "kind": "Group", "name": "system:nodes"}],
+        },
+        {
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
+            "metadata": {"name": POLICIES.group_resource},
+            "spec": {
+                "group": POLICIES.group,
+                "scope": "Cluster",
+                "names": {"kind": KIND, "plural": POLICIES.plural, "shortNames": ["cip"]},
+                "versions": versions,
+            },
+        },
+    ]

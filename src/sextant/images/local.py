@@ -1,0 +1,186 @@
+"""An image on this machine, in a content store: read from an archive or a registry, written to either."""
+
+import asyncio
+import hashlib
+import io
+import posixpath
+import shutil
+import tarfile
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import IO
+
+import msgspec
+
+from sextant.images.content import ContentStore
+from sextant.images.errors import ImageError
+from sextant.images.oci.documents import decode
+from sextant.images.oci.manifest import (
+    INDEX_TYPES,
+    MANIFEST_TYPES,
+    MAX_MANIFEST_BYTES,
+    OCI_CONFIG,
+    OCI_LAYER,
+    OCI_MANIFEST,
+    Descriptor,
+    Index,
+    Manifest,
+    parse_manifest,
+    write_index,
+    write_manifest,
+)
+from sextant.images.oci.platform import Platform, select
+from sextant.images.remote.repository import Repository
+
+_NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
+_Open = Callable[[str], IO[bytes]]
+
+
+@dataclass(frozen=True, slots=True)
+class LocalImage:
+    """``top``, a manifest or an index, and all that it names are in ``content``."""
+
+    content: ContentStore
+    top: Descriptor
+
+    def manifest(self, platform: Platform) -> Manifest:
+        found = parse_manifest(self.content.read(self.top.digest), self.top.media_type)
+        return (
+            found
+            if isinstance(found, Manifest)
+            else replace(self, top=select(found.manifests, platform)).manifest(platform)
+        )
+
+    def parts(self) -> list[Descriptor]:
+        """Return each blob and manifest once, after those that it names."""
+        return list(_walk(self.top, self.content, lambda _: None, set()))
+
+    async def push(self, repository: Repository) -> None:
+        if repository.reference.digest not in ("", self.top.digest):
+            raise ImageError(f"the image is {self.top.digest}, so it cannot be pushed as {repository.reference}")
+        for part in self.parts():
+            if part.media_type in (*INDEX_TYPES, *MANIFEST_TYPES):
+                tag = repository.reference.tag if part is self.top else ""
+                await repository.put_manifest(part.media_type, self.content.read(part.digest), tag)
+            else:
+                with self.content.path(part.digest).open("rb") as file:
+                    await repository.put_blob(part, file)
+
+    def save(self, target: Path, name: str) -> None:
+        """Write an OCI layout archive."""
+        index = write_index([replace(self.top, annotations=dict.fromkeys(_NAMES, name))])
+        with tarfile.open(target, "w") as archive:
+
+            def add(path: str, size: int, source: IO[bytes]) -> None:
+                info = tarfile.TarInfo(path)
+                info.size = size
+                archive.addfile(info, source)
+
+            for path, data in {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}', "index.json": index}.items():
+                add(path, len(data), io.BytesIO(data))
+            for part in self.parts():
+                with self.content.path(part.digest).open("rb") as file:
+                    add(_blob_path(part), part.size, file)
+
+
+async def pull_image(repository: Repository, content: ContentStore, platform: Platform) -> LocalImage:
+    """Fetch the repository's image for one platform."""
+    top, data = await repository.manifest(repository.reference.target)
+    if isinstance(manifest := parse_manifest(data, top.media_type), Index):
+        top, data = await repository.manifest(select(manifest.manifests, platform).digest)
+    if isinstance(manifest := parse_manifest(data, top.media_type), Index):
+        raise ImageError(f"the index of {repository.reference} points at another index")
+    for blob in (manifest.config, *manifest.layers):
+        await repository.download(blob, content)
+    await asyncio.to_thread(content.put, data)
+    return LocalImage(content, top)
+
+
+def load_image(source: Path, content: ContentStore) -> LocalImage:
+    """Read the one image of an OCI layout, as a directory or an archive, or of what ``docker save`` wrote."""
+    try:
+        if source.is_dir():
+            return _load_layout(lambda name: (source / name).open("rb"), content)
+        with tarfile.open(source) as archive:
+            return _load_archive(archive, content)
+    except (tarfile.TarError, EOFError, KeyError) as problem:
+        raise ImageError(f"{source}: not a whole tar archive") from problem
+    except (ImageError, FileNotFoundError) as problem:
+        raise ImageError(f"{source}: {problem}") from problem
+
+
+def store_file(content: ContentStore, file: IO[bytes], media_type: str) -> Descriptor:
+    """Put a seekable file into the store under whatever digest it has."""
+    file.seek(0)
+    digest = hashlib.sha256()
+    while piece := file.read(1 << 20):
+        digest.update(piece)
+    found = Descriptor(media_type, f"sha256:{digest.hexdigest()}", file.tell())
+    file.seek(0)
+    _store(content, file, found)
+    return found
+
+
+def _store(content: ContentStore, file: IO[bytes], expected: Descriptor) -> None:
+    with content.ingest(expected.digest) as writer:
+        writer.restart()
+        shutil.copyfileobj(file, writer, 1 << 20)
+        writer.commit(expected.digest, expected.size)
+
+
+def _load_archive(archive: tarfile.TarFile, content: ContentStore) -> LocalImage:
+    members = {posixpath.normpath(one.name): one for one in archive}
+
+    def member(name: str) -> IO[bytes]:
+        if name not in members or (file := archive.extractfile(members[name])) is None:
+            raise ImageError(f"it has no file {name}")
+        return file
+
+    return (_load_layout if "index.json" in members else _load_docker)(member, content)
+
+
+def _load_layout(open_file: _Open, content: ContentStore) -> LocalImage:
+    def take(part: Descriptor) -> None:
+        with open_file(_blob_path(part)) as blob:
+            _store(content, blob, part)
+
+    with open_file("index.json") as file:
+        index = parse_manifest(file.read(MAX_MANIFEST_BYTES + 1))
+    if not isinstance(index, Index) or len({one.digest for one in index.manifests}) != 1:
+        raise ImageError("index.json must list exactly one image")
+    *_, top = _walk(index.manifests[0], content, take, set())
+    return LocalImage(content, Descriptor(top.media_type, top.digest, top.size))
+
+
+class _Saved(msgspec.Struct, rename="pascal"):
+    config: str
+    layers: list[str]
+
+
+def _load_docker(open_file: _Open, content: ContentStore) -> LocalImage:
+    (saved,) = decode(open_file("manifest.json").read(MAX_MANIFEST_BYTES), tuple[_Saved], "manifest.json")
+    layers = [
+        store_file(content, file, OCI_LAYER + ("+gzip" if file.read(2) == b"\x1f\x8b" else ""))
+        for file in map(open_file, saved.layers)
+    ]
+    manifest = write_manifest(store_file(content, open_file(saved.config), OCI_CONFIG), layers)
+    return LocalImage(content, store_file(content, io.BytesIO(manifest), OCI_MANIFEST))
+
+
+def _walk(
+    part: Descriptor, content: ContentStore, fetch: Callable[[Descriptor], None], seen: set[str]
+) -> Iterator[Descriptor]:
+    if part.digest in seen:
+        return
+    seen.add(part.digest)
+    fetch(part)
+    if part.media_type in (*INDEX_TYPES, *MANIFEST_TYPES):
+        found = parse_manifest(content.read(part.digest), part.media_type)
+        for child in found.manifests if isinstance(found, Index) else (found.config, *found.layers):
+            yield from _walk(child, content, fetch, seen)
+    yield part
+
+
+def _blob_path(part: Descriptor) -> str:
+    return f"blobs/{part.digest.replace(':', '/')}"

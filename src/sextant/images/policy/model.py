@@ -1,0 +1,213 @@
+"""A ClusterImagePolicy as values. A field that would not be enforced is refused, never ignored."""
+
+import functools
+import re
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Any, Literal
+
+import msgspec
+
+from sextant.foundation import yamlio
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.regex import Regex
+from sextant.images.errors import InvalidArgumentError
+from sextant.images.oci.documents import as_utf8, decode
+from sextant.images.oci.reference import Reference, is_digest
+from sextant.images.remote.access import HUB_NAMES
+from sextant.images.signing.dsse import predicate_uri
+from sextant.images.signing.keyless import Signer
+from sextant.images.signing.keys import PublicKey, load_public_keys
+
+KIND = "ClusterImagePolicy"
+_PUBLIC_FULCIO, _PUBLIC_REKOR = "https://fulcio.sigstore.dev", "https://rekor.sigstore.dev"
+_HUB_GLOBS = {"*": "docker.io/library/*", "*/*": "docker.io/*/*"}
+_SOME = msgspec.Meta(min_length=1, max_length=256)
+
+
+class _Part(msgspec.Struct, rename="camel", forbid_unknown_fields=True, frozen=True):
+    pass
+
+
+class Pattern(_Part, frozen=True):
+    """``REPOSITORY[@DIGEST]``, where ``*`` stands for anything but a slash and ``**`` for anything."""
+
+    glob: Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9_:/*.@\[\]-]+\Z", max_length=512)]
+
+    def __post_init__(self) -> None:
+        last = self.glob.partition("@")[0].rpartition("/")[2]
+        if ":" in last and ("/" in self.glob or not re.search(r":[0-9]+\*\*", last)):
+            raise ValueError(f"glob {self.glob!r} names a tag, which a digest would get around: name the repository")
+
+    @property
+    def names_digest(self) -> bool:
+        return "@" in self.glob
+
+    def matches_repository(self, image: Reference) -> bool:
+        glob = self.glob.partition("@")[0].lower().replace(":443/", "/")
+        return any(map(_compiled(_HUB_GLOBS.get(glob, glob)).fullmatch, _spellings(image)))
+
+    def matches(self, image: Reference) -> bool:
+        return self.matches_repository(image) and _compiled(self.glob.partition("@")[2] or "*").fullmatch(image.digest)
+
+
+@functools.lru_cache(maxsize=1024)
+def _compiled(glob: str) -> Regex:
+    return Regex(re.escape(glob).replace(r"\*\*", ".*").replace(r"\*", "[^/]*"))
+
+
+def _spellings(image: Reference) -> list[str]:
+    """Return the names of a repository, so that a policy does not depend on the one that was typed."""
+    host = re.sub(r":0+(?=[0-9]+$)", ":", image.host.lower()).removesuffix(":443")
+    if host not in HUB_NAMES:
+        return [f"{host}/{image.path}"]
+    # docker.io/example.com/app must not pass for example.com/app
+    short = [
+        path
+        for path in (image.path, image.path.removeprefix("library/"))
+        if not re.match(r"([^/]*\.[^/]*|localhost)/", path)
+    ]
+    return [*(f"{name}/{image.path}" for name in HUB_NAMES), *short]
+
+
+class Key(_Part, frozen=True):
+    data: str
+    hash_algorithm: Literal["", "sha224", "sha256", "sha384", "sha512"] = ""
+
+    def __post_init__(self) -> None:
+        self.load()
+
+    def load(self) -> list[PublicKey]:
+        return load_public_keys(self.data.encode(), "key.data", self.hash_algorithm)
+
+
+class Identity(_Part, frozen=True):
+    issuer: str = ""
+    subject: str = ""
+    issuer_reg_exp: str = ""
+    subject_reg_exp: str = ""
+
+    def __post_init__(self) -> None:
+        if bool(self.issuer) == bool(self.issuer_reg_exp) or bool(self.subject) == bool(self.subject_reg_exp):
+            raise ValueError("expected one of issuer and issuerRegExp, and one of subject and subjectRegExp")
+        Regex(self.issuer_reg_exp)
+        Regex(self.subject_reg_exp)
+
+    def matches(self, signer: Signer) -> bool:
+        def fits(value: str, exact: str, pattern: str) -> bool:
+            return value == exact if exact else Regex(pattern).search(value)
+
+        return fits(signer.issuer, self.issuer, self.issuer_reg_exp) and any(
+            fits(one, self.subject, self.subject_reg_exp) for one in signer.subjects
+        )
+
+
+class Keyless(_Part, frozen=True):
+    identities: Annotated[tuple[Identity, ...], _SOME]
+    url: str = _PUBLIC_FULCIO
+    trusted_root: str = ""
+
+    def __post_init__(self) -> None:
+        if self.trusted_root:
+            decode(self.trusted_root.encode(), dict[str, Any], "keyless.trustedRoot")
+        elif self.url.rstrip("/") != _PUBLIC_FULCIO:
+            raise ValueError(f"{self.url} is not the public instance: give its trustedRoot")
+
+
+class TransparencyLog(_Part, frozen=True):
+    url: str = _PUBLIC_REKOR
+
+
+class Static(_Part, frozen=True):
+    action: Literal["pass", "fail"]
+    message: str = ""
+
+
+class Attestation(_Part, frozen=True):
+    """A statement of this type must be signed; ``builder`` is its SLSA builder id, ``require`` a part of its predicate."""
+
+    predicate_type: str
+    name: str = ""
+    builder: str = ""
+    require: JSONObject | None = None
+
+    def __post_init__(self) -> None:
+        predicate_uri(self.predicate_type)
+
+
+class Authority(_Part, frozen=True):
+    """One way to pass."""
+
+    name: str = ""
+    key: Key | None = None
+    keyless: Keyless | None = None
+    static: Static | None = None
+    digests: tuple[str, ...] = ()
+    ctlog: TransparencyLog | None = None
+    attestations: tuple[Attestation, ...] = ()
+    signature_format: Literal["", "legacy", "bundle"] = ""
+
+    def __post_init__(self) -> None:
+        if sum(map(bool, (self.key, self.keyless, self.static, self.digests))) != 1:
+            raise ValueError("expected exactly one of key, keyless, static and digests")
+        if self.attestations and not (self.key or self.keyless):
+            raise ValueError("attestations need key or keyless")
+        if self.ctlog and not (
+            self.keyless and (self.keyless.trusted_root or self.ctlog.url.rstrip("/") == _PUBLIC_REKOR)
+        ):
+            raise ValueError("ctlog is supported only with keyless, for the logs of its trusted root")
+        if wrong := [one for one in self.digests if not is_digest(one)]:
+            raise ValueError(f"{wrong[0]!r} is not sha256:<64 hex digits>")
+
+
+class Spec(_Part, frozen=True):
+    images: Annotated[tuple[Pattern, ...], _SOME]
+    authorities: Annotated[tuple[Authority, ...], _SOME]
+    exclude: tuple[Pattern, ...] = ()
+    mode: Literal["enforce", "warn"] = "enforce"
+
+
+@dataclass(frozen=True, slots=True)
+class Policy:
+    name: str
+    spec: Spec
+
+    @classmethod
+    def trusting(cls, authority: Authority, name: str = "given") -> "Policy":
+        """Return the policy that asks ``authority`` about every image."""
+        return cls(name, Spec((Pattern("**"),), (authority,)))
+
+    def covers(self, image: Reference) -> bool:
+        return any(one.matches(image) for one in self.spec.images) and not any(
+            one.matches(image) for one in self.spec.exclude
+        )
+
+    def needs_digest(self, image: Reference) -> bool:
+        """Whether the verdict can depend on what a tag points at."""
+        patterns = (*self.spec.images, *self.spec.exclude)
+        if any(one.names_digest and one.matches_repository(image) for one in patterns):
+            return True
+        return self.covers(image) and not all(one.static for one in self.spec.authorities)
+
+
+def parse_policy(document: Any) -> Policy:
+    if not isinstance(document, dict) or document.get("kind") != KIND:
+        raise InvalidArgumentError(f"expected a document of the kind {KIND}")
+    metadata = document.get("metadata")
+    name = str(metadata.get("name", "")) if isinstance(metadata, dict) else ""
+    try:
+        return Policy(name, msgspec.convert(document.get("spec"), Spec))
+    except (msgspec.ValidationError, InvalidArgumentError) as problem:
+        raise InvalidArgumentError(f"{KIND} {name!r}: {str(problem).replace('`$', '`spec')}") from problem
+
+
+def load_policies(file: Path) -> list[Policy]:
+    """Read a YAML or JSON file of policies, or of lists of them as ``kubectl get`` prints."""
+    try:
+        documents = [one for one in yamlio.load_all(as_utf8(file.read_bytes())) if one is not None]
+        lists = (
+            one["items"] if isinstance(one, dict) and isinstance(one.get("items"), list) else [one] for one in documents
+        )
+        return [parse_policy(item) for items in lists for item in items]
+    except (OSError, yamlio.YAMLError, InvalidArgumentError) as problem:
+        raise InvalidArgumentError(f"{file}: {problem}") from problem

@@ -1,0 +1,222 @@
+"""The routes below ``/v2/``, for a caller who has been let in."""
+
+import asyncio
+import re
+import threading
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import unquote, urlencode
+
+import orjson
+
+from sextant.images.errors import ImageError
+from sextant.images.oci.manifest import (
+    INDEX_TYPES,
+    MANIFEST_TYPES,
+    MAX_MANIFEST_BYTES,
+    OCI_INDEX,
+    describe_referrer,
+    parse_manifest,
+    write_index,
+)
+from sextant.images.oci.reference import is_digest, is_path, is_tag
+from sextant.images.registry.audit import AuditLog
+from sextant.images.registry.errors import ProtocolError
+from sextant.images.registry.storage import Storage, StoredRepository
+from sextant.images.registry.uploads import Uploads
+from sextant.wire.http.messages import BodyTooLargeError, Request, Response
+
+_ROUTE = re.compile(r"/v2/(.{1,512}?)/(blobs/uploads|blobs|manifests|referrers|tags(?=/list$))/([^/]*)")
+_RANGE = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})")
+_JSON = ("content-type", "application/json")
+_DIGEST = "docker-content-digest"
+_PIECE_BYTES = 1 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class _Call:
+    request: Request
+    user: str
+    repository: StoredRepository
+    target: str
+
+    def record(self, digest: str, tag: str = "") -> dict[str, str]:
+        who = {"user": self.user, "address": self.request.peer.address}
+        return who | {"repository": self.repository.name, "digest": digest} | ({"tag": tag} if is_tag(tag) else {})
+
+
+class DistributionAPI:
+    def __init__(self, storage: Storage, uploads: Uploads, audit: AuditLog) -> None:
+        self._storage = storage
+        self._uploads = uploads
+        self._audit = audit
+        self._changing = threading.Lock()
+        self._routes: dict[tuple[str, str], Callable[[_Call], Awaitable[Response]]] = {
+            ("GET", "manifests"): self._get_manifest,
+            ("PUT", "manifests"): self._put_manifest,
+            ("DELETE", "manifests"): self._delete_manifest,
+            ("GET", "blobs"): self._get_blob,
+            ("DELETE", "blobs"): self._delete_blob,
+            ("POST", "blobs/uploads"): self._begin_upload,
+            ("GET", "blobs/uploads"): self._get_upload,
+            ("PATCH", "blobs/uploads"): self._continue_upload,
+            ("PUT", "blobs/uploads"): self._finish_upload,
+            ("DELETE", "blobs/uploads"): self._cancel_upload,
+            ("GET", "referrers"): self._list_referrers,
+            ("GET", "tags"): self._list_tags,
+        }
+
+    async def answer(self, request: Request, user: str) -> Response:
+        method = "GET" if request.method == "HEAD" else request.method
+        if method == "GET" and request.path in ("/v2", "/v2/"):
+            return Response(200, [_JSON], b"{}")
+        if method == "GET" and request.path == "/v2/_catalog":
+            return _page(request, "repositories", self._storage.names())
+        found = _ROUTE.fullmatch(unquote(request.path))
+        if found is None or (method, found[2]) not in self._routes:
+            raise ProtocolError(405 if found else 404, "UNSUPPORTED", "the operation is unsupported")
+        return await self._routes[method, found[2]](_Call(request, user, self._storage.repository(found[1]), found[3]))
+
+    async def _change(self, action: str, record: dict[str, str], change: Callable[[], None]) -> None:
+        """Log a change durably, then make it: the log has every change, in their order."""
+
+        def run() -> None:
+            with self._changing:
+                self._audit.append(action, record)
+                change()
+
+        await asyncio.to_thread(run)
+
+    async def _get_manifest(self, call: _Call) -> Response:
+        found = call.repository.manifest(call.target)
+        if call.request.method == "GET":
+            self._audit.append("pull", call.record(found.digest, call.target), durable=False)
+        headers = [("content-type", found.media_type), (_DIGEST, found.digest), ("etag", f'"{found.digest}"')]
+        return Response(200, headers, self._storage.content.read(found.digest))
+
+    async def _put_manifest(self, call: _Call) -> Response:
+        try:
+            data = await call.request.body(MAX_MANIFEST_BYTES)
+            manifest = parse_manifest(data, call.request.headers.get("content-type"))
+            subject, entry = describe_referrer(data, manifest.media_type)
+        except BodyTooLargeError as problem:
+            raise ProtocolError(413, "MANIFEST_INVALID", f"a manifest may have {MAX_MANIFEST_BYTES} bytes") from problem
+        except ImageError as problem:
+            raise ProtocolError(400, "MANIFEST_INVALID", str(problem)) from problem
+        if entry.media_type not in (*MANIFEST_TYPES, *INDEX_TYPES):
+            raise ProtocolError(400, "MANIFEST_INVALID", f"unknown mediaType {entry.media_type!r}")
+        tag = call.target if is_tag(call.target) else ""
+        if not tag and call.target != entry.digest:
+            raise ProtocolError(
+                400, "DIGEST_INVALID", f"{call.target!r} is neither a tag nor the digest {entry.digest}"
+            )
+        await asyncio.to_thread(call.repository.check_complete, manifest)
+        record = call.record(entry.digest, tag) | ({"subject": subject} if subject else {})
+        await self._change("push", record, lambda: call.repository.put_manifest(data, entry, subject, tag))
+        headers = [("location", f"/v2/{call.repository.name}/manifests/{entry.digest}"), (_DIGEST, entry.digest)]
+        return Response(201, headers + ([("oci-subject", subject)] if subject else []))
+
+    async def _delete_manifest(self, call: _Call) -> Response:
+        record = call.record(call.repository.manifest(call.target).digest, call.target)
+        await self._change("delete", record, lambda: call.repository.delete_manifest(call.target))
+        return Response(202)
+
+    async def _get_blob(self, call: _Call) -> Response:
+        path = call.repository.blob(call.target)
+        size = path.stat().st_size
+        span = _span(call.request.headers.get("range"), size)
+        start, end = span or (0, size)
+        headers = [("content-type", "application/octet-stream"), ("content-length", str(end - start))]
+        headers += [(_DIGEST, call.target), ("accept-ranges", "bytes")]
+        headers += [("content-range", f"bytes {start}-{end - 1}/{size}")] if span else []
+        return Response(206 if span else 200, headers, _pieces(path, start, end))
+
+    async def _delete_blob(self, call: _Call) -> Response:
+        call.repository.blob(call.target)
+        await self._change("delete-blob", call.record(call.target), lambda: call.repository.unlink_blob(call.target))
+        return Response(202)
+
+    async def _begin_upload(self, call: _Call) -> Response:
+        mount, source = _parameter(call.request, "mount"), _parameter(call.request, "from")
+        if is_digest(mount) and is_path(source) and self._storage.repository(source).has_blob(mount):
+            return await self._add_blob(call, mount)
+        upload = self._uploads.begin(call.repository.name)
+        if not _parameter(call.request, "digest"):
+            return Response(202, upload.headers)
+        try:
+            return await self._finish_upload(_Call(call.request, call.user, call.repository, upload.id))
+        finally:
+            self._uploads.end(upload)
+
+    async def _get_upload(self, call: _Call) -> Response:
+        with self._uploads.hold(call.repository.name, call.target) as upload:
+            return Response(204, upload.headers)
+
+    async def _continue_upload(self, call: _Call) -> Response:
+        with self._uploads.hold(call.repository.name, call.target) as upload:
+            await upload.receive(call.request)
+            return Response(202, upload.headers)
+
+    async def _finish_upload(self, call: _Call) -> Response:
+        digest = _parameter(call.request, "digest")
+        with self._uploads.hold(call.repository.name, call.target) as upload:
+            await upload.receive(call.request)
+            try:
+                await upload.commit(digest)
+            finally:
+                self._uploads.end(upload)
+        return await self._add_blob(call, digest)
+
+    async def _cancel_upload(self, call: _Call) -> Response:
+        with self._uploads.hold(call.repository.name, call.target) as upload:
+            self._uploads.end(upload)
+        return Response(204)
+
+    async def _add_blob(self, call: _Call, digest: str) -> Response:
+        await self._change("push-blob", call.record(digest), lambda: call.repository.link_blob(digest))
+        return Response(201, [("location", f"/v2/{call.repository.name}/blobs/{digest}"), (_DIGEST, digest)])
+
+    async def _list_referrers(self, call: _Call) -> Response:
+        wanted = _parameter(call.request, "artifactType").replace(" ", "+")
+        found = await asyncio.to_thread(call.repository.referrers, call.target)
+        headers = [("content-type", OCI_INDEX)] + ([("oci-filters-applied", "artifactType")] if wanted else [])
+        return Response(200, headers, write_index(one for one in found if wanted in ("", one.artifact_type)))
+
+    async def _list_tags(self, call: _Call) -> Response:
+        return _page(call.request, "tags", call.repository.tags(), name=call.repository.name)
+
+
+def _parameter(request: Request, name: str) -> str:
+    return request.query().get(name, [""])[0]
+
+
+def _page(request: Request, key: str, names: list[str], **fields: str) -> Response:
+    count, last = _parameter(request, "n") or str(len(names)), _parameter(request, "last")
+    if not re.fullmatch(r"[0-9]{1,18}", count):
+        raise ProtocolError(400, "PAGINATION_NUMBER_INVALID", f"n={count!r} is not a number of results")
+    rest = [name for name in names if name > last]
+    page, headers = rest[: int(count)], [_JSON]
+    if 0 < len(page) < len(rest):
+        headers.append(("link", f'<{request.path}?{urlencode({"n": count, "last": page[-1]})}>; rel="next"'))
+    return Response(200, headers, orjson.dumps({**fields, key: page}))
+
+
+def _span(header: str, size: int) -> tuple[int, int] | None:
+    """Return start and end of a single range; any other ``Range`` gets the whole blob, as HTTP allows."""
+    found = _RANGE.fullmatch(header)
+    if found is None or not any(found.groups()):
+        return None
+    first, last = found.groups()
+    start = int(first) if first else max(size - int(last), 0)
+    end = min(int(last) + 1, size) if first and last else size
+    if start >= end:
+        raise ProtocolError(416, "RANGE_INVALID", f"the blob has {size} bytes", ("content-range", f"bytes */{size}"))
+    return start, end
+
+
+async def _pieces(path: Path, start: int, end: int) -> AsyncIterator[bytes]:
+    with path.open("rb") as file:
+        file.seek(start)
+        for offset in range(start, end, _PIECE_BYTES):
+            yield await asyncio.to_thread(file.read, min(_PIECE_BYTES, end - offset))

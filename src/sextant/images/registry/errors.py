@@ -1,0 +1,15 @@
+"""The errors of the distribution protocol."""
+
+import orjson
+
+from sextant.foundation.errors import SextantError
+from sextant.wire.http.messages import Response
+
+
+class ProtocolError(SextantError):
+    """A refusal with its HTTP status and one of the specification's codes."""
+
+    def __init__(self, status: int, code: str, message: str, *headers: tuple[str, str]) -> None:
+        super().__init__(message)
+        body = orjson.dumps({"errors": [{"code": code, "message": message.encode(errors="replace").decode()}]})
+        self.response = Response(status, [("content-type", "application/json"), *headers], body)

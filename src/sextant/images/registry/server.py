@@ -1,0 +1,131 @@
+"""The registry as a system: its configuration, its listener, and who is let in."""
+
+from contextlib import AsyncExitStack, closing
+from pathlib import Path
+from typing import Annotated
+from urllib.parse import unquote
+
+import msgspec
+from msgspec import Meta
+
+from sextant.foundation.component import Host
+from sextant.foundation.config import ConfigError
+from sextant.foundation.registry import Deps, Factory
+from sextant.images.registry.api import DistributionAPI
+from sextant.images.registry.audit import FILE_NAME, AuditLog
+from sextant.images.registry.errors import ProtocolError
+from sextant.images.registry.storage import Storage
+from sextant.images.registry.uploads import Uploads
+from sextant.images.registry.users import Users
+from sextant.wire.http.messages import Request, Response
+from sextant.wire.http.pages import health_page
+from sextant.wire.http.proxies import is_loopback
+from sextant.wire.http.server import HttpServer, TCPListener
+from sextant.wire.limits import Limits
+from sextant.wire.tls import ServerTLS
+
+_ALWAYS = [("docker-distribution-api-version", "registry/2.0"), ("x-content-type-options", "nosniff")]
+_READS = ("GET", "HEAD")
+
+
+class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    directory: Annotated[str, Meta(description="Where images and the audit log are kept. Required.")] = ""
+    host: Annotated[str, Meta(description="The address to listen on; 127.0.0.1 by default.")] = "127.0.0.1"
+    port: Annotated[int, Meta(description="The port; 5000 by default.", ge=0, le=65535)] = 5000
+    tls_certificate: Annotated[str, Meta(description="Serve HTTPS with this certificate file.")] = ""
+    tls_key: Annotated[str, Meta(description="The file with the certificate's key.")] = ""
+    htpasswd: Annotated[str, Meta(description="Let in only the users of this file (bcrypt).")] = ""
+    anonymous_pull: Annotated[bool, Meta(description="With --htpasswd: let everybody read.")] = False
+    read_only: Annotated[bool, Meta(description="Refuse every change.")] = False
+    allow_delete: Annotated[bool, Meta(description="Let clients delete tags, manifests and blobs.")] = False
+    insecure: Annotated[bool, Meta(description="Listen beyond loopback without both TLS and --htpasswd.")] = False
+    max_blob_bytes: Annotated[int, Meta(description="The largest blob; 16 GiB by default.", gt=0)] = 16 << 30
+
+
+class RegistryServer:
+    """Once started, ``address`` is the ``HOST:PORT`` that image names begin with."""
+
+    _api: DistributionAPI
+    _audit: AuditLog
+
+    def __init__(self, config: RegistryConfig) -> None:
+        if not config.directory:
+            raise ConfigError("the registry needs --directory, the place for its images")
+        if bool(config.tls_certificate) != bool(config.tls_key):
+            raise ConfigError("--tls-certificate and --tls-key belong together")
+        if not (is_loopback(config.host) or config.insecure or (config.htpasswd and config.tls_key)):
+            raise ConfigError(
+                f"other machines reach {config.host!r}: give --htpasswd, --tls-certificate and --tls-key, or --insecure"
+            )
+        self.address = ""
+        self._config = config
+        self._users = Users(Path(config.htpasswd)) if config.htpasswd else None
+        self._stack = AsyncExitStack()
+
+    async def start(self, host: Host) -> None:
+        config, directory = self._config, Path(self._config.directory)
+        async with AsyncExitStack() as stack:
+            storage = stack.enter_context(Storage(directory))
+            self._audit = stack.enter_context(closing(AuditLog(directory / FILE_NAME, host.clock)))
+            uploads = stack.enter_context(closing(Uploads(storage.content, host.clock, config.max_blob_bytes)))
+            self._api = DistributionAPI(storage, uploads, self._audit)
+            tls = ServerTLS(config.tls_certificate, config.tls_key) if config.tls_key else None
+            server = HttpServer(
+                self._handle, [TCPListener(config.host, config.port, tls)], Limits(body_seconds=120.0), host.clock
+            )
+            await server.start(host)
+            stack.callback(lambda: host.logger.info("the audit log ends at %s", self._audit.head))
+            stack.push_async_callback(server.stop)
+            self._stack = stack.pop_all()
+        name = f"[{config.host}]" if ":" in config.host else config.host
+        self.address = f"{name}:{server.addresses[0][1]}"
+        host.logger.info("serving %s at %s; the audit log goes on from %s", directory, self.address, self._audit.head)
+
+    async def stop(self) -> None:
+        await self._stack.aclose()
+
+    async def _handle(self, request: Request) -> Response:
+        if request.path in ("/healthz", "/livez", "/readyz"):
+            return health_page(request.path, request.query(), {})
+        try:
+            user = await self._identify(request)
+            self._check_allowed(request)
+            response = await self._api.answer(request, user)
+        except ProtocolError as refusal:
+            response = refusal.response
+        response.headers.extend(_ALWAYS)
+        return response
+
+    async def _identify(self, request: Request) -> str:
+        if self._users is None:
+            return ""
+        shown = request.headers.get("authorization")
+        if user := await self._users.authenticate(shown):
+            return user
+        # Clients learn from /v2/ that there is a login; without one, some then show an empty name and password.
+        if shown not in ("", "Basic Og=="):
+            self._audit.append("denied", {"address": request.peer.address}, durable=False)
+        elif self._config.anonymous_pull and request.method in _READS and request.path != "/v2/":
+            return ""
+        raise ProtocolError(
+            401, "UNAUTHORIZED", "authentication required", ("www-authenticate", 'Basic realm="registry"')
+        )
+
+    def _check_allowed(self, request: Request) -> None:
+        if request.method in _READS:
+            return
+        if request.headers.get("origin"):
+            raise ProtocolError(403, "DENIED", "web pages may not change this registry")
+        if self._config.read_only:
+            raise ProtocolError(405, "UNSUPPORTED", "this registry is read-only")
+        is_upload = unquote(request.path).rpartition("/")[0].endswith("/blobs/uploads")
+        if request.method == "DELETE" and not (self._config.allow_delete or is_upload):
+            raise ProtocolError(405, "UNSUPPORTED", "deleting is off: start the registry with --allow-delete")
+
+
+def create(config: RegistryConfig, _requires: Deps) -> RegistryServer:
+    """A registry for images, signatures and other OCI artifacts, with an audit log."""
+    return RegistryServer(config)
+
+
+FACTORY = Factory("system", "registry", RegistryConfig, create)

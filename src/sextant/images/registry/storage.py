@@ -1,0 +1,167 @@
+"""Repositories as small files that point into one content store (docs/format/registry.md).
+
+What is pointed at is written first and removed last, so a crash leaves at most garbage.
+"""
+
+from pathlib import Path
+from typing import Self
+
+import orjson
+
+from sextant.foundation.files import LockFile, fsync_dir, make_dir, write_atomic
+from sextant.images.content import ContentStore
+from sextant.images.errors import InvalidArgumentError
+from sextant.images.oci.manifest import Descriptor, Index, Manifest, describe_referrer, parse_descriptor, parse_manifest
+from sextant.images.oci.reference import is_digest, is_path, is_tag
+from sextant.images.registry.errors import ProtocolError
+
+FORMAT = "1"
+
+
+class Storage:
+    """A registry's directory, held by one process while it is entered."""
+
+    def __init__(self, directory: Path) -> None:
+        make_dir(directory)
+        version = directory / "registry-format"
+        if not version.exists():
+            if (directory / "blobs").exists():
+                raise InvalidArgumentError(f"{directory} holds the blobs of something else: give the registry its own")
+            write_atomic(version, f"{FORMAT}\n")
+        if (found := version.read_text().strip()) != FORMAT:
+            raise InvalidArgumentError(f"{directory} has format {found}; this version reads format {FORMAT}")
+        self.content = ContentStore(directory)
+        self._repositories = directory / "repositories"
+        self._lock = LockFile(directory / "lock")
+
+    def __enter__(self) -> Self:
+        self._lock.acquire("registry")
+        for unfinished in self.content.ingests.iterdir():
+            unfinished.unlink()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._lock.release()
+
+    def repository(self, name: str) -> "StoredRepository":
+        if not is_path(name):
+            raise ProtocolError(400, "NAME_INVALID", f"invalid repository name {name!r}")
+        return StoredRepository(name, self._repositories / name.replace("/", "+"), self.content)
+
+    def names(self) -> list[str]:
+        return sorted(name.replace("+", "/") for name in _names(self._repositories))
+
+    def collect_garbage(self, *, dry_run: bool = False) -> tuple[int, int]:
+        """Remove the blobs that no manifest names; return their number and bytes."""
+        repositories = [self.repository(name) for name in self.names()]
+        garbage = set(self.content.digests()).difference(*(one.used_digests() for one in repositories))
+        size = sum(self.content.path(digest).stat().st_size for digest in garbage)
+        for digest in () if dry_run else garbage:
+            for repository in repositories:
+                repository.unlink_blob(digest)
+            self.content.delete(digest)
+        return len(garbage), size
+
+
+class StoredRepository:
+    """Changes to manifests and tags are made one at a time; reading may go on beside them."""
+
+    def __init__(self, name: str, directory: Path, content: ContentStore) -> None:
+        self.name = name
+        self._directory = directory
+        self._content = content
+
+    def has_blob(self, digest: str) -> bool:
+        return self._entry("blobs", digest).exists() and self._content.has(digest)
+
+    def blob(self, digest: str) -> Path:
+        if not self.has_blob(digest):
+            raise ProtocolError(404, "BLOB_UNKNOWN", f"blob unknown to registry: {digest}")
+        return self._content.path(digest)
+
+    def link_blob(self, digest: str) -> None:
+        _write(self._entry("blobs", digest), b"")
+
+    def unlink_blob(self, digest: str) -> None:
+        _remove(self._entry("blobs", digest))
+
+    def tags(self) -> list[str]:
+        if not self._directory.exists():
+            raise ProtocolError(404, "NAME_UNKNOWN", f"repository name not known to registry: {self.name}")
+        return sorted(filter(is_tag, _names(self._directory / "tags")))
+
+    def manifest(self, target: str) -> Descriptor:
+        unknown = ProtocolError(404, "MANIFEST_UNKNOWN", f"manifest unknown: {self.name} has no {target!r}")
+        if not is_tag(target) and ":" not in target:
+            raise unknown
+        try:
+            digest = (self._directory / "tags" / target).read_text() if is_tag(target) else target
+            return parse_descriptor(orjson.loads(self._entry("manifests", digest).read_bytes()), target)
+        except FileNotFoundError:
+            raise unknown from None
+
+    def referrers(self, digest: str) -> list[Descriptor]:
+        found = (f"sha256:{name}" for name in sorted(_names(self._entry("referrers", digest))))
+        return [self.manifest(one) for one in found if is_digest(one)]
+
+    def check_complete(self, manifest: Index | Manifest) -> None:
+        """Refuse a manifest that names what this repository lacks; layers that may not be distributed live elsewhere."""
+        for part in _parts(manifest):
+            is_elsewhere = ".nondistributable." in part.media_type or ".foreign." in part.media_type
+            entry = self._entry("manifests" if isinstance(manifest, Index) else "blobs", part.digest)
+            if not is_elsewhere and not (entry.exists() and self._content.has(part.digest, part.size)):
+                raise ProtocolError(
+                    400, "MANIFEST_BLOB_UNKNOWN", f"{self.name} has no {part.digest} of {part.size} bytes"
+                )
+
+    def put_manifest(self, data: bytes, entry: Descriptor, subject: str, tag: str) -> None:
+        self._content.put(data)
+        record = self._entry("manifests", entry.digest)
+        _write(record, orjson.dumps(entry.to_json()))
+        if subject:
+            _write(self._entry("referrers", subject) / record.name, b"")
+        if tag:
+            _write(self._directory / "tags" / tag, entry.digest.encode())
+
+    def delete_manifest(self, target: str) -> None:
+        """Remove a tag, or by its digest a manifest with all its tags."""
+        if is_tag(target):
+            _remove(self._directory / "tags" / target)
+            return
+        record = self._entry("manifests", target)
+        for tag in self.tags():
+            if self.manifest(tag).digest == target:
+                self.delete_manifest(tag)
+        if subject := describe_referrer(self._content.read(target), "")[0]:
+            _remove(self._entry("referrers", subject) / record.name)
+        _remove(record)
+
+    def used_digests(self) -> set[str]:
+        manifests = set(filter(is_digest, (f"sha256:{name}" for name in _names(self._directory / "manifests"))))
+        return manifests | {
+            part.digest for one in manifests for part in _parts(parse_manifest(self._content.read(one)))
+        }
+
+    def _entry(self, kind: str, digest: str) -> Path:
+        if not is_digest(digest):
+            raise ProtocolError(400, "DIGEST_INVALID", f"{digest!r} is not sha256:<64 hex digits>")
+        return self._directory / kind / digest.removeprefix("sha256:")
+
+
+def _parts(manifest: Index | Manifest) -> tuple[Descriptor, ...]:
+    return manifest.manifests if isinstance(manifest, Index) else (manifest.config, *manifest.layers)
+
+
+def _names(directory: Path) -> list[str]:
+    return [one.name for one in directory.iterdir()] if directory.exists() else []
+
+
+def _write(path: Path, data: bytes) -> None:
+    make_dir(path.parent)
+    write_atomic(path, data)
+
+
+def _remove(path: Path) -> None:
+    if path.exists():
+        path.unlink()
+        fsync_dir(path.parent)

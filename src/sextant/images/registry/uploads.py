@@ -1,0 +1,100 @@
+"""Blobs on their way in. An upload lasts as long as the server, or until it has been idle for too long."""
+
+import asyncio
+import re
+import uuid
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+from sextant.foundation.clock import Clock
+from sextant.images.content import ContentStore
+from sextant.images.errors import ImageError
+from sextant.images.registry.errors import ProtocolError
+from sextant.wire.http.messages import Request
+
+MAX_UPLOADS = 256
+IDLE_SECONDS = 900.0
+_RANGE = re.compile(r"(?:bytes[ =])?([0-9]{1,18})-([0-9]{1,18})")
+
+
+class Upload:
+    def __init__(self, repository: str, content: ContentStore, max_bytes: int, now: float) -> None:
+        self.id = str(uuid.uuid4())
+        self.repository = repository
+        self.idle_since: float | None = now
+        self._max_bytes = max_bytes
+        self._stack = ExitStack()
+        self._stack.callback((content.ingests / self.id).unlink, missing_ok=True)
+        self._ingest = self._stack.enter_context(content.ingest(self.id))
+
+    @property
+    def headers(self) -> list[tuple[str, str]]:
+        return [
+            ("location", f"/v2/{self.repository}/blobs/uploads/{self.id}"),
+            ("range", f"0-{max(self._ingest.offset - 1, 0)}"),
+            ("docker-upload-uuid", self.id),
+        ]
+
+    async def receive(self, request: Request) -> None:
+        if text := request.headers.get("content-range"):
+            span = _RANGE.match(text)
+            if span is None or int(span[1]) != self._ingest.offset:
+                message = f"Content-Range {text!r} does not begin at byte {self._ingest.offset}"
+                raise ProtocolError(416, "BLOB_UPLOAD_INVALID", message, *self.headers)
+        async for piece in request.body_stream:
+            if self._ingest.offset + len(piece) > self._max_bytes:
+                self._ingest.restart()
+                raise ProtocolError(413, "SIZE_INVALID", f"a blob may have {self._max_bytes} bytes")
+            self._ingest.write(piece)
+
+    async def commit(self, digest: str) -> None:
+        try:
+            await asyncio.to_thread(self._ingest.commit, digest, self._ingest.offset)
+        except ImageError as problem:
+            raise ProtocolError(400, "DIGEST_INVALID", str(problem)) from problem
+
+    def close(self) -> None:
+        self._stack.close()
+
+
+class Uploads:
+    def __init__(self, content: ContentStore, clock: Clock, max_bytes: int) -> None:
+        self._content = content
+        self._clock = clock
+        self._max_bytes = max_bytes
+        self._open: dict[str, Upload] = {}
+
+    def begin(self, repository: str) -> Upload:
+        now = self._clock.monotonic()
+        for one in list(self._open.values()):
+            if one.idle_since is not None and now - one.idle_since > IDLE_SECONDS:
+                self.end(one)
+        if len(self._open) >= MAX_UPLOADS:
+            raise ProtocolError(429, "TOOMANYREQUESTS", f"{MAX_UPLOADS} uploads are under way")
+        upload = Upload(repository, self._content, self._max_bytes, now)
+        self._open[upload.id] = upload
+        return upload
+
+    @contextmanager
+    def hold(self, repository: str, upload_id: str) -> Iterator[Upload]:
+        """Yield an upload to one request at a time."""
+        upload = self._open.get(upload_id)
+        if upload is None or upload.repository != repository:
+            raise ProtocolError(404, "BLOB_UPLOAD_UNKNOWN", f"blob upload unknown to registry: {upload_id}")
+        if upload.idle_since is None:
+            raise ProtocolError(
+                416, "BLOB_UPLOAD_INVALID", "another request is writing to this upload", *upload.headers
+            )
+        upload.idle_since = None
+        try:
+            yield upload
+        finally:
+            upload.idle_since = self._clock.monotonic()
+
+    def end(self, upload: Upload) -> None:
+        self._open.pop(upload.id, None)
+        upload.close()
+
+    def close(self) -> None:
+        for upload in list(self._open.values()):
+            self.end(upload)

@@ -1,0 +1,102 @@
+"""Bills of materials as CycloneDX 1.6 and SPDX 2.3, both in JSON."""
+
+import uuid
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from packaging.licenses import InvalidLicenseExpression, canonicalize_license_expression
+
+from sextant import __version__
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.sbom.packages import Package
+
+_UNKNOWN = "NOASSERTION"
+
+
+@dataclass(frozen=True, slots=True)
+class Bill:
+    """The packages of ``name``, found at the Unix time ``made``; ``digest`` is empty for a directory."""
+
+    name: str
+    digest: str
+    packages: Sequence[Package]
+    made: float
+
+    @property
+    def _time(self) -> str:
+        return datetime.fromtimestamp(self.made, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+    @property
+    def _serial(self) -> str:
+        return uuid.uuid5(uuid.NAMESPACE_URL, ascii(self)).urn
+
+    def cyclonedx(self) -> JSONObject:
+        subject = {"type": "container", "version": self.digest} if self.digest else {"type": "application"}
+        return {
+            "bomFormat": "CycloneDX",
+            "specVersion": "1.6",
+            "serialNumber": self._serial,
+            "version": 1,
+            "metadata": {
+                "timestamp": self._time,
+                "tools": {"components": [{"type": "application", "name": "sextant", "version": __version__}]},
+                "component": {"bom-ref": "subject", "name": self.name, **subject},
+            },
+            "components": [_component(one) for one in self.packages],
+        }
+
+    def spdx(self) -> JSONObject:
+        subject = _spdx_entry("Subject", self.name, self.digest)
+        subject["primaryPackagePurpose"] = "CONTAINER" if self.digest else "SOURCE"
+        packages = [_spdx_package(number, one) for number, one in enumerate(self.packages, 1)]
+        relations = [
+            ("SPDXRef-DOCUMENT", "DESCRIBES", subject),
+            *((subject["SPDXID"], "CONTAINS", one) for one in packages),
+        ]
+        return {
+            "spdxVersion": "SPDX-2.3",
+            "dataLicense": "CC0-1.0",
+            "SPDXID": "SPDXRef-DOCUMENT",
+            "name": self.name,
+            "documentNamespace": self._serial,
+            "creationInfo": {"created": self._time, "creators": [f"Tool: sextant-{__version__}"]},
+            "packages": [subject, *packages],
+            "relationships": [
+                {"spdxElementId": one, "relationshipType": kind, "relatedSpdxElement": other["SPDXID"]}
+                for one, kind, other in relations
+            ],
+        }
+
+
+def _expression(terms: str) -> str:
+    """Return a licence as an expression of listed SPDX identifiers, "" if it is none."""
+    try:
+        return "" if "licenseref-" in terms.lower() else canonicalize_license_expression(terms)
+    except InvalidLicenseExpression:
+        return ""
+
+
+def _component(package: Package) -> JSONObject:
+    component: JSONObject = {"bom-ref": package.purl, "type": "library", "name": package.name, "purl": package.purl}
+    if package.version:
+        component["version"] = package.version
+    if package.license:
+        expression = _expression(package.license)
+        component["licenses"] = [{"expression": expression} if expression else {"license": {"name": package.license}}]
+    return component | {"evidence": {"occurrences": [{"location": package.location}]}}
+
+
+def _spdx_entry(identifier: str, name: str, version: str) -> JSONObject:
+    entry = {"SPDXID": f"SPDXRef-{identifier}", "name": name, "downloadLocation": _UNKNOWN, "filesAnalyzed": False}
+    return entry | ({"versionInfo": version} if version else {})
+
+
+def _spdx_package(number: int, package: Package) -> JSONObject:
+    return _spdx_entry(f"Package-{number}", package.name, package.version) | {
+        "licenseDeclared": _expression(package.license) or _UNKNOWN,
+        "sourceInfo": f"listed in {package.location}",
+        "externalRefs": [
+            {"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl", "referenceLocator": package.purl}
+        ],
+    }

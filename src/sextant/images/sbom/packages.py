@@ -1,0 +1,147 @@
+"""Packages as the databases of package managers and lock files list them."""
+
+import re
+import tomllib
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from email.parser import HeaderParser
+from functools import partial
+from urllib.parse import quote
+
+import orjson
+from packaging.utils import canonicalize_name
+
+from sextant.images.errors import ImageError
+from sextant.images.oci.documents import as_utf8
+
+_OS_RELEASE = ("etc/os-release", "usr/lib/os-release")
+_REQUIREMENT = re.compile(r"([A-Za-z0-9][\w.-]*+)\s*+(?:\[[^\]]*+\])?\s*+(?:===?\s*+([\w.!+-]++)(?!\*)|[<>~!=;@#]|$)")
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Package:
+    """``type`` and ``namespace`` are those of a package URL; ``location`` is the file that tells of it."""
+
+    type: str
+    name: str
+    version: str
+    license: str = field(default="", compare=False)
+    namespace: str = ""
+    location: str = field(default="", compare=False)
+
+    @property
+    def purl(self) -> str:
+        path = quote(f"{self.namespace}/{self.name}".lstrip("/"))
+        return f"pkg:{self.type}/{path}" + (f"@{quote(self.version, safe=':')}" if self.version else "")
+
+
+def _python_metadata(text: str) -> Iterator[Package]:
+    fields = HeaderParser().parsestr(text.partition("\n\n")[0])
+    terms = str(fields["License-Expression"] or fields["License"] or "")
+    if fields["Name"]:
+        yield Package(
+            "pypi", fields["Name"], fields["Version"] or "", "" if "\n" in terms or terms == "UNKNOWN" else terms
+        )
+
+
+def _requirements(text: str) -> Iterator[Package]:
+    for line in text.splitlines():
+        if found := _REQUIREMENT.match(line.strip()):
+            yield Package("pypi", found[1], found[2] or "")
+
+
+def _toml_lock(kind: str, text: str) -> Iterator[Package]:
+    document = tomllib.loads(text)
+    for one in document.get("package") or document.get("packages") or ():
+        yield Package(kind, str(one["name"]), str(one.get("version", "")))
+
+
+def _npm_lock(text: str) -> Iterator[Package]:
+    document = orjson.loads(text)
+    for path, one in (document.get("packages") or document.get("dependencies") or {}).items():
+        if path and "version" in one:
+            name = one.get("name") or path.rpartition("node_modules/")[2]
+            yield Package("npm", str(name), str(one["version"]), str(one.get("license", "")))
+
+
+def _go_module(text: str) -> Iterator[Package]:
+    block: list[str] = []
+    required: dict[str, tuple[str, str]] = {}
+    replaced: dict[tuple[str, ...], tuple[str, str]] = {}
+    for line in text.splitlines():
+        match [*block, *line.partition("//")[0].split()]:
+            case [verb, "("]:
+                block = [verb]
+            case [_, ")"]:
+                block = []
+            case ["require", name, version]:
+                required[name] = (name, version)
+            case ["replace", *old, "=>", name, version]:
+                replaced[tuple(old)] = (name, version)
+    for module in required.values():
+        yield Package("golang", *(replaced.get(module) or replaced.get(module[:1]) or module))
+
+
+def _paragraphs(text: str) -> Iterator[dict[str, str]]:
+    for paragraph in text.split("\n\n"):
+        yield {name: value.strip() for name, _, value in (line.partition(":") for line in paragraph.splitlines())}
+
+
+def _dpkg(text: str) -> Iterator[Package]:
+    for one in _paragraphs(text):
+        if "Package" in one and one.get("Status", " installed").endswith(" installed"):
+            yield Package("deb", one["Package"], one.get("Version", ""), namespace="debian")
+
+
+def _apk(text: str) -> Iterator[Package]:
+    return (
+        Package("apk", one["P"], one.get("V", ""), one.get("L", ""), "alpine")
+        for one in _paragraphs(text)
+        if "P" in one
+    )
+
+
+_Readers = dict[str, Callable[[str], Iterator[Package]]]
+_INSTALLED: _Readers = {
+    r"[^/]+\.(dist-info/METADATA|egg-info/PKG-INFO)": _python_metadata,
+    r"var/lib/dpkg/status(\.d/[^/]+)?": _dpkg,
+    r"lib/apk/db/installed": _apk,
+    r"node_modules/\.package-lock\.json": _npm_lock,
+}
+_DECLARED: _Readers = {
+    r"requirements[^/]*\.(txt|lock)": _requirements,
+    r"(uv|poetry|pdm)\.lock|pylock[^/]*\.toml": partial(_toml_lock, "pypi"),
+    r"Cargo\.lock": partial(_toml_lock, "cargo"),
+    r"package-lock\.json": _npm_lock,
+    r"go\.mod": _go_module,
+}
+
+
+def _reader(path: str, readers: _Readers) -> Callable[[str], Iterator[Package]] | None:
+    return next((read for pattern, read in readers.items() if re.search(f"(?:^|/)(?:{pattern})$", path)), None)
+
+
+def tells_of_packages(path: str, *, declared: bool) -> bool:
+    """Whether a file lists what is installed or, with ``declared``, what a project wants installed."""
+    return path in _OS_RELEASE or _reader(path, _INSTALLED | _DECLARED if declared else _INSTALLED) is not None
+
+
+def find_packages(files: Mapping[str, bytes]) -> list[Package]:
+    """Return the packages that ``files`` tell of, sorted, each once."""
+    texts = {path: as_utf8(data).decode(errors="replace").replace("\r\n", "\n") for path, data in files.items()}
+    system = re.search(r"^ID=[\"']?([\w.-]+)", "\n".join(texts.get(path, "") for path in _OS_RELEASE), re.MULTILINE)
+    found = set()
+    for path in sorted(texts):
+        read = _reader(path, _INSTALLED | _DECLARED)
+        try:
+            listed = list(read(texts[path])) if read else []
+        except (ValueError, KeyError, TypeError, AttributeError) as problem:
+            raise ImageError(f"{path} is not what its name says: {problem}") from problem
+        for one in listed:
+            name = canonicalize_name(one.name) if one.type == "pypi" else one.name
+            found.add(
+                replace(
+                    one, name=name, namespace=system[1] if system and one.namespace else one.namespace, location=path
+                )
+            )
+    return sorted(found)

@@ -1,0 +1,72 @@
+"""Finding the files that tell of packages, in a directory or in an image as its containers see it."""
+
+import gzip
+import os
+import posixpath
+import tarfile
+import zlib
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+import zstandard
+
+from sextant.images.errors import ImageError
+from sextant.images.local import LocalImage
+from sextant.images.oci.platform import host_platform
+from sextant.images.sbom.packages import Package, find_packages, tells_of_packages
+
+MAX_BYTES = 256 << 20
+_WHITEOUT, _OPAQUE = ".wh.", ".wh..wh..opq"
+
+
+def scan_directory(directory: Path) -> list[Package]:
+    files = {}
+    for parent, folders, names in os.walk(directory):
+        folders[:] = [name for name in folders if not name.startswith(".")]
+        for file in (Path(parent, name) for name in names):
+            if tells_of_packages(path := str(file.relative_to(directory)), declared=True) and file.is_file():
+                files[path] = file.read_bytes()
+    return find_packages(files)
+
+
+def scan_image(image: LocalImage) -> list[Package]:
+    files: dict[str, bytes] = {}
+    for layer in image.manifest(host_platform()).layers:
+        try:
+            added, hidden = _read_layer(image.content.path(layer.digest), MAX_BYTES - sum(map(len, files.values())))
+        except (tarfile.TarError, EOFError, gzip.BadGzipFile, zlib.error, zstandard.ZstdError) as problem:
+            raise ImageError(f"layer {layer.digest} cannot be read: {problem}") from problem
+        files = {
+            path: data
+            for path, data in files.items()
+            if hidden.isdisjoint((path, *map(str, PurePosixPath(path).parents)))
+        } | added
+    return find_packages(files)
+
+
+def _read_layer(blob: Path, room: int) -> tuple[dict[str, bytes], set[str]]:
+    """Return the files that a layer adds, and the paths at and below which it hides those of earlier layers."""
+    added, hidden = {}, set()
+    with blob.open("rb") as file:
+        plain: Any = file
+        if file.peek(4).startswith(zstandard.FRAME_HEADER):
+            plain = zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True)
+        elif file.peek(2).startswith(b"\x1f\x8b"):
+            plain = gzip.GzipFile(fileobj=file)
+        with tarfile.open(fileobj=plain, mode="r|") as archive:
+            for member in archive:
+                path = posixpath.normpath(member.name).lstrip("/")
+                parent, name = posixpath.split(path)
+                if not member.isdir():
+                    hidden.add(
+                        (parent or ".") if name == _OPAQUE else posixpath.join(parent, name.removeprefix(_WHITEOUT))
+                    )
+                if (
+                    member.isfile()
+                    and tells_of_packages(path, declared=False)
+                    and (data := archive.extractfile(member))
+                ):
+                    if (room := room - member.size) < 0:
+                        raise ImageError(f"the image's package lists have more than {MAX_BYTES} bytes")
+                    added[path] = data.read()
+    return added, hidden

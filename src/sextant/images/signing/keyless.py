@@ -1,0 +1,77 @@
+"""Keyless signatures, verified without a network by the ``sigstore`` library (extra ``sign``), loaded at first use."""
+
+import functools
+import tempfile
+from dataclasses import dataclass
+from typing import Any
+
+from cryptography import x509
+
+from sextant.images.errors import UnavailableError, VerificationError
+from sextant.images.signing.evidence import Evidence
+
+_ISSUER = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.8")
+_PLAIN_ISSUER = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.1")
+
+
+@dataclass(frozen=True, slots=True)
+class Signer:
+    """Whom a certificate names, and the identity provider that vouched for them."""
+
+    issuer: str
+    subjects: tuple[str, ...]
+
+
+class _AnyIdentity:
+    """The library's own policies know no patterns, so the caller judges the signer."""
+
+    def verify(self, _certificate: x509.Certificate) -> None:
+        return
+
+
+def verified_signer(evidence: Evidence, trusted_root: str) -> Signer:
+    """Check certificate chain, certificate transparency, log entry, time and signature; return who signed.
+
+    ``trusted_root`` is the text of a ``trusted_root.json``, empty for that of the public Sigstore instance.
+    """
+    if not evidence.bundle:
+        raise VerificationError("a signature in the tag form has no inclusion proof, which keyless verification needs")
+    try:
+        from sigstore import errors, models  # noqa: PLC0415 - optional, and slow to load
+    except ImportError as problem:
+        raise UnavailableError("keyless verification needs: pip install 'sextant-cloud[sign]'") from problem
+    try:
+        bundle = models.Bundle.from_json(evidence.bundle)
+        verified = _verifier(trusted_root).verify_dsse(bundle, _AnyIdentity())
+        signer = _signer(bundle.signing_certificate)
+    except (errors.Error, ValueError, x509.ExtensionNotFound) as problem:
+        raise VerificationError(" ".join(str(problem).split())[:300]) from problem
+    if verified != (evidence.payload_type, evidence.payload):
+        raise VerificationError("the bundle can be read in two ways")
+    return signer
+
+
+@functools.lru_cache(maxsize=8)
+def _verifier(trusted_root: str) -> Any:
+    from sigstore import models, verify  # noqa: PLC0415 - optional, and slow to load
+
+    if not trusted_root:
+        return verify.Verifier.production(offline=True)
+    with tempfile.NamedTemporaryFile(buffering=0) as file:  # the library reads roots from files only
+        file.write(trusted_root.encode())
+        return verify.Verifier(trusted_root=models.TrustedRoot.from_file(file.name))
+
+
+def _signer(certificate: x509.Certificate) -> Signer:
+    names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    subjects = (*names.get_values_for_type(x509.RFC822Name), *names.get_values_for_type(x509.UniformResourceIdentifier))
+    values = {
+        one.oid: one.value.value for one in certificate.extensions if isinstance(one.value, x509.UnrecognizedExtension)
+    }
+    issuer = _der_content(values[_ISSUER]) if _ISSUER in values else values.get(_PLAIN_ISSUER, b"")
+    return Signer(issuer.decode(), subjects)
+
+
+def _der_content(value: bytes) -> bytes:
+    """Drop tag and length; a first length byte above 0x80 counts the length bytes that follow."""
+    return value[2 + max(int.from_bytes(value[1:2]) - 0x80, 0) :]

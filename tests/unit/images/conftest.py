@@ -1,0 +1,3 @@
+from registries import served
+
+__all__ = ["served"]

@@ -1,0 +1,95 @@
+"""ClusterImagePolicies in an API server."""
+
+import contextlib
+
+import pytest
+
+from registries import BY_KEY, KEY, OTHER_KEY, policy, serving
+from sextant.apimachinery.admission import admission_rule
+from sextant.apimachinery.status import StatusError
+from sextant.client.controller.operator import install_definitions
+from sextant.client.discovery import Discovery
+from sextant.client.resources import DEPLOYMENTS, NAMESPACES, PODS
+from sextant.imagepolicy.definition import POLICIES, manifests
+from sextant.testing.cluster import Cluster, ClusterOptions
+
+
+@contextlib.asynccontextmanager
+async def guarded(*policies, rules=()):
+    async with Cluster(ClusterOptions((), scheduler=False, admission_rules=rules)) as cluster:
+        client = cluster.client()
+        *rights, definition = manifests()
+        for one in rights:
+            await client.create((await Discovery(client).resource_of(one)).type, one)
+        await install_definitions(client, [definition], "test")
+        await client.call("POST", "/api/v1/namespaces/default/serviceaccounts", body={"metadata": {"name": "default"}})
+        for one in policies:
+            await client.create(POLICIES, one)
+        yield cluster
+
+
+def pod(image, **more):
+    metadata = {"generateName": "p", "namespace": "default", "labels": {"a": "b"}}
+    return {"metadata": metadata, "spec": {"containers": [{"name": "c", "image": str(image)}], **more}}
+
+
+async def test_every_way_of_naming_an_image_is_verified(served):
+    good, tag = await served.push(key=KEY), f"{served.address}/app:1"
+    async with guarded(policy(BY_KEY, glob=f"{served.address}/**")) as cluster:
+        client = cluster.client()
+        made = await client.create(PODS, pod(tag))
+        assert made["spec"]["containers"][0]["image"] == f"{tag}@{good.digest}"
+        await served.push(text="moved", key=OTHER_KEY)
+        name, bad = made["metadata"]["name"], [{"name": "x", "image": tag}]
+        deployment = {
+            "metadata": {"name": "d"},
+            "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": pod(tag)},
+        }
+        made["spec"]["containers"][0]["image"] = tag
+        for attempt in (
+            client.create(PODS, pod(tag)),
+            client.create(PODS, pod(good, initContainers=bad)),
+            client.create(PODS, pod(good, volumes=[{"name": "v", "image": {"reference": tag}}])),
+            client.create(DEPLOYMENTS, deployment, "default"),
+            client.update(PODS, made),
+            client.patch(
+                PODS, name, {"spec": {"ephemeralContainers": bad}}, "default", subresource="ephemeralcontainers"
+            ),
+        ):
+            with pytest.raises(StatusError, match="failed policy p: no matching signatures"):
+                await attempt
+        with pytest.raises(StatusError, match="is an image id"):
+            await client.create(PODS, pod(good.digest))
+        await client.patch(POLICIES, "p", {"spec": {"authorities": [{"static": {"action": "fail"}}]}})
+        with pytest.raises(StatusError, match="disallowed by static policy"):
+            await client.create(PODS, pod(good))
+        await client.patch(PODS, name, {"metadata": {"labels": {"still": "changeable"}}}, "default")
+
+
+async def test_a_later_mutation_is_verified_too(served):
+    good, bad = await served.push(key=KEY), await served.push("app:2", "two")
+
+    @admission_rule("pods", mutating=True)
+    def swap(review):
+        review.object["spec"]["containers"][0]["image"] = str(bad)
+
+    async with guarded(policy(BY_KEY), rules=[swap]) as cluster:
+        with pytest.raises(StatusError, match="no signatures found"):
+            await cluster.client().create(PODS, pod(good))
+
+
+async def test_outage_warning_strict_namespace_and_syntax(tmp_path):
+    async with serving(tmp_path) as served:
+        tag, uncovered = f"{served.address}/app:1", f"{served.address}/other"
+    async with guarded(policy(BY_KEY, glob="**/app")) as cluster:
+        client = cluster.client()
+        with pytest.raises(StatusError, match="does not answer"):
+            await client.create(PODS, pod(tag))
+        await client.patch(POLICIES, "p", {"spec": {"mode": "warn"}})
+        await client.create(PODS, pod(tag))
+        await client.create(PODS, pod(uncovered))
+        await client.patch(NAMESPACES, "default", {"metadata": {"labels": {"policy.sigstore.dev/include": "true"}}})
+        with pytest.raises(StatusError, match="unknown field `match`"):
+            await client.create(POLICIES, policy(BY_KEY, name="q", match=[]))
+        with pytest.raises(StatusError, match="no matching policies"):
+            await client.create(PODS, pod(uncovered))
