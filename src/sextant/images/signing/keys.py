@@ -5,14 +5,12 @@ import os
 import re
 import textwrap
 from dataclasses import dataclass
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
-from nacl.exceptions import CryptoError
-from nacl.secret import SecretBox
 
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.documents import as_utf8, decode, from_base64, to_base64
@@ -108,7 +106,9 @@ class _Derivation(msgspec.Struct):
     params: _Cost
     salt: bytes
 
-    def box(self, password: bytes) -> SecretBox:
+    def box(self, password: bytes) -> Any:
+        from nacl.secret import SecretBox  # noqa: PLC0415 - processes that only verify do without libsodium
+
         cost = self.params
         return SecretBox(
             hashlib.scrypt(password, salt=self.salt, n=cost.N, r=cost.r, p=cost.p, maxmem=1 << 28, dklen=32)
@@ -138,6 +138,8 @@ def load_public_keys(pem: bytes, place: str, hash_name: str = "") -> list[Public
 
 
 def load_private_key(pem: bytes, password: bytes, place: str) -> PrivateKey:
+    from nacl.exceptions import CryptoError  # noqa: PLC0415 - processes that only verify do without libsodium
+
     pem = as_utf8(pem)
     try:
         if found := _ENCRYPTED.search(pem):
