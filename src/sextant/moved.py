@@ -46,7 +46,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.apiserver.negotiation": "sextant.apiserver.request.negotiation",
     "sextant.apiserver.objectmeta": "sextant.apiserver.objects.metadata",
     "sextant.apiserver.passthrough": "sextant.apiserver.proxy.passthrough",
-    "sextant.apiserver.protobuf": "sextant.apiserver.request.protobuf",
+    "sextant.apiserver.protobuf": "sextant.apimachinery.protobuf",
     "sextant.apiserver.reader": "sextant.apiserver.cache.reader",
     "sextant.apiserver.registry": "sextant.apiserver.objects.builder",
     "sextant.apiserver.replies": "sextant.apiserver.request.replies",

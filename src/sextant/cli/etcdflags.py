@@ -23,7 +23,7 @@ from sextant.store.checks import RequestLimits
 from sextant.store.disk.segmentlog import Durability
 from sextant.store.embedded import VERSION
 from sextant.store.factory import StoreServerConfig
-from sextant.store.selfsigned import make_certificate
+from sextant.wire.selfsigned import make_certificate
 
 T = TypeVar("T")
 Values = dict[str, str]

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from sextant.api.kinds import catalog
 from sextant.apimachinery.gvk import parse_api_version
-from sextant.apiserver.request.protobuf import MAGIC, ProtobufError, decode_envelope, decode_message
+from sextant.apimachinery.protobuf import MAGIC, ProtobufError, decode_envelope, decode_message
 
 CHECKOUT = Path(__file__).parents[3]
 CANDIDATES = [

@@ -6,7 +6,7 @@ import pytest
 
 from sextant.api.kinds import catalog
 from sextant.apimachinery import meta
-from sextant.apiserver.request.protobuf import (
+from sextant.apimachinery.protobuf import (
     MEDIA_TYPE,
     decode_envelope,
     decode_message,

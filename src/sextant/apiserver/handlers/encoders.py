@@ -5,10 +5,10 @@ from collections.abc import Callable
 import orjson
 
 from sextant.apimachinery import meta
+from sextant.apimachinery.protobuf import watch_frame
 from sextant.apimachinery.table import build_table, table_row
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import Stored
-from sextant.apiserver.request.protobuf import watch_frame
 from sextant.foundation.jsonio import JSONObject
 
 META_VERSION = "meta.k8s.io/v1"

@@ -6,10 +6,10 @@ import orjson
 from isal import igzip
 
 from sextant.apimachinery import status
+from sextant.apimachinery.protobuf import MEDIA_TYPE, encode_envelope
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.path import is_true
-from sextant.apiserver.request.protobuf import MEDIA_TYPE, encode_envelope
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Headers, Response

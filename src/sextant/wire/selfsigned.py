@@ -1,4 +1,4 @@
-"""A certificate that a store makes for itself, as etcd does for ``--auto-tls``: it hides what is said, and proves nothing."""
+"""A certificate that a server makes for itself, as etcd does for ``--auto-tls``: only those who are handed it can trust it."""
 
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
@@ -16,13 +16,15 @@ from sextant.foundation.files import write_atomic
 VALID = timedelta(days=365)
 
 
-def make_certificate(certificate: Path, key: Path, hosts: Iterable[str], now: float) -> None:
+def make_certificate(
+    certificate: Path, key: Path, hosts: Iterable[str], now: float, *, owner: str = "etcd", valid: timedelta = VALID
+) -> None:
     """Write a key and a certificate for ``hosts``; files that are there already stay."""
     if certificate.is_file() and key.is_file():
         return
     certificate.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     private = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, "etcd")])
+    name = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, owner)])
     begin = datetime.fromtimestamp(now, UTC)
     made = (
         x509.CertificateBuilder()
@@ -31,7 +33,7 @@ def make_certificate(certificate: Path, key: Path, hosts: Iterable[str], now: fl
         .public_key(private.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(begin)
-        .not_valid_after(begin + VALID)
+        .not_valid_after(begin + valid)
         .add_extension(x509.SubjectAlternativeName([_general_name(host) for host in hosts]), critical=False)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)

@@ -9,7 +9,7 @@ from typing import Any
 import orjson
 
 from sextant.apimachinery import meta
-from sextant.apiserver.request.protobuf.fields import (
+from sextant.apimachinery.protobuf.fields import (
     MAGIC,
     MAX_DEPTH,
     Field,

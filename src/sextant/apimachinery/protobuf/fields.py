@@ -58,7 +58,7 @@ class Field:
 
 @cache
 def _table() -> dict[str, dict[str, list[Any]]]:
-    packed = resources.files("sextant.apiserver").joinpath("assets").joinpath("protobuf-fields.z").read_bytes()
+    packed = resources.files(__package__).joinpath("fields.z").read_bytes()
     table: dict[str, dict[str, list[Any]]] = orjson.loads(zlib.decompress(packed))
     return table
 

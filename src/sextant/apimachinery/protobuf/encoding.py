@@ -14,7 +14,7 @@ from typing import Any
 import orjson
 
 from sextant.apimachinery import meta
-from sextant.apiserver.request.protobuf.fields import MAGIC, Field, fields_of, is_plain_list, message_of, resolve
+from sextant.apimachinery.protobuf.fields import MAGIC, Field, fields_of, is_plain_list, message_of, resolve
 from sextant.foundation.jsonio import JSONObject
 
 # From a value that is not None to what stands in the wire behind tag and length.

@@ -4,9 +4,9 @@ The envelope is four bytes (``k8s`` and a zero) and a runtime.Unknown; inside li
 scripts/build_protobuf_fields.py). Documents on this side are the JSON that Go would print for the message.
 """
 
-from sextant.apiserver.request.protobuf.decoding import decode_envelope, decode_message
-from sextant.apiserver.request.protobuf.encoding import encode_envelope, encode_message, watch_frame
-from sextant.apiserver.request.protobuf.fields import MAGIC, MEDIA_TYPE, ProtobufError, message_of
+from sextant.apimachinery.protobuf.decoding import decode_envelope, decode_message
+from sextant.apimachinery.protobuf.encoding import encode_envelope, encode_message, watch_frame
+from sextant.apimachinery.protobuf.fields import MAGIC, MEDIA_TYPE, ProtobufError, message_of
 
 __all__ = [
     "MAGIC",
