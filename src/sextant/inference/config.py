@@ -1,0 +1,50 @@
+"""What ``sextant run inference`` may be told. Where Triton has the option, it has Triton's name."""
+
+import os
+from typing import Annotated
+
+from msgspec import Meta, Struct, field
+
+
+class Source(Struct, frozen=True, forbid_unknown_fields=True):
+    """A program whose output is frames for ``model``; ``results`` is a file that gets a line of JSON for each."""
+
+    model: str
+    command: Annotated[tuple[str, ...], Meta(min_length=1)]
+    shape: tuple[Annotated[int, Meta(gt=0)], ...] = ()
+    deadline_ms: Annotated[float, Meta(gt=0)] = 100
+    queue: Annotated[int, Meta(gt=0)] = 8
+    results: str = os.devnull
+
+
+class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):
+    model_repository: Annotated[str, Meta(description="The directory with NAME/VERSION/model.onnx or NAME.onnx.")] = ""
+    model_control_mode: Annotated[
+        str,
+        Meta(
+            description="poll (default) follows the directory; none reads it once; explicit lets clients load.",
+            pattern="^(poll|none|explicit)$",
+        ),
+    ] = "poll"
+    load_model: Annotated[
+        tuple[str, ...], Meta(description="In explicit mode: a model to load at the start, or *.")
+    ] = ()
+    repository_poll_secs: Annotated[float, Meta(description="Between looks at the directory; 2 by default.", gt=0)] = 2
+    address: Annotated[str, Meta(description="Where to listen; 127.0.0.1 by default.")] = "127.0.0.1"
+    http_port: Annotated[int, Meta(description="8000 by default.", ge=0, le=65535)] = 8000
+    grpc_port: Annotated[int, Meta(description="8001 by default.", ge=0, le=65535)] = 8001
+    tls_certificate: Annotated[str, Meta(description="Serve TLS with this certificate file.")] = ""
+    tls_key: Annotated[str, Meta(description="The file with the certificate's key.")] = ""
+    tls_client_ca: Annotated[str, Meta(description="Let in only clients with a certificate of this authority.")] = ""
+    runners: Annotated[int, Meta(description="Threads that compute; one a processor by default.", ge=0)] = 0
+    max_queue: Annotated[int, Meta(description="Requests that may wait; 256 by default.", ge=0)] = 256
+    max_request_bytes: Annotated[int, Meta(description="64 MiB by default.", gt=0)] = 64 << 20
+    kubeconfig: Annotated[str, Meta(description="Also serve the InferenceServices of this cluster.")] = ""
+    image_policy: Annotated[str, Meta(description="A file of ClusterImagePolicies that their models must pass.")] = ""
+    canary: dict[str, Annotated[int, Meta(ge=0, le=100)]] = field(default_factory=dict)
+    """By model, the percentage of requests that its newest version gets."""
+    sources: tuple[Source, ...] = ()
+
+    def __post_init__(self) -> None:
+        if (self.tls_certificate or self.tls_key or self.tls_client_ca) and not (self.tls_certificate and self.tls_key):
+            raise ValueError("TLS needs both tls_certificate and tls_key")

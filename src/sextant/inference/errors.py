@@ -1,0 +1,20 @@
+"""Why a request is not served, with the status of either protocol."""
+
+from sextant.foundation.errors import SextantError
+from sextant.wire.grpc.framing import Status
+
+
+class InferenceError(SextantError):
+    """The request, or the model, is not valid."""
+
+    http_status, grpc_status = 400, Status.INVALID_ARGUMENT
+
+
+class UnknownModelError(InferenceError):
+    http_status, grpc_status = 404, Status.NOT_FOUND
+
+
+class DroppedError(InferenceError):
+    """The request was not run: too many wait, or it has waited past its deadline."""
+
+    http_status, grpc_status = 503, Status.UNAVAILABLE

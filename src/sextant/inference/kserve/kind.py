@@ -1,0 +1,60 @@
+"""The part of ``serving.kserve.io/v1beta1`` that is served."""
+
+from typing import Annotated, Any, Literal
+
+from msgspec import Meta, Struct
+
+from sextant.client.controller import CustomResource, cel, crd
+
+
+class ModelFormat(Struct):
+    name: Literal["onnx"]
+    version: str | None = None
+
+
+class ModelSpec(Struct, rename="camel"):
+    storage_uri: Annotated[str, Meta(min_length=1, description="oci://, https://, http://, pvc:// or file://.")]
+    model_format: ModelFormat | None = None
+    protocol_version: Literal["v2", "grpc-v2"] | None = None
+    runtime: Annotated[str, Meta(description="Has no effect: there is one runtime.")] | None = None
+    resources: Annotated[dict[str, Any], Meta(description="Has no effect: models share one process.")] | None = None
+
+
+class Predictor(Struct, rename="camel"):
+    model: ModelSpec | None = None
+    onnx: ModelSpec | None = None
+    canary_traffic_percent: (
+        Annotated[int, Meta(ge=0, le=100, description="The share of the newest revision.")] | None
+    ) = None
+
+
+class Spec(Struct):
+    predictor: Predictor
+
+
+class Revision(Struct, frozen=True, rename="camel"):
+    version: int
+    storage_uri: str
+
+
+class Status(Struct, rename="camel", omit_defaults=True):
+    url: str = ""
+    latest_ready: Revision | None = None
+    latest_rolled_out: Revision | None = None
+    """The last one that had all the traffic; it gets what a canary does not."""
+    latest_percent: int | None = None
+
+
+@crd(
+    group="serving.kserve.io",
+    version="v1beta1",
+    short=["isvc"],
+    printer={
+        "URL": ".status.url",
+        "Ready": '.status.conditions[?(@.type=="Ready")].status',
+        "Latest": ".status.latestPercent",
+    },
+    rules=[cel("has(self.predictor.model) != has(self.predictor.onnx)", "a predictor has either model or onnx")],
+)
+class InferenceService(CustomResource[Spec, Status]):
+    """A model and how its revisions share the traffic."""

@@ -1,0 +1,42 @@
+"""From a ``storageUri`` to a loaded model."""
+
+import asyncio
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
+from sextant.client.rest import RestClient
+from sextant.images.locations import fetch_file
+from sextant.inference.errors import InferenceError
+from sextant.inference.model import Model
+from sextant.inference.repository import model_files
+
+MAX_MODEL_BYTES = 2 << 30
+
+
+async def load_model(uri: str, client: RestClient, namespace: str, image_policy: str) -> Model:
+    if image_policy or not uri.startswith(("pvc://", "file://")):
+        return await asyncio.to_thread(Model, await fetch_file(uri, MAX_MODEL_BYTES, image_policy))
+    scheme, claim, path, *_ = urlsplit(uri)
+    root = await _claim_directory(client, namespace, claim) if scheme == "pvc" else Path("/")
+    return await asyncio.to_thread(_load_below, root, unquote(path).lstrip("/"))
+
+
+async def _claim_directory(client: RestClient, namespace: str, name: str) -> Path:
+    claim = await client.get(PERSISTENTVOLUMECLAIMS, name, namespace)
+    if claim.get("status", {}).get("phase") != "Bound":
+        raise InferenceError(f"the claim {name} is not bound")
+    volume = (await client.get(PERSISTENTVOLUMES, claim["spec"]["volumeName"]))["spec"]
+    if not (local := volume.get("hostPath") or volume.get("local")):
+        raise InferenceError(f"the volume of the claim {name} is no directory of this machine")
+    return Path(local["path"])
+
+
+def _load_below(root: Path, path: str) -> Model:
+    def inside(place: Path) -> Path:
+        if not place.resolve().is_relative_to(root.resolve()):
+            raise InferenceError(f"{path} leads out of its volume")
+        return place
+
+    inside(root / path / "config.pbtxt")
+    return Model(inside([*model_files(inside(root / path)).values()][-1]))

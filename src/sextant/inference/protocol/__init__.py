@@ -1,0 +1,1 @@
+"""The Open Inference Protocol: its calls, and their forms over HTTP and gRPC."""

@@ -1,0 +1,83 @@
+"""InferenceServices on a real API server."""
+
+from collections import Counter
+
+import pytest
+
+from onnxmodels import factor_of, put, serving, times
+from sextant.client.controller.custom import definition_of
+from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
+from sextant.foundation.lifecycle import running
+from sextant.inference.errors import InferenceError
+from sextant.inference.kserve.kind import InferenceService
+from sextant.inference.kserve.storage import load_model
+from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.wire.http.messages import Response
+from sextant.wire.http.server import HttpServer, TCPListener
+from waits import becomes
+
+SERVICES = definition_of(InferenceService).resource
+OPTIONS = ClusterOptions(controllers=(), scheduler=False, listen=True)
+
+
+async def settle(client, uri, ready="True", **more):
+    predictor = {"model": {"modelFormat": {"name": "onnx"}, "storageUri": uri}, **more}
+    wanted = {
+        "apiVersion": SERVICES.api_version,
+        "kind": SERVICES.kind,
+        "metadata": {"name": "m", "namespace": "default"},
+        "spec": {"predictor": predictor},
+    }
+    generation = (await client.apply(SERVICES, wanted, field_manager="test"))["metadata"]["generation"]
+
+    async def conditions():
+        status = (await client.get(SERVICES, "m", "default")).get("status", {})
+        return [(one["observedGeneration"], one["status"]) for one in status.get("conditions", ())]
+
+    await becomes(conditions, [(generation, ready)])
+
+
+async def split(server):
+    return Counter([await factor_of(server, "m") for _ in range(10)])
+
+
+async def test_a_canary_survives_a_bad_revision_and_a_restart_and_is_promoted(tmp_path):
+    async def download(request):
+        return {"/new": Response(302, [("location", "/3")]), "/3": Response(body=times(3))}.get(
+            request.path, Response(404)
+        )
+
+    site = HttpServer(download, [TCPListener()])
+    async with Cluster(OPTIONS) as cluster, running({"site": site}):
+        client, url = cluster.client(), f"http://127.0.0.1:{site.addresses[0][1]}"
+        async with serving(kubeconfig=str(cluster.kubeconfig)) as server:
+            await settle(
+                client, put(tmp_path / "first model/any.onnx", times(2)).parent.as_uri(), canaryTrafficPercent=20
+            )
+            assert await split(server) == {2: 10}
+            await settle(client, f"{url}/new", canaryTrafficPercent=20)
+            await settle(client, f"{url}/missing", "False")
+            assert await split(server) == {2: 8, 3: 2}
+        async with serving(kubeconfig=str(cluster.kubeconfig)) as server:
+            await becomes(lambda: split(server), {2: 8, 3: 2})
+            await settle(client, f"{url}/new")
+            assert await split(server) == {3: 10}
+            await client.delete(SERVICES, "m", "default")
+            await becomes(lambda: factor_of(server, "m"), 404)
+
+
+async def test_a_claim_gives_its_own_files_only(tmp_path):
+    put(tmp_path / "volume/m/1/model.onnx", times(2))
+    (tmp_path / "volume/link.onnx").symlink_to(put(tmp_path / "secret.onnx", times(3)))
+    modes, size = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}, {"storage": "1Mi"}
+    async with Cluster(OPTIONS) as cluster:
+        client = cluster.client()
+        volume = {**modes, "capacity": size, "hostPath": {"path": str(tmp_path / "volume")}}
+        await client.create(PERSISTENTVOLUMES, {"metadata": {"name": "v"}, "spec": volume})
+        spec = {**modes, "volumeName": "v", "resources": {"requests": size}}
+        claim = await client.create(PERSISTENTVOLUMECLAIMS, {"metadata": {"name": "c"}, "spec": spec}, "default")
+        await client.update_status(PERSISTENTVOLUMECLAIMS, {**claim, "status": {"phase": "Bound"}})
+        assert list((await load_model("pvc://c/m", client, "default", "")).inputs) == ["x"]
+        for path in ("link.onnx", "../secret.onnx"):
+            with pytest.raises(InferenceError, match="leads out of its volume"):
+                await load_model(f"pvc://c/{path}", client, "default", "")

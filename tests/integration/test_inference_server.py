@@ -1,0 +1,138 @@
+"""The inference server over real sockets: protocol, repository, frames and the page."""
+
+import asyncio
+import gzip
+import json
+import math
+import os
+import sys
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from onnxmodels import echo, factor_of, put, question, serving, times
+from sextant.inference.config import Source
+from sextant.inference.messages import message
+from sextant.inference.protocol.grpc import SERVICE
+from sextant.wire.grpc.client import GrpcChannel
+from sextant.wire.grpc.framing import GrpcError, Status
+from waits import becomes
+
+INFER = "/v2/models/m/infer"
+
+
+@pytest.fixture
+def models(tmp_path):
+    put(tmp_path / "models/m/2/model.onnx", times(2))
+    put(tmp_path / "models/m/10/model.onnx", times(10))
+    return tmp_path / "models"
+
+
+@pytest.mark.parametrize(
+    ("body", "headers", "status", "told"),
+    [
+        (question(data=[[1, 2]]), {}, 200, "[10.0,20.0]"),
+        (question().encode("utf-16"), {}, 200, "[10.0,20.0]"),
+        (question().encode("utf-8-sig"), {}, 200, "[10.0,20.0]"),
+        (question(data=[math.nan, math.inf]), {}, 200, "[NaN, Infinity]"),
+        (question(shape=[0, 2], data=[]), {}, 200, '"data":[]'),
+        (question(datatype="FP64"), {}, 400, "input 'x': expected datatype FP32, got FP64"),
+        (question(shape=[2]), {}, 400, "input 'x': expected shape [-1, 2], got [2]"),
+        (question(shape=[10**9, 2]), {}, 400, "takes 2000000000 elements, got 2"),
+        (question(name="z"), {}, 400, "expected the inputs ['x'], got ['z']"),
+        (question(data=None, parameters={"binary_data_size": 8}), {}, 400, "0 bytes are left"),
+        (question(), {"inference-header-content-length": "-1"}, 400, "is '-1'"),
+        (question(), {"sec-fetch-site": "cross-site"}, 403, "other sites"),
+        ('{"x":' + "[" * 50_000, {}, 400, "invalid request"),
+        (gzip.compress(bytes(10**6), mtime=0), {"content-encoding": "gzip"}, 413, "more than 100000 bytes"),
+    ],
+    ids=range(14),
+)
+async def test_requests_as_people_send_them(models, body, headers, status, told):
+    async with serving(model_repository=str(models), max_request_bytes=100_000) as server:
+        reply = await server.http.request(
+            "POST", INFER, headers=headers.items(), body=body.encode() if isinstance(body, str) else body
+        )
+    assert reply.status == status
+    assert told in reply.body.decode()
+
+
+async def test_grpc_takes_typed_contents_and_tells_errors_by_status(models):
+    put(models / "bytes.ONNX", echo("uint8"))
+    tensor = {"name": "x", "datatype": "UINT8", "shape": [2], "contents": {"uint_contents": [7, 255]}}
+    async with serving(model_repository=str(models)) as server:
+        channel = GrpcChannel(server.url)
+
+        async def infer(name):
+            asked = message("ModelInferRequest")(model_name=name, inputs=[tensor]).SerializeToString()
+            return message("ModelInferResponse").FromString(await channel.unary(f"{SERVICE}ModelInfer", asked))
+
+        assert (await infer("bytes")).raw_output_contents == [b"\7\xff"]
+        for name, code in (("m", Status.INVALID_ARGUMENT), ("none", Status.NOT_FOUND)):
+            with pytest.raises(GrpcError) as refusal:
+                await infer(name)
+            assert refusal.value.code == code
+        await channel.close()
+
+
+async def test_versions_follow_the_directory_and_a_broken_one_changes_nothing(models):
+    async with serving(model_repository=str(models)) as server:
+        assert [await factor_of(server, name) for name in ("m", "m/versions/2", "m/versions/3")] == [10, 2, 404]
+        put(models / "m/11/model.onnx", times(11)[:20])
+        await becomes(lambda: "m" in server.catalogue.problems)
+        assert await factor_of(server, "m") == 10
+        put(models / "m/11/model.onnx", times(11))
+        await becomes(lambda: factor_of(server, "m"), 11)
+        put(models / "m/config.pbtxt", "version_policy {\r\n specific { versions: [2] } }".encode("utf-8-sig"))
+        await becomes(lambda: factor_of(server, "m"), 2)
+        assert (await server.http.request("POST", "/v2/repository/models/m/unload")).status == 400
+        (models / "m").rename(models / ".m")
+        await becomes(lambda: factor_of(server, "m"), 404)
+
+
+async def test_frames_of_a_program_become_lines(models, tmp_path):
+    camera = (sys.executable, "-c", "import array, os; os.write(1, array.array('f', range(6)))")
+    results = put(tmp_path / "results", b"")
+    async with serving(
+        model_repository=str(models), sources=(Source("m", camera, deadline_ms=60_000, results=str(results)),)
+    ):
+        await becomes(lambda: results.read_text().count("\n"), 3)
+    lines = map(json.loads, results.read_text().splitlines())
+    assert [(line["frame"], line["outputs"]["y"]) for line in lines] == [
+        (0, [[0, 10]]),
+        (1, [[20, 30]]),
+        (2, [[40, 50]]),
+    ]
+
+
+@pytest.mark.slow
+async def test_a_canary_gets_its_share_and_the_page_shows_it(models, page, tmp_path):
+    put(models / "<b>broken.onnx", b"nothing")
+    async with serving(model_repository=str(models), canary={"m": 30}) as server:
+        assert Counter([await factor_of(server, "m") for _ in range(100)]) == {10: 30, 2: 70}
+        assert (
+            b'nv_inference_request_success{model="m",version="10"} 30'
+            in (await server.http.request("GET", "/metrics")).body
+        )
+        await page.goto(server.url)
+        await page.get_by_text("<b>broken: cannot load the model").wait_for()
+        cells = await page.locator("tbody tr:first-child td").all_inner_texts()
+        await page.screenshot(path=tmp_path / "page.png")
+        await page.close()
+    assert [*cells[:3], *cells[-3:]] == ["m", "10", "30 %", "30", "0", "0"]
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(
+    "SEXTANT_TRITON_PYTHON" not in os.environ, reason="SEXTANT_TRITON_PYTHON names no Python with tritonclient"
+)
+async def test_tritonclient_over_both_protocols(models):
+    for element in ("bool", "uint8", "int16", "uint64", "float16", "double", "string"):
+        put(models / f"{element}.onnx", echo(element))
+    async with serving(model_repository=str(models), model_control_mode="explicit", load_model=("*",)) as server:
+        program = Path(__file__).with_name("tritonclient_program.py")
+        client = await asyncio.create_subprocess_exec(
+            os.environ["SEXTANT_TRITON_PYTHON"], program, server.url.removeprefix("http://")
+        )
+        assert await client.wait() == 0

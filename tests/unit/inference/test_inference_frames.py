@@ -1,0 +1,57 @@
+"""Queues: what is dropped, and what drains."""
+
+import asyncio
+
+import numpy as np
+import pytest
+
+from onnxmodels import times
+from sextant.foundation.clock import VirtualClock
+from sextant.inference.catalogue import Catalogue
+from sextant.inference.errors import DroppedError
+from sextant.inference.frames import FrameQueue
+from sextant.inference.model import Model
+from sextant.inference.runners import Runners
+
+
+def frame(value):
+    return {"x": np.full((1, 2), value, np.float32)}
+
+
+@pytest.fixture
+async def catalogue():
+    clock = VirtualClock()
+    made = Catalogue(Runners(2, 8, clock), clock)
+    made.serve("m", {"1": Model(times(2))})
+    yield made
+    await made.runners.close()
+
+
+@pytest.mark.parametrize(("size", "deadline", "first"), [(200, 500, 0), (3, 500, 97), (200, 10.5, 90)])
+async def test_the_oldest_and_the_late_are_dropped_and_the_rest_come_in_order(catalogue, size, deadline, first):
+    seen = []
+    frames = FrameQueue(
+        catalogue,
+        "m",
+        lambda number, result: seen.append((number, result.outputs["y"][0, 0])),
+        size=size,
+        deadline_seconds=deadline,
+    )
+    for number in range(100):
+        frames.offer(frame(number))
+        await catalogue.clock.advance(1)
+    worker = asyncio.create_task(frames.run())
+    await frames.drain()
+    worker.cancel()
+    assert seen == [(number, 2 * number) for number in range(first, 100)]
+    assert catalogue.find("m").figures.dropped == first
+
+
+async def test_a_withdrawn_model_answers_what_it_accepted_and_a_full_queue_refuses(catalogue):
+    asked = asyncio.gather(
+        *(catalogue.infer(catalogue.choose("m"), frame(n)) for n in range(11)), return_exceptions=True
+    )
+    catalogue.withdraw("m")
+    *answers, refusal = await asked
+    assert [one.outputs["y"][0, 0] for one in answers] == list(range(0, 20, 2))
+    assert isinstance(refusal, DroppedError)

@@ -1,0 +1,18 @@
+"""Waiting, in an event loop, for something to become true."""
+
+import inspect
+
+from sextant.foundation.clock import SystemClock
+
+
+async def becomes(probe, wanted=True, seconds=40):
+    """Call ``probe``, plain or async, until it gives ``wanted``."""
+    clock = SystemClock()
+    deadline = clock.monotonic() + seconds
+    while True:
+        found = probe()
+        found = await found if inspect.isawaitable(found) else found
+        if found == wanted:
+            return
+        assert clock.monotonic() < deadline, f"still {found!r}, not {wanted!r}"
+        await clock.sleep(0.02)
