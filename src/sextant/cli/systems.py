@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from sextant.cli.cluster import ClusterSettings
@@ -74,6 +75,14 @@ def _registry(layout: Layout) -> list[str]:
     return [*_registered("registry")(layout), f"--directory={layout.root / 'registry'}"]
 
 
+def _inference(layout: Layout) -> list[str]:
+    return [*_in_cluster("inference", layout), "--http-port=8008", "--grpc-port=8033"]
+
+
+def _in_cluster(name: str, layout: Layout) -> list[str]:
+    return [*_registered(name)(layout), f"--kubeconfig={layout.kubeconfig}"]
+
+
 SYSTEMS = (
     System(
         CONTROL_PLANE,
@@ -114,6 +123,23 @@ SYSTEMS = (
         ports=(4317, 4318, 8888, 16686),
         factory=("program", "otelcol"),
         arguments=_telemetry,
+    ),
+    System(
+        "policies",
+        "admission policies in WebAssembly",
+        ("Kubewarden",),
+        after=(CONTROL_PLANE,),
+        arguments=partial(_in_cluster, "policies"),
+        is_optional=True,
+    ),
+    System(
+        "inference",
+        "serves ONNX models",
+        ("Triton", "KServe"),
+        ports=(8008, 8033),
+        after=(CONTROL_PLANE,),
+        arguments=_inference,
+        is_optional=True,
     ),
     System(
         "registry",

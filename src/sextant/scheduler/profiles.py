@@ -15,6 +15,7 @@ from sextant.scheduler.framework import KIND, Plugin
 from sextant.scheduler.plugins import BUILT_IN
 from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from sextant.scheduler.thirdparty import Guarded
+from sextant.scheduler.wasm.plugin import wasm_factory
 
 GATES = "SchedulingGates"
 SORT = "PrioritySort"
@@ -84,7 +85,8 @@ class _Builder:
         deps: Deps,
         ignored_resources: Sequence[str],
     ) -> None:
-        self._config, self._factories, self._deps = config, factories, deps
+        modules = {one.name: wasm_factory(one.name) for one in config.plugin_config if "guestURL" in one.args}
+        self._config, self._factories, self._deps = config, {**factories, **modules}, deps
         self._plugins: dict[str, Plugin] = {}
         self._arguments = {
             one.name: {key: value for key, value in one.args.items() if key not in ("apiVersion", "kind")}

@@ -1,0 +1,1 @@
+"""Plug-ins that are WebAssembly modules made for kube-scheduler-wasm-extension."""

@@ -1,0 +1,1 @@
+"""The processor ``wasm``: a WebAssembly module by otelwasm's interface."""

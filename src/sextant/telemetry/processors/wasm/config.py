@@ -1,0 +1,29 @@
+"""What ``wasm`` may be told."""
+
+from typing import Any, Literal
+
+import msgspec
+
+from sextant.telemetry.component import Config, Duration
+
+
+class Runtime(Config, frozen=True):
+    """Taken for otelwasm's files; modules are always compiled."""
+
+    mode: Literal["interpreter", "compiled"] = "compiled"
+
+
+class WasmConfig(Config, frozen=True):
+    path: str = ""
+    plugin_config: dict[str, Any] = msgspec.field(default_factory=dict)
+    runtime: Runtime = Runtime()
+    image_policy: str = ""
+    timeout: Duration = Duration(5.0)
+    memory_mib: int = 512
+    error_mode: Literal["propagate", "ignore"] = "propagate"
+
+    def __post_init__(self) -> None:
+        if not self.path:
+            raise ValueError("path is required")
+        if self.timeout <= 0 or self.memory_mib <= 0:
+            raise ValueError("timeout and memory_mib must be greater than 0")

@@ -1,0 +1,4 @@
+processors:
+  wasm:
+    path: main.wasm
+    plugin_config: {attribute_name: line, attribute_value: north}

@@ -1,0 +1,4 @@
+"""WebAssembly: one engine with limits on time, memory and output.
+
+The interfaces live with their users: ``policies`` (Kubewarden), ``telemetry`` (otelwasm), ``scheduler`` and ``runtime``.
+"""

@@ -1,0 +1,7 @@
+"""The one error of guests."""
+
+from sextant.foundation.errors import SextantError
+
+
+class WasmError(SextantError):
+    """A module cannot be loaded, has trapped, has passed a limit or has broken its interface."""

@@ -1,0 +1,119 @@
+"""Modules and their instances. A guest has no files, sockets or environment: only the functions that its host gives it."""
+
+import math
+import threading
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from sextant.wasm import wasi
+from sextant.wasm.engine import TICK_SECONDS, engine
+from sextant.wasm.errors import WasmError
+from sextant.wasm.memory import Memory
+
+MAX_TABLE_ELEMENTS = 1 << 20
+_U32 = 0xFFFFFFFF
+
+HostFunctions = Mapping[str, Mapping[str, Callable[..., int | None]]]
+"""By module and name. Each takes the guest, then its arguments as unsigned 32-bit numbers."""
+
+_running = threading.local()
+_linking = threading.Lock()
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """``seconds`` and ``output_bytes``, all that the host reads from the guest, count for one turn."""
+
+    seconds: float = 2.0
+    memory_bytes: int = 256 << 20
+    output_bytes: int = 64 << 20
+
+
+class Module:
+    """Compiled code, from the binary or the text form, linked with its host. Compiling blocks."""
+
+    def __init__(self, code: bytes, host: HostFunctions) -> None:
+        library, native = engine().library, engine().native
+        try:
+            self.native = library.Module(native, code)
+        except library.WasmtimeError as error:
+            raise WasmError(f"not a WebAssembly core module: {str(error).splitlines()[0]}") from error
+        exports = {one.name: one.type for one in self.native.exports}
+        if not isinstance(exports.get("memory"), library.MemoryType):
+            raise WasmError("the module exports no memory")
+        self.functions = frozenset(name for name, kind in exports.items() if isinstance(kind, library.FuncType))
+        self.linker = library.Linker(native)
+        self.linker.define_wasi()
+        self.linker.allow_shadowing = True
+        given = {wasi.MODULE: wasi.REPLACED, **host}
+        with _linking:  # the library's table of callbacks has no lock of its own
+            for one in self.native.imports:
+                function = given.get(one.module, {}).get(one.name)
+                if function and isinstance(one.type, library.FuncType):
+                    self.linker.define_func(one.module, one.name, one.type, partial(_call_host, function))
+                elif one.module != wasi.MODULE:
+                    raise WasmError(f"the module imports {one.module} {one.name}, which this interface does not have")
+
+
+def _call_host(function: Callable[..., int | None], *arguments: int) -> int | None:
+    return function(_running.guest, *(argument & _U32 for argument in arguments))
+
+
+class Guest:
+    """One instance, used by one thread at a time. An interface is a subclass that holds what its host functions need.
+
+    After a ``WasmError`` its memory may be in any state: make a new one.
+    """
+
+    memory: Memory
+
+    def __init__(self, module: Module, limits: Limits) -> None:
+        library = engine().library
+        self.module = module
+        self.limits = limits
+        self.printed = b""
+        """The end of what it wrote to standard output and error in this turn."""
+        self._store = library.Store(engine().native)
+        self._store.set_limits(limits.memory_bytes, MAX_TABLE_ELEMENTS, instances=1, tables=4, memories=1)
+        self._store.set_wasi(library.WasiConfig())
+        with self._timed():
+            self._exports = self._guarded("instantiate", module.linker.instantiate, module.native).exports(self._store)
+        self.memory = Memory(self._exports["memory"], self._store, limits.output_bytes)
+        with self.turn():
+            for name in sorted({"_initialize", "_start"} & module.functions)[:1]:
+                self._guarded(name, partial(wasi.run_to_exit, self._exports[name]))
+
+    def turn(self) -> AbstractContextManager[None]:
+        """The calls within share one limit on time and on output."""
+        self.printed = b""
+        self.memory.bytes_read = 0
+        return self._timed()
+
+    def call(self, name: str, *arguments: int) -> int:
+        """Call an exported function within a turn; one without a result gives 0."""
+        if name not in self.module.functions:
+            raise WasmError(f"the module exports no function {name}")
+        result = self._guarded(name, self._exports[name], *arguments) or 0
+        if not isinstance(result, int):
+            raise WasmError(f"{name} does not return a whole number")
+        return result
+
+    def _timed(self) -> AbstractContextManager[None]:
+        self._store.set_epoch_deadline(math.ceil(self.limits.seconds / TICK_SECONDS) + 1)
+        return engine().ticking()
+
+    def _guarded(self, name: str, function: Callable[..., Any], *arguments: object) -> Any:
+        _running.guest = self
+        try:
+            return function(self._store, *arguments)
+        except Exception as error:  # also what host functions raise over the guest's arguments
+            cause = str(error).strip().rpartition("\n")[2].strip()
+            if cause.endswith("wasm trap: interrupt"):
+                cause = f"it took more than {self.limits.seconds:g} s"
+            printed = self.printed.decode(errors="replace").strip()
+            raise WasmError(f"{name}: {cause}" + (f"; it printed {printed!r}" if printed else "")) from error
+        finally:
+            _running.guest = None

@@ -1,0 +1,52 @@
+"""The two calls of WASI preview 1 that a plug-in does not get from wasmtime: it may neither sleep nor print without bound."""
+
+import struct
+from collections.abc import Callable
+from typing import Any, Protocol
+
+from sextant.wasm.engine import engine
+from sextant.wasm.memory import Memory
+
+MODULE = "wasi_snapshot_preview1"
+PRINTED_BYTES = 1024
+MAX_ENTRIES = 1024
+_BAD_FILE, _INVALID = 8, 28
+_SIZE, _PIECE = struct.Struct("<I"), struct.Struct("<II")
+_SUBSCRIPTION, _EVENT = struct.Struct("<QB39x"), struct.Struct("<Q2xB21x")
+
+
+class _Caller(Protocol):
+    memory: Memory
+    printed: bytes
+
+
+def _fd_write(guest: _Caller, file: int, pieces: int, count: int, written: int) -> int:
+    if file not in (1, 2):
+        return _BAD_FILE
+    listed = guest.memory.read(pieces, min(count, MAX_ENTRIES) * _PIECE.size)
+    data = b"".join(guest.memory.read(*piece) for piece in _PIECE.iter_unpack(listed))
+    guest.printed = (guest.printed + data)[-PRINTED_BYTES:]
+    guest.memory.write(written, _SIZE.pack(len(data)))
+    return 0
+
+
+def _poll_oneoff(guest: _Caller, subscriptions: int, events: int, count: int, happened: int) -> int:
+    """All that is waited for has happened at once. A real sleep would hold the thread past the guest's deadline."""
+    if not 0 < count <= MAX_ENTRIES:
+        return _INVALID
+    listed = guest.memory.read(subscriptions, count * _SUBSCRIPTION.size)
+    guest.memory.write(events, b"".join(_EVENT.pack(*one) for one in _SUBSCRIPTION.iter_unpack(listed)))
+    guest.memory.write(happened, _SIZE.pack(count))
+    return 0
+
+
+REPLACED: dict[str, Callable[..., int | None]] = {"fd_write": _fd_write, "poll_oneoff": _poll_oneoff}
+
+
+def run_to_exit(main: Callable[[Any], object], store: Any) -> None:
+    """Run a start function; some toolchains end it with ``proc_exit(0)`` and expect to be called afterwards."""
+    try:
+        main(store)
+    except engine().library.ExitTrap as exit_:
+        if exit_.code:
+            raise
