@@ -83,6 +83,7 @@ BUILTIN_FACTORIES: dict[tuple[str, str], str] = {
     ("discovery", "file"): "sextant.scrape.discovery.file:FACTORY",
     ("discovery", "http"): "sextant.scrape.discovery.http:FACTORY",
     ("discovery", "kubernetes"): "sextant.scrape.discovery.kubernetes:FACTORY",
+    ("program", "kube-apiserver"): "sextant.cli.kubeapiserver.program:PROGRAM",
     ("program", "etcd"): "sextant.cli.originals:ETCD",
     ("program", "etcdctl"): "sextant.cli.originals:ETCDCTL",
 }

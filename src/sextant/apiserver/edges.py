@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from sextant.apiserver.admission.builtin import optional_plugins
 from sextant.apiserver.admission.config import AdmissionConfig
 from sextant.apiserver.admission.followed import follow
 from sextant.apiserver.admission.live import LiveObjects
@@ -12,9 +13,14 @@ from sextant.apiserver.admission.rules import RulePlugin
 from sextant.apiserver.admission.versions import Versions
 from sextant.apiserver.aggregation.local import LocalServices
 from sextant.apiserver.aggregation.remote import RemoteServices
-from sextant.apiserver.authn.chain import RequestAuthenticator, TokenChain
+from sextant.apiserver.audit.events import Auditor
+from sextant.apiserver.audit.log import AuditConfig, AuditLog
+from sextant.apiserver.authn.chain import ForThisServer, RequestAuthenticator, TokenChain
+from sextant.apiserver.authn.config import Anonymous, AuthenticationConfig
 from sextant.apiserver.authn.impersonation import Impersonation
+from sextant.apiserver.authn.jws import ALGORITHMS
 from sextant.apiserver.authn.keyset import KeySet
+from sextant.apiserver.authn.oidc import OIDCTokens
 from sextant.apiserver.authn.serviceaccount import ISSUER, ServiceAccountTokens, TokenIssuer
 from sextant.apiserver.authn.tokens import BootstrapTokens, StaticTokens, TokenAuthenticator
 from sextant.apiserver.authz.admission import NodeRestriction, RBACEscalation
@@ -34,17 +40,20 @@ from sextant.apiserver.bootstrap import Bootstrap, BootstrapConfig
 from sextant.apiserver.crd.admission import CustomResourceAdmission
 from sextant.apiserver.crd.controller import CustomResources
 from sextant.apiserver.discovery import Discovery
+from sextant.apiserver.flowcontrol.filter import FlowControl
 from sextant.apiserver.health import KUBERNETES_VERSION
 from sextant.apiserver.objects.contract import Observer, WatchEvent
 from sextant.apiserver.objects.lookup import RegistryLookup
 from sextant.apiserver.openapi.handler import OpenAPI
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.pki.credentials import Credentials
+from sextant.apiserver.podsecurity.admission import PodSecurity
 from sextant.apiserver.policies.asking import Asking
 from sextant.apiserver.policies.mutating import MutatingPolicies
 from sextant.apiserver.policies.parameters import Parameters
 from sextant.apiserver.policies.validating import ValidatingPolicies
 from sextant.apiserver.proxy.kubelets import Kubelets
+from sextant.apiserver.request.authorization import Authorizer
 from sextant.apiserver.request.served import ServedResources
 from sextant.apiserver.server import ApiServer
 from sextant.apiserver.subresources.connect import admit_connections
@@ -73,6 +82,16 @@ class EdgesConfig:
     admission: AdmissionConfig = field(default_factory=AdmissionConfig)
     credentials: Credentials | None = None
     """In place of ``pki``, for a cluster whose keys and nodes are somebody else's."""
+    authorizers: frozenset[str] = frozenset({"RBAC", "Node"})
+    former_issuers: tuple[str, ...] = ()
+    audiences: tuple[str, ...] = ()
+    """Of this server, in tokens; by default the issuers."""
+    bootstrap_tokens: bool = True
+    authentication: AuthenticationConfig = field(default_factory=AuthenticationConfig)
+    jwt_algorithms: tuple[str, ...] = ALGORITHMS
+    audit: AuditConfig | None = None
+    seats: int = 600
+    """How many requests run at once; 0 switches priority and fairness off."""
 
 
 class Edges:
@@ -85,6 +104,7 @@ class Edges:
         self.roles = RoleIndex()
         self.nodes = NodeIndex()
         self._kubelets: Kubelets | None = None
+        self._audit_log: AuditLog | None = None
         self._calls: WebhookCalls | None = None
 
     async def __call__(self, server: ApiServer) -> None:
@@ -92,7 +112,8 @@ class Edges:
         hook = "poststarthook/bootstrap"
         server.routes.readiness[hook] = lambda: None if bootstrap.is_done else "not finished"
         await bootstrap.run()
-        authorizer = UnionAuthorizer([RBACAuthorizer(self.roles), NodeAuthorizer(self.nodes)])
+        modes: dict[str, Authorizer] = {"RBAC": RBACAuthorizer(self.roles), "Node": NodeAuthorizer(self.nodes)}
+        authorizer = UnionAuthorizer([mode for name, mode in modes.items() if name in self.config.authorizers])
         if self.config.authorization:
             server.chain.authorizer = authorizer
         await self._follow(server)
@@ -106,9 +127,16 @@ class Edges:
         await custom.start()
         await RemoteServices(server, services, self._credentials.front_proxy).start()
         server.spawn(LocalServices(server, ServedResources(server.registry, server.routes)).run(), "local API services")
+        if self.config.seats:
+            await FlowControl(server, self.config.seats).start()
+        if self.config.audit is not None:
+            self._audit_log = AuditLog(self.config.audit, server.clock)
+            server.chain.auditor = Auditor(self.config.audit.policy, self._audit_log)
 
     async def close(self) -> None:
-        """Close the connections to kubelets and webhooks. Safe twice."""
+        """Close the audit log and the connections to kubelets and webhooks. Safe twice."""
+        if self._audit_log is not None:
+            self._audit_log.close()
         if self._calls is not None:
             await self._calls.close()
         if self._kubelets is not None:
@@ -151,15 +179,14 @@ class Edges:
     def _add_authentication(self, server: ApiServer) -> None:
         config, objects, routes = self.config, RegistryLookup(server.registry), server.routes
         key = self._credentials.signing_key
-        accounts = ServiceAccountTokens(
-            [key.public_key(), *self._credentials.verifying_keys], objects, server.clock, config.issuer
-        )
-        kinds: list[TokenAuthenticator] = [accounts, BootstrapTokens(objects, server.clock)]
-        if config.token_file is not None:
-            kinds.insert(0, StaticTokens.from_file(config.token_file))
-        tokens = TokenChain(kinds)
+        keys, issuers = [key.public_key(), *self._credentials.verifying_keys], (config.issuer, *config.former_issuers)
+        audiences = config.audiences or issuers
+        accounts, *former = (ServiceAccountTokens(keys, objects, server.clock, one, audiences) for one in issuers)
+        tokens = TokenChain([accounts, *former, ForThisServer(self._other_tokens(server), audiences)])
+        anonymous = config.authentication.anonymous or Anonymous(enabled=True)
+        is_open, paths = config.allow_anonymous and anonymous.enabled, [one.path for one in anonymous.conditions]
         # The chain asks authenticators it was given first: callers may bring their own.
-        server.chain.authenticators.append(RequestAuthenticator(tokens, allow_anonymous=config.allow_anonymous))
+        server.chain.authenticators.append(RequestAuthenticator(tokens, allow_anonymous=is_open, anonymous_paths=paths))
         routes.middlewares.append(Impersonation(server.chain.authorizer))
         Reviews(server.chain.authorizer, self.roles, tokens, accounts.audiences).install(routes)
         issuer = TokenIssuer(key, server.clock, config.issuer)
@@ -170,13 +197,22 @@ class Edges:
         admit_connections(routes, server.admission)
         PodSubresources(server.registry, server.environment).install(routes)
 
+    def _other_tokens(self, server: ApiServer) -> TokenChain:
+        """All kinds of bearer token besides those of service accounts."""
+        config = self.config
+        kinds: list[TokenAuthenticator] = [StaticTokens.from_file(config.token_file)] if config.token_file else []
+        if config.bootstrap_tokens:
+            kinds.append(BootstrapTokens(RegistryLookup(server.registry), server.clock))
+        kinds += [OIDCTokens(one, server.clock, config.jwt_algorithms) for one in config.authentication.jwt]
+        return TokenChain(kinds)
+
     async def _add_admission(
         self, server: ApiServer, authorizer: UnionAuthorizer, custom: CustomResources, calls: WebhookCalls
     ) -> None:
         admission = server.admission
         admission.add(CustomResourceAdmission(custom))
+        admission.plugins.insert(0, NodeRestriction(self.nodes))
         if self.config.authorization:
-            admission.plugins.insert(0, NodeRestriction(self.nodes))
             admission.add(RBACEscalation(EscalationGuard(self.roles, authorizer)))
             admission.add(SignerPermission(authorizer))
         live, versions = LiveObjects(server.registry), Versions(server.registry)
@@ -185,12 +221,18 @@ class Edges:
         asking = Asking(configured, matcher, versions, parameters, server.chain.authorizer)
         webhooks = Webhooks(configured, matcher, versions, calls, server.chain.authorizer)
         config = self.config.admission
+        admission.add(PodSecurity(live, config.settings.get(PodSecurity.name, {})))
+        optional = optional_plugins(server.registry, config, server.chain.authorizer)
+        for plugin in optional:
+            if plugin.name in config.enabled:
+                admission.add(plugin)
         for factory in config.rules:
             admission.add(RulePlugin(factory, config.settings.get(factory.type, {}), live, server.clock))
         admission.add(MutatingPolicies(asking))
         admission.add(MutatingWebhooks(webhooks))
         admission.add(ValidatingPolicies(asking))
         admission.add(ValidatingWebhooks(webhooks))
+        config.check_names({plugin.name for plugin in (*admission.plugins, *optional)})
         admission.plugins = [plugin for plugin in admission.plugins if plugin.name not in config.disabled]
 
     def _add_documents(self, server: ApiServer, custom: CustomResources) -> None:

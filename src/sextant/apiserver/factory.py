@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from sextant.apiserver.edges import Edges, EdgesConfig
+from sextant.apiserver.request.user import IN_PROCESS
 from sextant.apiserver.server import ApiServer, ApiServerConfig
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Host
@@ -37,7 +38,7 @@ class CompleteApiServer:
     def transport(self, user: str, groups: tuple[str, ...] = ()) -> InProcessTransport:
         """Requests as ``user``, without a socket; trusted like a verified client certificate."""
         identity = TLSIdentity(common_name=user, organizations=groups)
-        return InProcessTransport(self.server.handler, Peer("in-process", is_tls=True, identity=identity))
+        return InProcessTransport(self.server.handler, Peer(IN_PROCESS, is_tls=True, identity=identity))
 
 
 def create(config: ServerConfig, deps: Deps) -> CompleteApiServer:

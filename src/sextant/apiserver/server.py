@@ -19,6 +19,7 @@ from sextant.apiserver.handlers.options import Environment
 from sextant.apiserver.objects.allocators import ServiceAllocation, ServiceRanges
 from sextant.apiserver.objects.builder import ResourceBuilder
 from sextant.apiserver.objects.resources import ResourceRegistry
+from sextant.apiserver.persistence.ciphers import EncryptionConfig
 from sextant.apiserver.persistence.compaction import compact_regularly
 from sextant.apiserver.request.authorization import AllowAll, Attributes, Authorizer, Decision
 from sextant.apiserver.request.chain import HandlerChain
@@ -36,7 +37,7 @@ from sextant.wire.limits import Limits
 class ApiServerConfig:
     """``listeners`` may be empty: then only in-process callers are served. ``seed`` fixes generated names, for tests.
 
-    History older than one to two ``compaction_interval_seconds`` is given up.
+    History older than one to two ``compaction_interval_seconds`` is given up; 0 keeps it.
     """
 
     listeners: Sequence[TCPListener | UnixListener] = ()
@@ -45,6 +46,7 @@ class ApiServerConfig:
     allow_anonymous: bool = True
     compaction_interval_seconds: float = 300.0
     seed: int | None = None
+    encryption: EncryptionConfig | None = None
 
 
 class ApiServer:
@@ -67,7 +69,7 @@ class ApiServer:
         self.registry = ResourceRegistry()
         self.routes = Routes()
         self._timers = WatchTimers(self.clock)
-        self.builder = ResourceBuilder(engine, self.clock, self._timers, self.spawn, self.rng)
+        self.builder = ResourceBuilder(engine, self.clock, self._timers, self.spawn, self.rng, self.config.encryption)
         self._allocation = ServiceAllocation(self.config.service_ranges, self.registry, self.rng)
         self.builder.hooks[("", "services")] = self._allocation
         self.builder.register_built_in(self.registry)
@@ -100,8 +102,9 @@ class ApiServer:
     async def start(self, host: Host) -> None:
         self._host = host
         host.spawn(self._timers.run(), name="watch timers")
-        compaction = compact_regularly(self.engine, self.clock, self.config.compaction_interval_seconds)
-        host.spawn(compaction, name="compaction")
+        if self.config.compaction_interval_seconds:
+            compaction = compact_regularly(self.engine, self.clock, self.config.compaction_interval_seconds)
+            host.spawn(compaction, name="compaction")
         for extension in self._extensions:
             await extension(self)
         self.chain.wrap(self.routes.middlewares)

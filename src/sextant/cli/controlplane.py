@@ -9,8 +9,12 @@ from typing import Any
 import click
 
 from sextant.apiserver.admission.config import AdmissionConfig, installed_rules, read_admission_settings
+from sextant.apiserver.audit.log import AuditConfig
+from sextant.apiserver.audit.policy import read_audit_policy
+from sextant.apiserver.authn.config import AuthenticationConfig, read_authentication_config
 from sextant.apiserver.edges import EdgesConfig
 from sextant.apiserver.factory import ServerConfig
+from sextant.apiserver.persistence.ciphers import read_encryption_config
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServerConfig
 from sextant.cli.cluster import GATEWAY, ClusterSettings
@@ -52,9 +56,11 @@ def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, stor
     tls = ServerTLS(str(pair.certificate), str(pair.key), str(pki.ca_file))
     listeners = [TCPListener(host, settings.port, tls) for host in settings.listen_hosts]
     advertise = (GATEWAY, settings.port) if settings.node else None
+    encryption = layout.root / "encryption.yaml"
+    core = ApiServerConfig(listeners, encryption=read_encryption_config(encryption) if encryption.exists() else None)
     return {
         "store": cluster_at(store) if store else StoreConfig(layout.store),
-        "apiserver": ServerConfig(ApiServerConfig(listeners), _edges(layout, pki, advertise)),
+        "apiserver": ServerConfig(core, _edges(layout, pki, advertise)),
     }
 
 
@@ -62,7 +68,14 @@ def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -
     """Take in the configuration files of kube-apiserver that lie in the data directory."""
     admission = layout.root / "admission.yaml"
     settings = read_admission_settings(admission) if admission.exists() else {}
-    return EdgesConfig(pki, advertise, admission=AdmissionConfig(installed_rules(installed()), settings))
+    audit, issuers = layout.root / "audit-policy.yaml", layout.root / "authentication.yaml"
+    return EdgesConfig(
+        pki,
+        advertise,
+        admission=AdmissionConfig(installed_rules(installed()), settings, enabled=frozenset(settings)),
+        authentication=read_authentication_config(issuers) if issuers.exists() else AuthenticationConfig(),
+        audit=AuditConfig(read_audit_policy(audit), layout.logs / "audit.log") if audit.exists() else None,
+    )
 
 
 def worker_configs(root_ca: str, signer: ClusterPKI | None = None) -> dict[str, Any]:

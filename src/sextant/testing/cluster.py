@@ -34,6 +34,7 @@ from sextant.node.agent import NodeAgent, NodeConfig
 from sextant.node.net.network import NodeNetworkConfig
 from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.scheduler.server import Scheduler
+from sextant.store.disk.segmentlog import Durability, FileOptions
 from sextant.store.local import local_engine
 from sextant.testing.fake_cri import FakeRuntime
 from sextant.wire.http.server import TCPListener
@@ -110,7 +111,7 @@ class Cluster:
 
     async def _start(self) -> None:
         pki = ClusterPKI(self._directory / "pki", self._clock)
-        engine = local_engine(self._directory / "store", self._clock)
+        engine = local_engine(self._directory / "store", self._clock, files=FileOptions(Durability.RELAXED))
         core = ApiServerConfig([_listener(pki)] if self.options.listen else [])
         self._api = CompleteApiServer(ServerConfig(core, EdgesConfig(pki, admission=self._admission())), engine)
         await self._run({"store": engine, "apiserver": self._api}, {"apiserver": ("store",)})
@@ -122,7 +123,8 @@ class Cluster:
         registry = Registry(BUILTIN_FACTORIES)
         registry.load_entry_points()
         rules = {rule.type: rule for rule in (*installed_rules(registry), *self.options.admission_rules)}
-        return AdmissionConfig(list(rules.values()), self.options.admission_settings)
+        settings = self.options.admission_settings
+        return AdmissionConfig(list(rules.values()), settings, enabled=frozenset(settings))
 
     def _workers(self, pki: ClusterPKI) -> dict[str, Component]:
         workers: dict[str, Component] = {}

@@ -1,19 +1,23 @@
 """The built-in plug-ins, in the order in which they run."""
 
 from sextant.apiserver.admission.chain import AdmissionPlugin
+from sextant.apiserver.admission.config import AdmissionConfig
 from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.plugins import hardening
 from sextant.apiserver.admission.plugins.certificates import CertificateRequester
 from sextant.apiserver.admission.plugins.defaultclass import DefaultIngressClass, DefaultStorageClass
 from sextant.apiserver.admission.plugins.expansion import PersistentVolumeClaimResize
 from sextant.apiserver.admission.plugins.limits import LimitRanger
 from sextant.apiserver.admission.plugins.namespace import NamespaceLifecycle
 from sextant.apiserver.admission.plugins.nodes import DefaultTolerationSeconds, TaintNodesByCondition
+from sextant.apiserver.admission.plugins.placement import PodNodeSelector, PodResizeValidator, PodTopologyLabels
 from sextant.apiserver.admission.plugins.priority import Priority
 from sextant.apiserver.admission.plugins.protection import StorageObjectInUseProtection
 from sextant.apiserver.admission.plugins.quota import ResourceQuota
 from sextant.apiserver.admission.plugins.runtimeclass import RuntimeClass
 from sextant.apiserver.admission.plugins.serviceaccount import ServiceAccount
 from sextant.apiserver.objects.resources import ResourceRegistry
+from sextant.apiserver.request.authorization import Authorizer
 from sextant.foundation.clock import Clock
 
 
@@ -33,5 +37,20 @@ def built_in_plugins(registry: ResourceRegistry, clock: Clock) -> list[Admission
         RuntimeClass(live),
         CertificateRequester(),
         DefaultIngressClass(live),
+        PodTopologyLabels(live),
+        PodResizeValidator(live),
         ResourceQuota(live, registry, clock),
+    ]
+
+
+def optional_plugins(
+    registry: ResourceRegistry, config: AdmissionConfig, authorizer: Authorizer
+) -> list[AdmissionPlugin]:
+    """Make the plug-ins that run only where they are enabled."""
+    return [
+        hardening.AlwaysPullImages(),
+        hardening.DenyPrivileged(),
+        PodNodeSelector(LiveObjects(registry), config.settings.get(PodNodeSelector.name, {})),
+        hardening.OwnerReferencesPermissionEnforcement(registry, authorizer),
+        hardening.DenyServiceExternalIPs(),
     ]

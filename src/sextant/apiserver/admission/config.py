@@ -9,9 +9,16 @@ import msgspec
 
 from sextant.apimachinery.admission import KIND, AdmissionRule
 from sextant.apiserver.configfiles import ConfigFile, read_config_file
-from sextant.foundation.config import read_mapping
+from sextant.foundation.config import ConfigError, read_mapping
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Factory, Registry
+
+# Upstream's names for the parts of SignerPermission, and what is no plug-in there.
+_ALWAYS_ON = frozenset(
+    {"CertificateApproval", "CertificateSigning", "CertificateSubjectRestriction", "ClusterTrustBundleAttest"}
+    | {"CertificateRequester", "RBACEscalation"}
+)
+_ABSENT = frozenset({"AlwaysAdmit", "NodeDeclaredFeatureValidator", "PodGroupProtection"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +29,14 @@ class AdmissionConfig:
     settings: Mapping[str, JSONObject] = field(default_factory=dict)
     enabled: frozenset[str] = frozenset()
     disabled: frozenset[str] = frozenset()
+
+    def check_names(self, known: set[str]) -> None:
+        """Raise ConfigError unless all that is enabled, disabled or configured exists."""
+        known = known | _ALWAYS_ON
+        if unknown := (self.enabled | (self.disabled - _ABSENT) | self.settings.keys()) - known:
+            raise ConfigError(f"unknown admission plugin {min(unknown)!r} (valid values: {', '.join(sorted(known))})")
+        if kept := self.disabled & _ALWAYS_ON:
+            raise ConfigError(f"admission plugin {min(kept)!r} cannot be disabled on this server")
 
 
 def installed_rules(registry: Registry) -> list[Factory[Any, AdmissionRule]]:

@@ -36,11 +36,26 @@ class TokenChain:
         return None
 
 
+class ForThisServer:
+    """Tokens that name no audience of ours count for the API server alone, never for a third party's TokenReview."""
+
+    def __init__(self, tokens: TokenAuthenticator, audiences: tuple[str, ...]) -> None:
+        self._tokens = tokens
+        self._audiences = audiences
+
+    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenAnswer | None:
+        shared = tuple(one for one in audiences or self._audiences if one in self._audiences)
+        return await self._tokens.authenticate_token(token, shared) if shared else None
+
+
 class RequestAuthenticator:
     """The user behind a request. A bad token is refused even where anonymous requests are allowed."""
 
-    def __init__(self, tokens: TokenAuthenticator, *, allow_anonymous: bool = True) -> None:
+    def __init__(
+        self, tokens: TokenAuthenticator, *, allow_anonymous: bool = True, anonymous_paths: Sequence[str] = ()
+    ) -> None:
         self._tokens = tokens
+        self._anonymous_paths = anonymous_paths
         self._allow_anonymous = allow_anonymous
 
     async def authenticate(self, request: Request) -> UserInfo | None:
@@ -53,7 +68,7 @@ class RequestAuthenticator:
             if answer is None:
                 raise refused()
             return answer.user
-        if not self._allow_anonymous:
+        if not self._allow_anonymous or (self._anonymous_paths and request.path not in self._anonymous_paths):
             raise refused()
         return ANONYMOUS
 

@@ -28,7 +28,7 @@ class KeySet:
         return json_reply(
             {
                 "issuer": self._issuer,
-                "jwks_uri": f"{self._issuer}{KEYS_PATH}",
+                "jwks_uri": f"{self._issuer.rstrip('/')}{KEYS_PATH}",
                 "response_types_supported": ["id_token"],
                 "subject_types_supported": ["public"],
                 "id_token_signing_alg_values_supported": algorithms,

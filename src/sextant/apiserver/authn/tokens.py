@@ -62,7 +62,7 @@ class StaticTokens:
 
         """
         users: dict[str, UserInfo] = {}
-        with path.open(newline="", encoding="utf-8") as file:
+        with path.open(newline="", encoding="utf-8-sig") as file:
             for number, row in enumerate(csv.reader(file), start=1):
                 if not row:
                     continue

@@ -33,12 +33,14 @@ class RBACAuthorizer:
 
 
 class UnionAuthorizer:
-    """Several authorizers: the first that allows decides."""
+    """Several authorizers: the first that allows decides. system:masters needs none."""
 
     def __init__(self, authorizers: Sequence[Authorizer]) -> None:
         self._authorizers = tuple(authorizers)
 
     async def authorize(self, attributes: Attributes) -> Decision:
+        if MASTERS in attributes.user.groups:
+            return Decision(allowed=True)
         reasons: list[str] = []
         for authorizer in self._authorizers:
             decision = await authorizer.authorize(attributes)

@@ -15,14 +15,13 @@ from typing import TYPE_CHECKING, Any, Protocol
 from sextant.apimachinery import status
 from sextant.apiserver.persistence.backend import Backend
 from sextant.apiserver.persistence.encoded import Stored
-from sextant.apiserver.persistence.keyrange import latest_revision
+from sextant.apiserver.persistence.keyrange import latest_revision, stored_of
 from sextant.apiserver.persistence.keys import namespace_prefix
 from sextant.foundation.clock import Clock
 from sextant.store.engine import (
     CompactedError,
     Event,
     EventType,
-    KeyValue,
     RangeRequest,
     RangeResponse,
     Watch,
@@ -107,6 +106,7 @@ class WatchCache:
         self.revision = 0
         self._listeners: dict[Listener, None] = {}
         self._watch: Watch | None = None
+        self._history = HISTORY_REVISIONS
         self._started = False
         self._closed = False
         self._waiters: list[tuple[int, asyncio.Future[None]]] = []
@@ -223,13 +223,19 @@ class WatchCache:
                     logger.warning("watch cache restarts after a compaction prefix=%s", self._prefix.decode())
                     self._reset()
                 except status.StatusError as exc:  # an object cannot be converted or decrypted
-                    logger.warning("watch cache restarts prefix=%s error=%s", self._prefix.decode(), exc)
-                    self.revision = 0
-                    self._fail(exc)
-                    await self._clock.sleep(RESTART_SECONDS)
-                    self._failure = None
+                    await self._recover(exc)
         except WatchClosedError as exc:
             self._fail(exc)
+
+    async def _recover(self, exc: status.StatusError) -> None:
+        """The first time, start again at once without history, which may need a key or a version that is gone."""
+        logger.warning("watch cache restarts prefix=%s error=%s", self._prefix.decode(), exc)
+        self._reset()
+        if not self._history:
+            self._fail(exc)
+            await self._clock.sleep(RESTART_SECONDS)
+            self._failure = None
+        self._history = 0
 
     def _fail(self, exc: Exception) -> None:
         self._failure = exc
@@ -261,14 +267,14 @@ class WatchCache:
     async def _load(self) -> tuple[int, int]:
         """Read the state some way back in history; returns its revision and the store's present one."""
         present = await latest_revision(self._engine)
-        base = max(present - HISTORY_REVISIONS, 1)
+        base = max(present - self._history, 1)
         try:
             response = await self._read(base)
         except CompactedError as error:
             # etcd does not say how far back one may read
             base = error.compact_revision or present
             response = await self._read(base)
-        objects = [_stored(kv) for kv in response.kvs]
+        objects = [stored_of(kv) for kv in response.kvs]
         await self._prepared(objects)
         self._clear_ring()
         self._oldest = base
@@ -297,7 +303,7 @@ class WatchCache:
         return changes
 
     async def _apply(self, batch: WatchBatch, present: int) -> None:
-        puts = {event.kv: _stored(event.kv) for event in batch.events if event.type is EventType.PUT}
+        puts = {event.kv: stored_of(event.kv) for event in batch.events if event.type is EventType.PUT}
         if puts:
             await self._prepared(puts.values())
         for event in batch.events:
@@ -356,7 +362,3 @@ class WatchCache:
         self.revision = 0
         for listener in list(self._listeners):
             listener.on_reset()
-
-
-def _stored(kv: KeyValue) -> Stored:
-    return Stored(kv.key, kv.mod_revision, kv.value)

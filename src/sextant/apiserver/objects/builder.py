@@ -16,7 +16,9 @@ from sextant.apiserver.cache.watchers import WatchTimers
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.objects.verbs import NO_HOOKS, Expressions, GenericStore, KindRules, WriteHooks
 from sextant.apiserver.persistence.backend import Backend
+from sextant.apiserver.persistence.ciphers import EncryptionConfig
 from sextant.apiserver.persistence.encoded import copy
+from sextant.apiserver.persistence.encryption import EncryptedBackend
 from sextant.apiserver.persistence.keys import resource_prefix
 from sextant.apiserver.persistence.versionview import Converter, ReadDefaults, VersionView
 from sextant.foundation.clock import Clock
@@ -29,12 +31,21 @@ EVENT_TTL_SECONDS = 3600
 class ResourceBuilder:
     """Makes registered resources on one engine; versions of a resource share their storage."""
 
-    def __init__(self, engine: Backend, clock: Clock, timers: WatchTimers, spawn: Spawn, rng: random.Random) -> None:
+    def __init__(
+        self,
+        engine: Backend,
+        clock: Clock,
+        timers: WatchTimers,
+        spawn: Spawn,
+        rng: random.Random,
+        encryption: EncryptionConfig | None = None,
+    ) -> None:
         self._engine = engine
         self._clock = clock
         self._timers = timers
         self._spawn = spawn
         self._rng = rng
+        self._encryption = encryption
         self.kinds: dict[bytes, KindStorage] = {}
         self.hooks: dict[tuple[str, str], WriteHooks] = {}
 
@@ -43,8 +54,9 @@ class ResourceBuilder:
         prefix = resource_prefix(group, plural, built_in=built_in)
         kind = self.kinds.get(prefix)
         if kind is None:
+            ciphers = self._encryption.ciphers_of(group, plural) if self._encryption else []
             kind = self.kinds[prefix] = KindStorage(
-                self._engine,
+                EncryptedBackend(self._engine, ciphers) if ciphers else self._engine,
                 prefix,
                 storage_version,
                 clock=self._clock,

@@ -257,9 +257,10 @@ class GenericStore:
             return await self._remove(found, new, dry_run=options.dry_run)
         value = await self.view.dump(new, self.kind.storage_version)
         revision: int | None = found.revision
-        if value != found.value and _says_the_same(value, found.value):
+        is_same = value == found.value or _says_the_same(value, found.value)
+        if is_same and not await self.kind.objects.is_stale(found.key):
             return Written(await self.view.load(found))
-        if not options.dry_run and value != found.value:
+        if not options.dry_run:
             revision = await self.kind.objects.replace(found.key, value, found.revision)
         if revision is None:
             return None

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from sextant.apimachinery import status
 from sextant.apiserver.persistence.backend import Backend
 from sextant.apiserver.persistence.encoded import Stored
+from sextant.apiserver.persistence.encryption import EncryptedBackend
 from sextant.apiserver.persistence.keys import namespace_prefix, object_key
 from sextant.store.engine import (
     CompactedError,
@@ -55,7 +56,11 @@ class ObjectStorage:
     async def get(self, key: bytes) -> Stored | None:
         """The object's latest state."""
         response = await self.engine.range(RangeRequest(key))
-        return _stored(response.kvs[0]) if response.kvs else None
+        return stored_of(response.kvs[0]) if response.kvs else None
+
+    async def is_stale(self, key: bytes) -> bool:
+        """Whether the value should be written again though it has not changed: that is how keys are rotated."""
+        return isinstance(self.engine, EncryptedBackend) and await self.engine.is_stale(key)
 
     async def current_revision(self) -> int:
         return await latest_revision(self.engine)
@@ -94,7 +99,7 @@ class ObjectStorage:
             raise status.bad_request("continue key is not valid: it is not of this namespace")
         request = RangeRequest(start or prefix, prefix_end(prefix), limit=limit, revision=revision)
         response = await self._range(request)
-        items = [_stored(kv) for kv in response.kvs]
+        items = [stored_of(kv) for kv in response.kvs]
         return Page(items, revision or response.revision, response.count - len(items))
 
     async def _lease(self) -> int:
@@ -115,5 +120,8 @@ def _unchanged(key: bytes, revision: int) -> Compare:
     return Compare(key, CompareTarget.MOD, CompareResult.EQUAL, revision)
 
 
-def _stored(kv: KeyValue) -> Stored:
+def stored_of(kv: KeyValue) -> Stored:
+    if not kv.value.startswith(b"{"):
+        cause = "is encrypted with a key that is not configured, or was written by another server than this one"
+        raise status.internal(f'the value of "{kv.key.decode()}" {cause}')
     return Stored(kv.key, kv.mod_revision, kv.value)

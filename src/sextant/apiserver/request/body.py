@@ -37,9 +37,10 @@ async def read_body(ctx: RequestContext, limit: int = MAX_BODY_BYTES) -> bytes:
 
     """
     try:
-        return await ctx.request.body(limit)
+        ctx.body = await ctx.request.body(limit)
     except BodyTooLargeError as exc:
         raise status.request_entity_too_large(f"limit is {limit}") from exc
+    return ctx.body
 
 
 def content_type(ctx: RequestContext) -> str:

@@ -16,7 +16,7 @@ from sextant.apiserver.request.context import ApiHandler, RequestContext
 from sextant.apiserver.request.negotiation import compress, status_reply
 from sextant.apiserver.request.path import resolve
 from sextant.apiserver.request.stats import RequestStats
-from sextant.apiserver.request.user import ANONYMOUS, Authenticator, UserInfo
+from sextant.apiserver.request.user import ANONYMOUS, NOBODY, Authenticator, UserInfo
 from sextant.foundation.clock import Clock, timeout
 from sextant.store.engine import StoreError
 from sextant.wire.http.messages import BodyReadError, Reply, Request, Response
@@ -24,10 +24,11 @@ from sextant.wire.http.messages import BodyReadError, Reply, Request, Response
 REQUEST_TIMEOUT_SECONDS = 60.0
 # Verbs and subresources that may last: they have limits of their own.
 _LONG_VERBS = frozenset({"watch", "proxy"})
-_LONG_SUBRESOURCES = frozenset({"log", "exec", "attach", "portforward", "proxy"})
+LONG_SUBRESOURCES = frozenset({"log", "exec", "attach", "portforward", "proxy"})
 # Paths that answer whoever asks: probes have no credentials.
 ALWAYS_ALLOWED = frozenset({"/livez", "/readyz", "/healthz"})
 
+_CLIENT_CLOSED = 499
 _WITH_BODIES = frozenset({"POST", "PUT", "PATCH", "DELETE"})
 _HEARING_BYTES, _HEARING_SECONDS = 3 * 1024 * 1024, 1.0
 
@@ -49,6 +50,7 @@ class HandlerChain:
         self.authenticators = authenticators
         self.authorizer = authorizer
         self.stats = RequestStats()
+        self.auditor: Callable[[RequestContext], None] | None = None
         self._dispatch = dispatch
         self._clock = clock
         self._allow_anonymous = allow_anonymous
@@ -69,6 +71,9 @@ class HandlerChain:
         except StatusError as exc:
             await _hear_out(request)
             reply = status_reply(ctx, exc)
+        except asyncio.CancelledError:  # the client has left; its write may have happened, and belongs in the audit log
+            self._dress(ctx, Response(_CLIENT_CLOSED))
+            raise
         except StoreError as exc:
             logger.warning("the store refused method=%s path=%s error=%s", request.method, request.path, exc)
             reply = status_reply(ctx, status.internal(str(exc)))
@@ -87,7 +92,7 @@ class HandlerChain:
         return RequestContext(request, info, query, ANONYMOUS, audit_id, self._clock)
 
     async def _limited(self, ctx: RequestContext) -> Reply:
-        long = ctx.info.verb in _LONG_VERBS or ctx.info.subresource in _LONG_SUBRESOURCES
+        long = ctx.info.verb in _LONG_VERBS or ctx.info.subresource in LONG_SUBRESOURCES
         if long:
             return await self._authenticated(ctx)
         try:
@@ -97,7 +102,12 @@ class HandlerChain:
             raise status.timeout("request did not complete within the allotted timeout") from exc
 
     async def _authenticated(self, ctx: RequestContext) -> Reply:
-        ctx.user = await self.authenticate(ctx.request)
+        ctx.user = NOBODY
+        try:
+            ctx.user = await self.authenticate(ctx.request)
+        finally:
+            if self.auditor is not None:
+                self.auditor(ctx)
         return await self._inner(ctx)
 
     async def authenticate(self, request: Request) -> UserInfo:
@@ -119,11 +129,15 @@ class HandlerChain:
         info = ctx.info
         if info.path not in ALWAYS_ALLOWED and not info.path.startswith(("/livez/", "/readyz/", "/healthz/")):
             decision = await self.authorizer.authorize(attributes_of(ctx))
+            ctx.audit_annotations["authorization.k8s.io/decision"] = "allow" if decision.allowed else "forbid"
+            ctx.audit_annotations["authorization.k8s.io/reason"] = decision.reason
             if not decision.allowed:
                 raise refusal(attributes_of(ctx), decision.reason)
         return await self._dispatch(ctx)
 
     def _dress(self, ctx: RequestContext, reply: Reply) -> None:
+        for callback in ctx.on_reply:
+            callback(reply)
         headers = reply.headers
         headers.append(("audit-id", ctx.audit_id))
         if not any(name.lower() == "cache-control" for name, _ in headers):

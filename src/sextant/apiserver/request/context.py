@@ -27,6 +27,10 @@ class RequestContext:
     warnings: list[str] = field(default_factory=list)
 
     audit_annotations: dict[str, str] = field(default_factory=dict)
+    body: bytes = b""
+    """Once a handler has read it."""
+    on_reply: list[Callable[[Reply], None]] = field(default_factory=list)
+    """Called with the reply, a failure's too, before it is sent."""
 
     def param(self, name: str, default: str = "") -> str:
         """The first value of a query parameter."""

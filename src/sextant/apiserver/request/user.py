@@ -17,6 +17,10 @@ class UserInfo:
     extra: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
+IN_PROCESS = "in-process"
+"""The address of callers that need no socket."""
+NOBODY = UserInfo("")
+"""Whose credentials were refused."""
 ANONYMOUS = UserInfo("system:anonymous", groups=("system:unauthenticated",))
 
 # Who the server itself is when it writes (bootstrap objects, allocators).

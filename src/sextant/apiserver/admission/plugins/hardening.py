@@ -1,0 +1,96 @@
+"""Plug-ins for clusters whose tenants do not trust each other. All are off by default."""
+
+from sextant.apimachinery import field, meta, status
+from sextant.apimachinery.gvk import GroupKind, parse_api_version
+from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
+from sextant.apiserver.objects.resources import ResourceRegistry
+from sextant.apiserver.request.authorization import Attributes, Authorizer
+from sextant.foundation.jsonio import JSONObject
+
+
+class AlwaysPullImages(PassivePlugin):
+    """Nobody runs an image only because somebody else's credentials have pulled it."""
+
+    name = "AlwaysPullImages"
+
+    async def mutate(self, request: AdmissionRequest) -> None:
+        for container in _new_containers(request).values():
+            container["imagePullPolicy"] = "Always"
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        for path, container in _new_containers(request).items():
+            if container.get("imagePullPolicy") != "Always":
+                error = field.not_supported(f"{path}.imagePullPolicy", container.get("imagePullPolicy"), ["Always"])
+                raise status.forbidden(request.group_resource, request.name, field.aggregate([error]))
+
+
+class DenyPrivileged(PassivePlugin):
+    """What kube-apiserver does without ``--allow-privileged``."""
+
+    name = "DenyPrivileged"
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        if errors := [
+            field.forbidden(f"{path}.securityContext.privileged", "disallowed by cluster policy")
+            for path, container in _new_containers(request).items()
+            if (container.get("securityContext") or {}).get("privileged")
+        ]:
+            raise status.invalid(GroupKind("", "Pod"), request.name, errors)
+
+
+class DenyServiceExternalIPs(PassivePlugin):
+    """With an external IP a service could draw anybody's traffic. Those in use may stay."""
+
+    name = "DenyServiceExternalIPs"
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        if request.concerns("", "services") and _external_ips(request.new) - _external_ips(request.old):
+            text = "Use of external IPs is denied by admission control"
+            raise status.forbidden(request.group_resource, request.name, text)
+
+
+class OwnerReferencesPermissionEnforcement(PassivePlugin):
+    """An owner reference can get an object deleted, or hold up its owner's deletion: both need the right to do so."""
+
+    name = "OwnerReferencesPermissionEnforcement"
+
+    def __init__(self, registry: ResourceRegistry, authorizer: Authorizer) -> None:
+        self._registry = registry
+        self._authorizer = authorizer
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        new, old = meta.owner_references(request.subject), meta.owner_references(request.old or {})
+        if new == old:
+            return
+        if request.old is not None:
+            asked = Attributes(request.user, "delete", *request.registered.key, "", request.namespace, request.name)
+            await self._require(request, asked, "cannot set an ownerRef on a resource you can't delete")
+        blocked = {owner["uid"] for owner in old if owner.get("blockOwnerDeletion")}
+        for owner in (one for one in new if one.get("blockOwnerDeletion") and one["uid"] not in blocked):
+            kind = self._registry.by_kind(*parse_api_version(owner["apiVersion"]), owner["kind"])
+            key = kind.key if kind else ("*", "*", "*")
+            namespace = request.namespace if kind and kind.resource.namespaced else ""
+            asked = Attributes(request.user, "update", *key, "finalizers", namespace, owner["name"])
+            text = "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set finalizers on"
+            await self._require(request, asked, text)
+
+    async def _require(self, request: AdmissionRequest, asked: Attributes, text: str) -> None:
+        if not (await self._authorizer.authorize(asked)).allowed:
+            raise status.forbidden(request.group_resource, request.name, text)
+
+
+def _external_ips(service: JSONObject | None) -> set[str]:
+    return set(((service or {}).get("spec") or {}).get("externalIPs") or ())
+
+
+def _new_containers(request: AdmissionRequest) -> dict[str, JSONObject]:
+    """Return the containers, by path, that a write adds to a pod or gives another image."""
+    if not request.concerns("", "pods") and not request.concerns("", "pods", subresource="ephemeralcontainers"):
+        return {}
+    old, new = _containers(request.old), _containers(request.new)
+    return {path: one for path, one in new.items() if path not in old or old[path].get("image") != one.get("image")}
+
+
+def _containers(pod: JSONObject | None) -> dict[str, JSONObject]:
+    spec, kinds = (pod or {}).get("spec") or {}, ("initContainers", "containers", "ephemeralContainers")
+    return {f"spec.{kind}[{position}]": one for kind in kinds for position, one in enumerate(spec.get(kind) or ())}

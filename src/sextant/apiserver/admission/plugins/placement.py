@@ -1,0 +1,102 @@
+"""Plug-ins about a pod and its node."""
+
+from sextant.api.podresources import parse_list, pod_resources
+from sextant.apimachinery import meta, status
+from sextant.apimachinery.quantity import ZERO, Quantity
+from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.configfiles import Section, read_section
+from sextant.foundation.jsonio import JSONObject
+
+_TOPOLOGY = ("topology.kubernetes.io/zone", "topology.kubernetes.io/region")
+_NODE_SELECTOR = "scheduler.alpha.kubernetes.io/node-selector"
+
+
+class PodTopologyLabels(PassivePlugin):
+    """A pod gets the zone and region of the node it is bound to."""
+
+    name = "PodTopologyLabels"
+
+    def __init__(self, live: LiveObjects) -> None:
+        self._live = live
+
+    async def mutate(self, request: AdmissionRequest) -> None:
+        if request.concerns("", "pods", subresource="binding"):
+            node = (request.subject.get("target") or {}).get("name", "")
+        elif request.operation == CREATE and request.concerns("", "pods"):
+            node = request.spec().get("nodeName", "")
+        else:
+            return
+        labels = meta.labels(await self._live.find("", "nodes", "", node) or {})
+        if copied := {key: labels[key] for key in _TOPOLOGY if key in labels}:
+            request.subject.setdefault("metadata", {})["labels"] = meta.labels(request.subject) | copied
+
+
+class PodResizeValidator(PassivePlugin):
+    """Refuses a resize that the pod's node could not hold even when empty."""
+
+    name = "PodResizeValidator"
+
+    def __init__(self, live: LiveObjects) -> None:
+        self._live = live
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        if not request.concerns("", "pods", subresource="resize") or request.old is None:
+            return
+        spec = request.spec()
+        if not spec.get("nodeName") or spec == request.old["spec"]:
+            return
+        node = await self._live.find("", "nodes", "", spec["nodeName"])
+        if node is None:
+            raise status.forbidden(request.group_resource, request.name, f'node "{spec["nodeName"]}" not found')
+        wanted, offered = pod_resources(spec, "requests"), parse_list((node.get("status") or {}).get("allocatable"))
+        units = (("cpu", Quantity.milli_value), ("memory", Quantity.value))
+        amounts = ((name, unit(wanted.get(name, ZERO)), unit(offered.get(name, ZERO))) for name, unit in units)
+        if short := [
+            f"{name}, requested: {asked}, allocatable: {held}" for name, asked, held in amounts if asked > held
+        ]:
+            text = f"node didn't have enough allocatable resources: {'; '.join(short)}"
+            error = status.forbidden(request.group_resource, request.name, text)
+            error.status["details"]["causes"] = [{"reason": "NodeCapacity"}]
+            raise error
+
+
+class _SelectorSettings(Section):
+    pod_node_selector_plugin_config: dict[str, str] | None = None
+
+
+class PodNodeSelector(PassivePlugin):
+    """Keeps a namespace's pods on the nodes that its annotation, or the cluster's default, selects."""
+
+    name = "PodNodeSelector"
+
+    def __init__(self, live: LiveObjects, settings: JSONObject) -> None:
+        read = read_section(settings, _SelectorSettings, "configuration of PodNodeSelector")
+        self._live = live
+        self._selectors = read.pod_node_selector_plugin_config or {}
+
+    async def mutate(self, request: AdmissionRequest) -> None:
+        if request.operation == CREATE and request.concerns("", "pods") and (fixed := await self._fixed(request)):
+            request.spec()["nodeSelector"] = fixed | (request.spec().get("nodeSelector") or {})
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        if request.operation != CREATE or not request.concerns("", "pods"):
+            return
+        own, allowed = request.spec().get("nodeSelector") or {}, _labels(self._selectors.get(request.namespace, ""))
+        if not (await self._fixed(request)).items() <= own.items():
+            text = "pod node label selector conflicts with its namespace node label selector"
+            raise status.forbidden(request.group_resource, request.name, text)
+        if allowed and not own.items() <= allowed.items():
+            text = "pod node label selector labels conflict with its namespace whitelist"
+            raise status.forbidden(request.group_resource, request.name, text)
+
+    async def _fixed(self, request: AdmissionRequest) -> dict[str, str]:
+        annotations = meta.annotations(await self._live.find("", "namespaces", "", request.namespace) or {})
+        return _labels(annotations.get(_NODE_SELECTOR, self._selectors.get("clusterDefaultNodeSelector", "")))
+
+
+def _labels(text: str) -> dict[str, str]:
+    pairs = [term.split("=") for term in text.split(",") if text]
+    if any(len(pair) != 2 for pair in pairs):
+        raise status.internal(f"invalid node selector {text!r}: want key=value,key=value")
+    return {key.strip(): value.strip() for key, value in pairs}

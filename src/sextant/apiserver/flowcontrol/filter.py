@@ -1,0 +1,119 @@
+"""The middleware: classifies a request, makes it wait for its seat, or answers 429."""
+
+import asyncio
+import logging
+from functools import partial
+
+from sextant.apimachinery import meta, status
+from sextant.apiserver.admission.followed import Followed
+from sextant.apiserver.flowcontrol.matching import matches
+from sextant.apiserver.flowcontrol.seats import RejectedError, Seats
+from sextant.apiserver.objects.contract import WatchEvent
+from sextant.apiserver.request.chain import LONG_SUBRESOURCES
+from sextant.apiserver.request.context import ApiHandler, RequestContext
+from sextant.apiserver.request.user import IN_PROCESS
+from sextant.apiserver.server import ApiServer
+from sextant.foundation.instruments import PROCESS
+from sextant.foundation.jsonio import JSONObject
+from sextant.store.engine import StoreError
+from sextant.wire.http.messages import Reply
+
+GROUP = "flowcontrol.apiserver.k8s.io"
+_STATUS_DELAY_SECONDS = 0.5
+_LABELS = ("flow_schema", "priority_level")
+_DISPATCHED = PROCESS.counter("apiserver_flowcontrol_dispatched_requests_total", "Requests seated.", *_LABELS)
+_REJECTED = PROCESS.counter("apiserver_flowcontrol_rejected_requests_total", "Requests refused.", *_LABELS, "reason")
+_EXECUTING = PROCESS.gauge("apiserver_flowcontrol_current_executing_requests", "Seats taken.", *_LABELS)
+_log = logging.getLogger("sextant.apiserver.flowcontrol")
+
+
+class FlowControl:
+    """A watch holds its seat until it is set up. Streams to pods and callers of the same process need none."""
+
+    def __init__(self, server: ApiServer, seats: int) -> None:
+        self._server = server
+        self._seats = Seats(seats, server.clock)
+        self._schemas, self._levels = Followed(), Followed()
+        self._level_uids: dict[str, str] = {}
+        self._in_force: list[JSONObject] = []
+        self._changed = asyncio.Event()
+
+    async def start(self) -> None:
+        for plural, followed in (("prioritylevelconfigurations", self._levels), ("flowschemas", self._schemas)):
+            await self._server.registry.store_of(GROUP, plural).observe(partial(self._observe, followed))
+        self._server.routes.middlewares.append(lambda handler: partial(self._handle, handler))
+        self._server.spawn(self._report(), "status of flow schemas")
+
+    def _observe(self, followed: Followed, event: WatchEvent) -> None:
+        followed.observe(event)
+        levels = [one for one in self._levels.all() if one.get("spec")]
+        self._seats.configure({meta.name(one): one["spec"] for one in levels})
+        self._level_uids = {meta.name(one): meta.uid(one) for one in levels}
+        usable = (one for one in self._schemas.all() if _level_of(one) in self._level_uids)
+        self._in_force = sorted(usable, key=lambda one: one["spec"].get("matchingPrecedence", 1000))
+        self._changed.set()
+
+    async def _handle(self, handler: ApiHandler, context: RequestContext) -> Reply:
+        user, info = context.user, context.info
+        if context.request.peer.address == IN_PROCESS or info.subresource in LONG_SUBRESOURCES:
+            return await handler(context)
+        schema = next((one for one in self._in_force if matches(one, user, info)), None)
+        if schema is None:
+            return await handler(context)
+        name, level_name = meta.name(schema), _level_of(schema)
+        marks = [
+            ("x-kubernetes-pf-flowschema-uid", meta.uid(schema)),
+            ("x-kubernetes-pf-prioritylevel-uid", self._level_uids[level_name]),
+        ]
+        context.on_reply.append(lambda reply: reply.headers.extend(marks))
+        method = (schema["spec"].get("distinguisherMethod") or {}).get("type", "")
+        level, flow = self._seats.levels[level_name], {"ByUser": user.name, "ByNamespace": info.namespace}.get(method)
+        try:
+            await self._seats.take(level, f"{name}/{flow}")
+        except RejectedError as error:
+            _REJECTED.inc(name, level_name, str(error))
+            raise status.too_many_requests("Too many requests, please try again later.") from error
+        _DISPATCHED.inc(name, level_name)
+        _EXECUTING.add(1, name, level_name)
+        try:
+            return await handler(context)
+        finally:
+            _EXECUTING.add(-1, name, level_name)
+            self._seats.release(level)
+
+    async def _report(self) -> None:
+        while await self._changed.wait():
+            await self._server.clock.sleep(_STATUS_DELAY_SECONDS)
+            self._changed.clear()
+            await asyncio.gather(*map(self._mark_dangling, self._schemas.all()))
+
+    async def _mark_dangling(self, schema: JSONObject) -> None:
+        is_found = _level_of(schema) in self._level_uids
+        text = f'This FlowSchema references the PriorityLevelConfiguration object named "{_level_of(schema)}"'
+        wanted = {
+            "type": "Dangling",
+            "status": str(not is_found),
+            "reason": "Found" if is_found else "NotFound",
+            "message": f"{text} and it exists" if is_found else f"{text} but there is no such object",
+        }
+
+        async def transform(live: JSONObject | None) -> JSONObject:
+            assert live is not None
+            others = [one for one in _conditions(live) if one.get("type") != "Dangling"]
+            now = meta.rfc3339(self._server.clock.now())
+            return {**live, "status": {"conditions": [*others, {**wanted, "lastTransitionTime": now}]}}
+
+        try:
+            if not any(wanted.items() <= one.items() for one in _conditions(schema)):
+                store = self._server.registry.store_of(GROUP, "flowschemas")
+                await store.update("", meta.name(schema), transform, subresource="status")
+        except (status.StatusError, StoreError) as error:
+            _log.info("the status of flow schema %s could not be written: %s", meta.name(schema), error)
+
+
+def _level_of(schema: JSONObject) -> str:
+    return str(((schema.get("spec") or {}).get("priorityLevelConfiguration") or {}).get("name", ""))
+
+
+def _conditions(schema: JSONObject) -> list[JSONObject]:
+    return (schema.get("status") or {}).get("conditions") or []

@@ -1,0 +1,71 @@
+"""Encryption at rest: values are sealed on their way into the store and opened on their way out."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from sextant.apimachinery import status
+from sextant.apiserver.persistence.backend import Backend
+from sextant.apiserver.persistence.ciphers import Cipher
+from sextant.store import engine
+
+
+class EncryptedBackend:
+    """A Backend. The first cipher writes, all read."""
+
+    def __init__(self, inner: Backend, ciphers: Sequence[Cipher]) -> None:
+        self._inner = inner
+        self._ciphers = ciphers
+
+    async def range(self, request: engine.RangeRequest) -> engine.RangeResponse:
+        response = await self._inner.range(request)
+        return replace(response, kvs=[self._opened(one) for one in response.kvs])
+
+    async def txn(self, request: engine.TxnRequest) -> engine.TxnResponse:
+        return await self._inner.txn(replace(request, success=tuple(map(self._sealed, request.success))))
+
+    async def watch(self, request: engine.WatchRequest) -> engine.Watch:
+        return _OpenedWatch(await self._inner.watch(request), self._opened)
+
+    async def lease_grant(self, ttl: int, lease_id: int = 0) -> engine.LeaseStatus:
+        return await self._inner.lease_grant(ttl, lease_id)
+
+    async def is_stale(self, key: bytes) -> bool:
+        """Whether the value was written with another cipher than would be used now."""
+        response = await self._inner.range(engine.RangeRequest(key))
+        return any(_open(self._ciphers[0], one) is None for one in response.kvs)
+
+    def _sealed(self, operation: engine.Operation) -> engine.Operation:
+        if not isinstance(operation, engine.PutRequest):
+            return operation
+        cipher = self._ciphers[0]
+        return operation._replace(value=cipher.prefix + cipher.seal(operation.value, operation.key))
+
+    def _opened(self, entry: engine.KeyValue) -> engine.KeyValue:
+        for cipher in self._ciphers:
+            if (value := _open(cipher, entry)) is not None:
+                return entry._replace(value=value)
+        raise status.internal(f'unable to transform key "{entry.key.decode()}": no configured provider can read it')
+
+
+def _open(cipher: Cipher, entry: engine.KeyValue) -> bytes | None:
+    if not entry.value.startswith(cipher.prefix):
+        return None
+    return cipher.open(entry.value[len(cipher.prefix) :], entry.key)
+
+
+class _OpenedWatch:
+    def __init__(self, inner: engine.Watch, opened: Callable[[engine.KeyValue], engine.KeyValue]) -> None:
+        self._inner = inner
+        self._opened = opened
+
+    async def next(self) -> engine.WatchBatch:
+        batch = await self._inner.next()
+        put = engine.EventType.PUT
+        events = [engine.Event(put, self._opened(one.kv)) if one.type is put else one for one in batch.events]
+        return engine.WatchBatch(batch.revision, events)
+
+    def request_progress(self) -> None:
+        self._inner.request_progress()
+
+    def cancel(self) -> None:
+        self._inner.cancel()

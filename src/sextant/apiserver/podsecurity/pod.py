@@ -1,0 +1,68 @@
+"""A pod as the checks look at it, and the words in which they name its parts."""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, NamedTuple
+
+from sextant.apimachinery import meta
+from sextant.foundation.jsonio import JSONObject
+
+POD = ""
+"""Stands for the pod itself among the names of containers."""
+
+
+class Violation(NamedTuple):
+    reason: str
+    detail: str
+
+
+class Pod:
+    """A pod or a template, to be judged by the standards of Kubernetes 1.``minor``."""
+
+    def __init__(self, obj: JSONObject, minor: int) -> None:
+        self.minor = minor
+        self.annotations = meta.annotations(obj)
+        self.spec: JSONObject = obj.get("spec") or {}
+        kinds = ("initContainers", "containers", "ephemeralContainers")
+        self.containers: list[JSONObject] = [one for kind in kinds for one in self.spec.get(kind) or ()]
+        self.is_excused_as_windows = minor >= 25 and at(self.spec, "os.name") == "windows"
+        self.has_own_users = minor >= 35 and self.spec.get("hostUsers") is False
+
+    def setting(self, path: str, is_bad: Callable[[Any], object]) -> dict[str, Any]:
+        """Return who sets a field of the security context to a bad value, with the value."""
+        holders = [(POD, self.spec), *((one["name"], one) for one in self.containers)]
+        values = ((name, at(holder, f"securityContext.{path}")) for name, holder in holders)
+        return {name: value for name, value in values if value is not None and is_bad(value)}
+
+    def lacking(self, path: str, is_good: Callable[[Any], object] = bool) -> list[str]:
+        """Return the containers that neither set nor inherit a good value."""
+        good = self.setting(path, is_good)
+        return [] if POD in good else [one["name"] for one in self.containers if one["name"] not in good]
+
+
+def at(value: Any, path: str) -> Any:
+    for name in path.split("."):
+        value = (value or {}).get(name)
+    return value
+
+
+def quoted(items: Iterable[str]) -> str:
+    return ", ".join(f'"{one}"' for one in items)
+
+
+def plural(noun: str, items: Sequence[object]) -> str:
+    return noun if len(items) == 1 else f"{noun}s"
+
+
+def named(noun: str, items: Sequence[str]) -> str:
+    return f"{plural(noun, items)} {quoted(items)}"
+
+
+def using(noun: str, names: Sequence[str]) -> str:
+    return f"{named(noun, names)} {'uses' if len(names) == 1 else 'use'}"
+
+
+def who(names: Iterable[str]) -> str:
+    """``pod and containers "a", "b"``"""
+    names = list(names)
+    containers = [name for name in names if name != POD]
+    return " and ".join([*(["pod"] if POD in names else []), *([named("container", containers)] if containers else [])])

@@ -1,0 +1,1 @@
+"""The API server in kube-apiserver's place."""

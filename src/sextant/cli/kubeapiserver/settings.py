@@ -1,0 +1,147 @@
+"""From kube-apiserver's flags to the configurations of store and API server."""
+
+import logging
+from ipaddress import IPv4Network, ip_address
+from pathlib import Path
+from typing import Any
+
+from sextant.apiserver.admission.config import AdmissionConfig, installed_rules, read_admission_settings
+from sextant.apiserver.audit.log import AuditConfig
+from sextant.apiserver.audit.policy import read_audit_policy
+from sextant.apiserver.authn import jws
+from sextant.apiserver.authn.config import AuthenticationConfig, read_authentication_config
+from sextant.apiserver.configfiles import read_section
+from sextant.apiserver.edges import EdgesConfig
+from sextant.apiserver.factory import ServerConfig
+from sextant.apiserver.objects.allocators import ServiceRanges
+from sextant.apiserver.persistence.ciphers import read_encryption_config
+from sextant.apiserver.server import ApiServerConfig
+from sextant.cli.durations import parse_duration
+from sextant.cli.installed import installed
+from sextant.cli.kubeapiserver.flags import WITHOUT_EFFECT, Flags
+from sextant.cli.kubeapiserver.keys import contents, credentials, serving_tls
+from sextant.store.factory import StoreConfig
+from sextant.wire.http.server import TCPListener
+from sextant.wire.limits import Limits
+
+_MODES = frozenset({"AlwaysAllow", "AlwaysDeny", "Node", "RBAC"})
+_log = logging.getLogger("sextant.run")
+
+
+def systems(flags: Flags) -> dict[str, Any]:
+    flags.require(
+        "etcd-servers", "service-account-issuer", "service-account-key-file", "service-account-signing-key-file"
+    )
+    flags.together("etcd-certfile", "etcd-keyfile")
+    for name in sorted(flags.given.keys() & WITHOUT_EFFECT.keys()):
+        _log.warning("--%s=%s has no effect on this server", name, flags.text(name))
+    store = StoreConfig(
+        endpoints=flags.listed("etcd-servers"),
+        ca_file=flags.text("etcd-cafile"),
+        cert_file=flags.text("etcd-certfile"),
+        key_file=flags.text("etcd-keyfile"),
+    )
+    edges = _edges(flags)
+    return {"store": store, "apiserver": ServerConfig(_core(flags), edges)}
+
+
+def _core(flags: Flags) -> ApiServerConfig:
+    network = flags.parsed("service-cluster-ip-range", lambda text: IPv4Network(text, strict=False))
+    advertised, encryption = _advertised(flags), flags.text("encryption-provider-config")
+    tls = serving_tls(flags, [str(network.network_address + 1), *(advertised[:1] if advertised else ())])
+    return ApiServerConfig(
+        [TCPListener(str(flags.parsed("bind-address", ip_address)), flags.parsed("secure-port", _port), tls)],
+        Limits(http2=not flags.switch("disable-http2-serving")),
+        ServiceRanges(network, *flags.parsed("service-node-port-range", _port_range)),
+        compaction_interval_seconds=flags.parsed("etcd-compaction-interval", parse_duration),
+        encryption=read_encryption_config(Path(encryption)) if encryption else None,
+    )
+
+
+def _edges(flags: Flags) -> EdgesConfig:
+    modes, issuers = flags.listed("authorization-mode"), tuple(flags.given["service-account-issuer"])
+    if not modes or not _MODES.issuperset(modes):
+        raise flags.invalid("authorization-mode", f"want some of {', '.join(sorted(_MODES))}")
+    if not set(jws.ALGORITHMS).issuperset(flags.listed("oidc-signing-algs")):
+        raise flags.invalid("oidc-signing-algs", f"want some of {', '.join(jws.ALGORITHMS)}")
+    seats = flags.parsed("max-requests-inflight", int) + flags.parsed("max-mutating-requests-inflight", int)
+    return EdgesConfig(
+        advertise=_advertised(flags),
+        token_file=Path(flags.text("token-auth-file")) if contents(flags, "token-auth-file") else None,
+        issuer=issuers[0],
+        former_issuers=issuers[1:],
+        audiences=flags.listed("api-audiences"),
+        # As upstream: where everybody may do everything, they must at least be somebody.
+        allow_anonymous=flags.switch("anonymous-auth") and "AlwaysAllow" not in modes,
+        authorization="AlwaysAllow" not in modes,
+        authorizers=frozenset(modes),
+        admission=_admission(flags),
+        credentials=credentials(flags),
+        bootstrap_tokens=flags.switch("enable-bootstrap-token-auth"),
+        authentication=_authentication(flags),
+        jwt_algorithms=flags.listed("oidc-signing-algs") if flags.text("oidc-issuer-url") else jws.ALGORITHMS,
+        audit=_audit(flags),
+        seats=seats if flags.switch("enable-priority-and-fairness") else 0,
+    )
+
+
+def _admission(flags: Flags) -> AdmissionConfig:
+    enabled, disabled = (frozenset(flags.listed(f"{verb}-admission-plugins")) for verb in ("enable", "disable"))
+    if enabled & disabled:
+        raise flags.invalid("disable-admission-plugins", f"{min(enabled & disabled)} is enabled too")
+    file = flags.text("admission-control-config-file")
+    return AdmissionConfig(
+        installed_rules(installed()),
+        read_admission_settings(Path(file)) if file else {},
+        enabled if flags.switch("allow-privileged") else enabled | {"DenyPrivileged"},
+        disabled | ({"NodeRestriction"} - enabled),
+    )
+
+
+def _authentication(flags: Flags) -> AuthenticationConfig:
+    file = flags.text("authentication-config")
+    if not flags.together("oidc-issuer-url", "oidc-client-id"):
+        return read_authentication_config(Path(file)) if file else AuthenticationConfig()
+    if file:
+        raise flags.invalid("authentication-config", "the file and the oidc-* flags are mutually exclusive")
+    url, claim = flags.text("oidc-issuer-url"), flags.text("oidc-username-claim")
+    prefix = flags.text("oidc-username-prefix") or ("" if claim == "email" else f"{url}#")
+    mappings = {"username": {"claim": claim, "prefix": "" if prefix == "-" else prefix}}
+    if flags.text("oidc-groups-claim"):
+        mappings["groups"] = {"claim": flags.text("oidc-groups-claim"), "prefix": flags.text("oidc-groups-prefix")}
+    required = (one.partition("=") for one in flags.given.get("oidc-required-claim", ()))
+    authority = contents(flags, "oidc-ca-file").decode(errors="replace")
+    jwt = {
+        "issuer": {"url": url, "audiences": [flags.text("oidc-client-id")], "certificateAuthority": authority},
+        "claimMappings": mappings,
+        "claimValidationRules": [{"claim": name, "requiredValue": value} for name, _, value in required],
+    }
+    return read_section({"jwt": [jwt]}, AuthenticationConfig, "the oidc-* flags")
+
+
+def _audit(flags: Flags) -> AuditConfig | None:
+    policy, path = flags.text("audit-policy-file"), flags.text("audit-log-path")
+    if not (policy and path):
+        if policy or path:
+            _log.warning("no audit events are recorded without both --audit-policy-file and --audit-log-path")
+        return None
+    megabytes, backups, days = (flags.parsed(f"audit-log-max{name}", int) for name in ("size", "backup", "age"))
+    return AuditConfig(read_audit_policy(Path(policy)), Path(path), megabytes << 20, backups, days)
+
+
+def _advertised(flags: Flags) -> tuple[str, int] | None:
+    address = flags.parsed("advertise-address" if flags.text("advertise-address") else "bind-address", ip_address)
+    return None if address.is_loopback or address.is_unspecified else (str(address), flags.parsed("secure-port", _port))
+
+
+def _port(text: str) -> int:
+    if not 0 < int(text) < 65536:
+        raise ValueError("must be between 1 and 65535, inclusive")
+    return int(text)
+
+
+def _port_range(text: str) -> tuple[int, int]:
+    first, _, last = text.partition("-")
+    if _port(first) > _port(last or first):
+        raise ValueError("end port cannot be less than start port")
+    return int(first), int(last or first)

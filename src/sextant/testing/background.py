@@ -1,0 +1,99 @@
+"""A Cluster in a thread of its own, for tests with blocking clients, subprocesses or an event loop of their own."""
+
+import asyncio
+from collections.abc import Coroutine, Iterator
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any, Self, TypeVar
+
+from sextant.apimachinery import meta
+from sextant.apiserver.crd.definition import ESTABLISHED, has_condition
+from sextant.client.discovery import Discovery
+from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS
+from sextant.client.rest import JSON, MERGE_PATCH, RestClient
+from sextant.foundation import yamlio
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+from sextant.testing.cluster import Cluster, ClusterOptions
+
+Result = TypeVar("Result")
+Manifest = JSONObject | Path | str
+_ESTABLISHING_SECONDS = 30.0
+
+
+class BackgroundCluster:
+    """``with BackgroundCluster() as cluster``; the options are those of ClusterOptions."""
+
+    def __init__(self, **options: Any) -> None:
+        self._cluster = Cluster(ClusterOptions(**{**options, "listen": True}))
+        self._loop: Future[asyncio.AbstractEventLoop] = Future()
+        self._stack = ExitStack()
+
+    def __enter__(self) -> Self:
+        with ExitStack() as stack:
+            stop: Future[None] = Future()
+            stop.set_running_or_notify_cancel()
+            thread = stack.enter_context(ThreadPoolExecutor(1, "sextant-cluster"))
+            ended: Future[Any] = thread.submit(asyncio.run, self._serve(stop))
+            stack.callback(ended.result)  # raises what has failed in the cluster
+            stack.callback(stop.set_result, None)
+            wait([self._loop, ended], return_when=FIRST_COMPLETED)
+            if not ended.done():
+                self._stack = stack.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    @property
+    def kubeconfig(self) -> Path:
+        """The administrator's."""
+        return self._cluster.kubeconfig
+
+    def call(self, method: str, path: str, body: JSONObject | None = None) -> JSONObject:
+        """One request as the administrator; the body of a PATCH is a merge patch. A failure raises StatusError."""
+        content_type = MERGE_PATCH if method == "PATCH" else JSON
+        return self._run(self._cluster.client().call(method, path, body=body, content_type=content_type))
+
+    def apply(self, *manifests: Manifest) -> list[JSONObject]:
+        """Apply objects, YAML or JSON files and folders of those, in order. Definitions are served when it returns."""
+        return self._run(_apply(self._cluster.client(), [obj for one in manifests for obj in _objects(one)]))
+
+    def _run(self, work: Coroutine[Any, Any, Result]) -> Result:
+        return asyncio.run_coroutine_threadsafe(work, self._loop.result()).result()
+
+    async def _serve(self, stop: Future[None]) -> None:
+        async with self._cluster:
+            self._loop.set_result(asyncio.get_running_loop())
+            await asyncio.wrap_future(stop)
+
+
+def _objects(manifest: Manifest) -> Iterator[JSONObject]:
+    if isinstance(manifest, dict):
+        yield from manifest["items"] if manifest.get("kind") == "List" else [manifest]
+    elif (path := Path(manifest)).is_dir():
+        for file in sorted(path.iterdir()):
+            if file.suffix in {".yaml", ".yml", ".json"}:
+                yield from _objects(file)
+    else:
+        for document in filter(None, yamlio.load_all(path.read_bytes())):
+            if not isinstance(document, dict):
+                raise SextantError(f"{path} holds {document!r:.40}, which is no object")
+            yield from _objects(document)
+
+
+async def _apply(client: RestClient, objects: list[JSONObject]) -> list[JSONObject]:
+    discovery, applied = Discovery(client), []
+    for obj in objects:
+        kind = (await discovery.resource_of(obj)).type
+        placed = {**obj, "metadata": {"namespace": "default", **meta.metadata(obj)}} if kind.namespaced else obj
+        live = await client.apply(kind, placed, field_manager="pytest", force=True)
+        end = client.clock.monotonic() + _ESTABLISHING_SECONDS
+        while kind == CUSTOMRESOURCEDEFINITIONS and not has_condition(live, ESTABLISHED):
+            if client.clock.monotonic() > end:
+                raise SextantError(f"definition {meta.name(live)} is not established: {live.get('status')}")
+            await client.clock.sleep(0.005)
+            live = await client.get(kind, meta.name(live))
+        applied.append(live)
+    return applied

@@ -1,0 +1,26 @@
+"""The pytest plug-in: a ``cluster`` of its own for each test that asks. Other tests load nothing of Sextant's servers."""
+
+from collections.abc import Iterator
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+import pytest
+
+if TYPE_CHECKING:
+    from sextant.testing.background import BackgroundCluster
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "cluster(*manifests, **options): what Sextant's cluster fixture starts with")
+
+
+@pytest.fixture
+def cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator["BackgroundCluster"]:
+    """A new Kubernetes control plane, which KUBECONFIG names for the time of the test."""
+    markers = list(request.node.iter_markers("cluster"))[::-1]
+    options = {name: value for marker in markers for name, value in marker.kwargs.items()}
+    manifests = [one for marker in markers for one in marker.args]
+    with import_module("sextant.testing.background").BackgroundCluster(**options) as running:
+        monkeypatch.setenv("KUBECONFIG", str(running.kubeconfig))
+        running.apply(*(one if isinstance(one, dict) else request.config.rootpath / one for one in manifests))
+        yield running

@@ -1,0 +1,236 @@
+"""kube-apiserver's flags and files: audit, encryption at rest, OIDC, priority and fairness, plug-ins."""
+
+import asyncio
+import base64
+from contextlib import asynccontextmanager
+
+import click
+import orjson
+import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
+
+from apiservers import CLOCK, https_server
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.audit.log import AuditConfig, AuditLog
+from sextant.apiserver.authn import jws
+from sextant.apiserver.factory import CompleteApiServer
+from sextant.apiserver.flowcontrol.seats import RejectedError, Seats
+from sextant.apiserver.pki.certificates import new_key
+from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.cli.kubeapiserver.flags import Flags
+from sextant.cli.kubeapiserver.settings import systems
+from sextant.client.endpoint import connect
+from sextant.client.resources import NAMESPACES, NODES, PODS, SECRETS, SERVICES
+from sextant.foundation.clock import VirtualClock
+from sextant.foundation.lifecycle import running
+from sextant.store.engine import RangeRequest
+from sextant.store.local import local_engine
+from sextant.testing.kube_apiserver import SEXTANT, admin_kubeconfig, flags_for, started
+from sextant.testing.ports import free_port
+from sextant.wire.http.messages import Response
+
+
+@asynccontextmanager
+async def serving(directory, *flags, **files):
+    """The server that these flags make, on an embedded store."""
+    pki, port = ClusterPKI(directory / "pki", CLOCK), free_port()
+    for name, document in files.items():
+        (directory / name).write_bytes(orjson.dumps(document))
+    given = [*flags_for(pki, port, "unused"), *flags, *(f"--{name}={directory / name}" for name in files)]
+    engine = local_engine(directory / "store", CLOCK)
+    server = CompleteApiServer(systems(Flags(given))["apiserver"], engine)
+    async with running({"store": engine, "apiserver": server}, {"apiserver": ["store"]}):
+        client = connect(admin_kubeconfig(pki, port).client_config())
+        try:
+            yield client, engine
+        finally:
+            await client.close()
+
+
+def pod(name, container=None, **spec):
+    return {
+        "metadata": {"name": name},
+        "spec": {"containers": [{"name": "c", "image": "i", **(container or {})}], **spec},
+    }
+
+
+async def test_the_program_serves_on_the_program_etcd(tmp_path):
+    async with started(SEXTANT, tmp_path, "--service-cluster-ip-range", "10.7.0.0/24", "--profiling") as server:
+        assert (await server.client.get(SERVICES, "kubernetes", "default"))["spec"]["clusterIP"] == "10.7.0.1"
+    assert "--profiling=true has no effect" in (tmp_path / "kube-apiserver.log").read_text()
+
+
+@pytest.mark.parametrize(
+    ("flag", "message"),
+    [
+        ("--audit-webhook-config-file=x", "unknown flag: --audit-webhook-config-file"),
+        ("--etcd-prefix=/other", "want /registry"),
+        ("--authorization-mode=Webhook", "want some of"),
+        ("--secure-port=0", "between 1 and 65535"),
+        ("--client-ca-file=absent", 'for "--client-ca-file" flag: .*No such file'),
+        ("--oidc-client-id=a", "--oidc-issuer-url must be specified"),
+    ],
+)
+def test_what_cannot_be_obeyed_is_refused(tmp_path, flag, message):
+    with pytest.raises(click.ClickException, match=message):
+        systems(Flags([*flags_for(ClusterPKI(tmp_path, CLOCK), 1, "unused"), flag]))
+
+
+async def test_the_audit_log_follows_its_policy(tmp_path):
+    rules = [
+        {"level": "None", "nonResourceURLs": ["/ready*"]},
+        {"level": "Metadata", "resources": [{"resources": ["secrets"]}]},
+        {"level": "RequestResponse"},
+    ]
+    policy = {"kind": "Policy", "omitStages": ["RequestReceived"], "omitManagedFields": True, "rules": rules}
+    log = tmp_path / "audit.log"
+    async with serving(tmp_path, f"--audit-log-path={log}", audit_policy_file=policy) as (client, _):
+        await client.request("GET", "/readyz")
+        await client.create(SECRETS, {"metadata": {"name": "s"}, "stringData": {"k": "hidden"}}, "default")
+        await client.patch(NAMESPACES, "default", {"metadata": {"labels": {"a": "b"}}})
+        reply = await client.transport.request("GET", PODS.path(), headers=[("impersonate-user", "guest")])
+        await (await client.watch(PODS)).close()
+    secret, patch, refused, *watch = map(orjson.loads, log.read_bytes().splitlines())
+    assert (secret["objectRef"]["name"], secret["sourceIPs"]) == ("s", ["127.0.0.1"])
+    assert not {"requestObject", "responseObject"} & secret.keys()
+    assert patch["requestObject"] == {"metadata": {"labels": {"a": "b"}}}
+    assert "managedFields" not in patch["responseObject"]["metadata"]
+    assert (refused["user"]["username"], refused["impersonatedUser"]["username"]) == ("kubernetes-admin", "guest")
+    assert (refused["auditID"], refused["responseStatus"]["reason"]) == (reply.headers.get("audit-id"), "Forbidden")
+    assert reply.headers.get("x-kubernetes-pf-flowschema-uid")
+    assert [one["stage"] for one in watch] == ["ResponseStarted", "ResponseComplete"]
+    assert log.stat().st_mode & 0o777 == 0o600
+
+
+def test_the_audit_log_keeps_its_newest_backups(tmp_path):
+    log = AuditLog(AuditConfig(None, tmp_path / "a.log", max_bytes=2, max_backups=2), CLOCK)
+    for number in range(7):
+        log.write(b"%d" % number)
+    log.close()
+    assert [file.read_text() for file in sorted(tmp_path.iterdir())] == ["23", "45", "6"]
+
+
+async def test_a_key_is_rotated_by_writing_secrets_back_unchanged(tmp_path):
+    def encrypted(*names):
+        providers = [
+            {one: {"keys": [{"name": "k", "secret": base64.b64encode(one.encode() * 4).decode()}]}} for one in names
+        ]
+        file = {"kind": "EncryptionConfiguration", "resources": [{"resources": ["secrets"], "providers": providers}]}
+        return serving(tmp_path, encryption_provider_config=file)
+
+    async with encrypted("aescbc") as (client, engine):
+        made = await client.create(SECRETS, {"metadata": {"name": "s"}, "data": {"k": "aGlkZGVu"}}, "default")
+        stored = (await engine.range(RangeRequest(b"/registry/secrets/default/s"))).kvs[0].value
+        assert stored.startswith(b"k8s:enc:aescbc:v1:k:")
+        assert b"aGlkZGVu" not in stored
+    async with encrypted("aesgcm") as (client, _):
+        with pytest.raises(StatusError, match="no configured provider can read it"):
+            await client.list(SECRETS)
+        await client.list(PODS)
+    async with encrypted("aesgcm", "aescbc") as (client, _):
+        rotated = await client.update(SECRETS, made)
+        assert made != rotated == await client.update(SECRETS, rotated)
+    async with encrypted("aesgcm") as (client, _):
+        assert (await client.list(SECRETS))["items"] == [rotated]
+
+
+@pytest.mark.parametrize("by_file", [False, True])
+async def test_tokens_of_an_openid_issuer(tmp_path, by_file):
+    async def provider(request):
+        keys = jws.key_set({"k": key.public_key()})
+        found = keys if request.path == "/keys" else {"issuer": issuer.url, "jwks_uri": f"{issuer.url}/keys"}
+        return Response(body=orjson.dumps(found))
+
+    async def user(signer, audiences=(), **changed):
+        claims = {"iss": issuer.url, "aud": "k8s", "exp": CLOCK.now() + 600, "sub": "u", "teams": "t", "hd": "x"}
+        review = {"spec": {"token": jws.sign(claims | changed, signer), "audiences": audiences}}
+        return (await client.call("POST", "/apis/authentication.k8s.io/v1/tokenreviews", body=review))["status"]["user"]
+
+    key = rsa.generate_private_key(65537, 2048)
+    async with https_server(tmp_path, provider) as issuer:
+        flags = [f"--oidc-issuer-url={issuer.url}", "--oidc-client-id=k8s", f"--oidc-ca-file={tmp_path}/served/ca.crt"]
+        flags += ["--oidc-username-prefix=o:", "--oidc-groups-claim=teams", "--oidc-required-claim=hd=x"]
+        jwt = {
+            "issuer": {"url": issuer.url, "audiences": ["k8s"], "certificateAuthority": issuer.authority.decode()},
+            "claimMappings": {
+                "username": {"expression": "'o:' + claims.sub"},
+                "groups": {"claim": "teams", "prefix": ""},
+            },
+            "claimValidationRules": [{"expression": "claims.hd == 'x'"}],
+            "userValidationRules": [{"expression": "user.username != 'o:'"}],
+        }
+        file = {"kind": "AuthenticationConfiguration", "jwt": [jwt]}
+        async with (
+            serving(tmp_path, authentication_config=file) if by_file else serving(tmp_path, *flags) as (client, _)
+        ):
+            assert await user(key) == {"username": "o:u", "groups": ["t", "system:authenticated"]}
+            assert await user(new_key()) == await user(key, ["a-vault"]) == {}
+            for name, value in {"exp": 1, "nbf": 2**40, "aud": "other", "hd": "y", "sub": "", "teams": 5}.items():
+                assert await user(key, **{name: value}) == {}
+
+
+async def test_a_flood_waits_behind_itself():
+    clock, served = VirtualClock(), []
+    seats, queuing = Seats(1, clock), {"queues": 64, "handSize": 1, "queueLengthLimit": 3}
+    seats.configure({"a": {"limited": {"nominalConcurrencyShares": 1, "limitResponse": {"queuing": queuing}}}})
+    level = seats.levels["a"]
+
+    async def ask(flow):
+        try:
+            await seats.take(level, flow)
+            served.append(flow)
+        except RejectedError as error:
+            served.append(str(error))
+
+    asking = asyncio.gather(*map(ask, ["flood"] * 5 + ["calm"]))
+    for _ in range(2):
+        await clock.advance(1)
+        seats.release(level)
+    await clock.advance(1)
+    await clock.advance(20)
+    await asking
+    assert served == ["flood", "queue-full", "flood", "calm", "time-out", "time-out"]
+    assert (level.taken, level.queues) == (1, {})
+
+
+async def test_a_level_borrows_only_what_others_lend():
+    seats = Seats(8, CLOCK)
+    seats.configure({name: {"limited": {"nominalConcurrencyShares": 1, "lendablePercent": 50}} for name in "ab"})
+    for name, count in (("a", 6), ("b", 4)):
+        for _ in range(count):
+            await seats.take(seats.levels[name], "")
+        with pytest.raises(RejectedError):
+            await seats.take(seats.levels[name], "")
+
+
+async def test_pod_security_and_the_plugins_that_flags_enable(tmp_path):
+    enabled = "AlwaysPullImages,PodNodeSelector,DenyServiceExternalIPs,OwnerReferencesPermissionEnforcement"
+    async with serving(tmp_path, f"--enable-admission-plugins={enabled}", "--allow-privileged=false") as (client, _):
+        zone = {"topology.kubernetes.io/zone": "z"}
+        await client.create(NODES, {"metadata": {"name": "n", "labels": zone}})
+        made = await client.create(PODS, pod("old", {"image": "i:1"}, hostPID=True, nodeName="n"), "default")
+        assert (made["metadata"]["labels"], made["spec"]["containers"][0]["imagePullPolicy"]) == (zone, "Always")
+        with pytest.raises(StatusError, match="disallowed by cluster policy"):
+            await client.create(PODS, pod("p", {"securityContext": {"privileged": True}}), "default")
+        metadata = {
+            "labels": {"pod-security.kubernetes.io/enforce": "baseline"},
+            "annotations": {"scheduler.alpha.kubernetes.io/node-selector": "pool=a"},
+        }
+        body = orjson.dumps({"metadata": {"name": "default", **metadata}})
+        assert (
+            "old: host namespaces"
+            in (await client.request("PUT", NAMESPACES.path("", "default"), body=body)).headers.get_all("warning")[1]
+        )
+        await client.list(NAMESPACES)
+        assert (await client.create(PODS, pod("fine"), "default"))["spec"]["nodeSelector"] == {"pool": "a"}
+        for kind, obj, message in (
+            (PODS, pod("p", hostPID=True), r'violates PodSecurity "baseline:latest": host namespaces \(hostPID=true\)'),
+            (PODS, pod("p", nodeSelector={"pool": "b"}), "conflicts with its namespace"),
+            (
+                SERVICES,
+                {"metadata": {"name": "s"}, "spec": {"ports": [{"port": 1}], "externalIPs": ["192.0.2.1"]}},
+                "denied",
+            ),
+        ):
+            with pytest.raises(StatusError, match=message):
+                await client.create(kind, obj, "default")

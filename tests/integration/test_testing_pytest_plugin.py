@@ -1,0 +1,19 @@
+"""The how-to's test file, run by pytest as its reader would."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+PAGE = Path(__file__).parents[2] / "docs/how-to/test-an-operator.md"
+
+
+def test_the_documented_tests_pass(tmp_path):
+    (tmp_path / "crds").mkdir()
+    for file, language in (("test_widgets.py", "python"), ("crds/widgets.yaml", "yaml")):
+        (tmp_path / file).write_text(re.search(f"```{language}(.*?)```", PAGE.read_text(), re.DOTALL)[1])
+    command = [sys.executable, "-m", "pytest", "-q", "-Werror", "-p", "sextant.testing.pytest_plugin"]
+    environment = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    result = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert (result.returncode, "2 passed" in result.stdout) == (0, True), result.stdout + result.stderr
