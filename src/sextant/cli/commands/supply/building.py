@@ -23,8 +23,8 @@ async def build(
     recipe: Path, tag: str, base: str | None, is_pushed: bool, output: Path | None, access: "Access"
 ) -> None:
     """Build an image from an image.yaml or a pyproject.toml, without a daemon; prints NAME@DIGEST."""
-    from sextant.images.build.builder import build_image
-    from sextant.images.build.recipe import load_recipe
+    from sextant.images.building.builder import build_image
+    from sextant.images.building.recipe import load_recipe
     from sextant.images.oci.reference import parse_reference
 
     if not (is_pushed or output):

@@ -1,0 +1,1 @@
+"""Images from a declared recipe, without a daemon, privileges or a container."""

@@ -1,0 +1,132 @@
+"""From a recipe to an image: the base's layers, then one each for the host's files, the project and the copied files."""
+
+import asyncio
+import io
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+
+import orjson
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.building.host import host_layer, shared_libraries
+from sextant.images.building.layers import Tree, store_layer, tree_of
+from sextant.images.building.python import PACKAGES, project_tree
+from sextant.images.building.recipe import SCRATCH, FromHost, Recipe
+from sextant.images.content import ContentStore
+from sextant.images.errors import InvalidArgumentError
+from sextant.images.local import LocalImage, load_image, pull_image, store_file
+from sextant.images.oci.manifest import (
+    DOCKER_LAYER,
+    OCI_CONFIG,
+    OCI_LAYER,
+    OCI_MANIFEST,
+    Descriptor,
+    load_object,
+    parse_config,
+    write_manifest,
+)
+from sextant.images.oci.platform import check_config, host_platform
+from sextant.images.oci.reference import parse_reference
+from sextant.images.remote.access import Access
+
+_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_OCI_TYPES = {DOCKER_LAYER: OCI_LAYER, f"{DOCKER_LAYER}.gzip": f"{OCI_LAYER}+gzip"}
+_EPOCH = "1970-01-01T00:00:00Z"
+
+
+async def build_image(recipe: Recipe, directory: Path, content: ContentStore, access: Access) -> LocalImage:
+    """Build for this machine's platform; the recipe's paths start from ``directory``."""
+    draft = _Draft(content)
+    if recipe.base != SCRATCH and recipe.host:
+        raise InvalidArgumentError(
+            f"host brings this machine's C library, which would break {recipe.base}: give base or host"
+        )
+    if recipe.base.startswith(("./", "../", "/")):
+        draft.start_from(await asyncio.to_thread(load_image, directory / recipe.base, content))
+    elif recipe.base != SCRATCH:
+        async with access.open(parse_reference(recipe.base)) as repository:
+            draft.start_from(await pull_image(repository, content, host_platform()))
+        draft.annotations["org.opencontainers.image.base.name"] = str(repository.reference)
+    return await asyncio.to_thread(draft.finish, recipe, directory)
+
+
+class _Draft:
+    def __init__(self, content: ContentStore) -> None:
+        platform = host_platform()
+        self.annotations: dict[str, str] = {}
+        self._content = content
+        self._layers: list[Descriptor] = []
+        self._env = {"PATH": _PATH}
+        self._process: JSONObject = {}
+        self._config: JSONObject = {
+            "architecture": platform.architecture,
+            "os": platform.os,
+            "history": [],
+            "rootfs": {"type": "layers", "diff_ids": []},
+        }
+
+    def start_from(self, base: LocalImage) -> None:
+        manifest = base.manifest(host_platform())
+        data = self._content.read(manifest.config.digest)
+        checked = parse_config(data, len(manifest.layers))
+        check_config(checked.os, checked.architecture, checked.variant, host_platform())
+        self._config, self._process = load_object(data, "image config"), checked.process
+        self._config["history"] = self._config.get("history") or [{} for _ in manifest.layers]
+        self._env |= dict(one.partition("=")[::2] for one in self._process.get("Env") or ())
+        self._layers = [
+            replace(one, media_type=_OCI_TYPES.get(one.media_type, one.media_type)) for one in manifest.layers
+        ]
+        self.annotations["org.opencontainers.image.base.digest"] = base.top.digest
+
+    def finish(self, recipe: Recipe, directory: Path) -> LocalImage:
+        host = recipe.host
+        if recipe.project and recipe.base == SCRATCH:
+            host = FromHost(host.programs, host.python or ()) if host else FromHost(python=())
+        if host:
+            tree, env = host_layer(host)
+            self._add(tree, "host")
+            self._env |= env
+        self._env |= {name: str(value) for name, value in recipe.env.items()}
+        if recipe.project:
+            self._add_project(recipe, directory)
+        if recipe.project or (host and host.python):
+            for name, first in (("PYTHONPATH", PACKAGES), ("PATH", f"{PACKAGES}/bin")):
+                self._env[name] = ":".join(dict.fromkeys([first, *filter(None, self._env.get(name, "").split(":"))]))
+        if recipe.files:
+            trees = (tree_of(directory / one.source, one.to, one.exclude, one.owner) for one in recipe.files)
+            self._add({path: entry for tree in trees for path, entry in tree.items()}, "files")
+        if not self._layers:
+            raise InvalidArgumentError("the image would be empty: give base, host, project or files")
+        document = self._config | {"created": _EPOCH, "config": self._described(recipe)}
+        config = store_file(self._content, io.BytesIO(orjson.dumps(document, option=orjson.OPT_SORT_KEYS)), OCI_CONFIG)
+        manifest = write_manifest(config, self._layers, annotations=self.annotations)
+        return LocalImage(self._content, store_file(self._content, io.BytesIO(manifest), OCI_MANIFEST))
+
+    def _add_project(self, recipe: Recipe, directory: Path) -> None:
+        if not (version := self._env.get("PYTHON_VERSION")):
+            raise InvalidArgumentError(f"{recipe.base} does not say which Python it has: set PYTHON_VERSION under env")
+        interpreter = "/usr/local/bin/python3" if recipe.base == SCRATCH else "/usr/bin/env python3"
+        with tempfile.TemporaryDirectory() as work:
+            tree = project_tree(recipe.project, directory, version, interpreter, Path(work))
+            self._add(tree | shared_libraries(tree) if recipe.base == SCRATCH else tree, "project")
+
+    def _add(self, tree: Tree, what: str) -> None:
+        layer, diff_id = store_layer(tree, self._content)
+        self._layers.append(layer)
+        self._config["rootfs"]["diff_ids"].append(diff_id)
+        self._config["history"].append({"created": _EPOCH, "created_by": f"sextant image build: {what}"})
+
+    def _described(self, recipe: Recipe) -> JSONObject:
+        ports: JSONObject = {str(port) if "/" in str(port) else f"{port}/tcp": {} for port in recipe.ports}
+        given = {
+            "Entrypoint": recipe.entrypoint,
+            # as in a Dockerfile, a new entry point ends the base's command
+            "Cmd": recipe.command if recipe.entrypoint is None else recipe.command or [],
+            "Env": [f"{name}={value}" for name, value in self._env.items()],
+            "ExposedPorts": (self._process.get("ExposedPorts") or {}) | ports or None,
+            "Labels": (self._process.get("Labels") or {}) | recipe.labels or None,
+            "User": None if recipe.user is None else str(recipe.user),
+            "WorkingDir": recipe.workdir,
+        }
+        return self._process | {name: value for name, value in given.items() if value is not None}

@@ -1,0 +1,79 @@
+"""A base layer from this machine's own programs and Python, for places that reach no registry."""
+
+import os
+import platform
+import re
+import shutil
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+
+from sextant.images.building.layers import Entry, Tree, tree_of, with_parents
+from sextant.images.building.python import bytecode_of, installed_tree
+from sextant.images.building.recipe import FromHost
+from sextant.images.errors import InvalidArgumentError
+
+_LIBRARIES = "/usr/lib"
+_PYTHON = "/usr/local/bin/python3"
+_NOT_OF_STDLIB = (
+    "site-packages",
+    "dist-packages",
+    "test",
+    "idlelib",
+    "*tkinter*",
+    "ensurepip",
+    "lib2to3",
+    "config-*",
+    "sitecustomize.py",
+)
+_NEEDED = re.compile(r"^\t(?:(\S+) => )?(/.*) \(0x[0-9a-f]+\)$", re.MULTILINE)
+_SKELETON = {
+    "/bin": Entry(link="usr/bin"),
+    "/etc/group": Entry(b"root:x:0:\nnogroup:x:65534:\n", 0o644),
+    "/etc/passwd": Entry(b"root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/tmp:/bin/false\n", 0o644),
+    "/root": Entry(mode=0o700),
+    "/tmp": Entry(mode=0o1777),  # noqa: S108 - in the image
+    "/usr/bin": Entry(),
+}
+
+
+def host_layer(wanted: FromHost) -> tuple[Tree, dict[str, str]]:
+    """Return the files, with every shared library that they load, and the environment that they need."""
+    tree, env = dict(_SKELETON), {"LD_LIBRARY_PATH": _LIBRARIES}
+    for name in wanted.programs:
+        found = shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/lib/git-core:/usr/libexec/git-core")
+        if found is None:
+            raise InvalidArgumentError(f"host.programs: {name!r} is not installed on this machine")
+        if Path(name).name == "busybox":
+            tree = {f"/usr/bin/{applet}": Entry(link="busybox") for applet in _output(found, "--list").split()} | tree
+        tree[f"/usr/bin/{Path(name).name}"] = Entry(Path(found))
+    if wanted.python is not None:
+        stdlib = Path(sysconfig.get_path("stdlib"))
+        tree |= {_PYTHON: Entry(Path(sys.executable)), "/usr/local/bin/python": Entry(link="python3")}
+        tree |= tree_of(stdlib, f"/usr/local/{sys.platlibdir}/{stdlib.name}", _NOT_OF_STDLIB)
+        tree |= installed_tree(wanted.python, _PYTHON)
+        tree |= bytecode_of(tree)
+        env["PYTHON_VERSION"] = platform.python_version()
+    return with_parents(tree | shared_libraries(tree)), env
+
+
+def shared_libraries(tree: Tree) -> Tree:
+    files = [(one.content, one.mode) for one in tree.values() if isinstance(one.content, Path)]
+    binaries = {file.resolve() for file, mode in files if (mode & 0o100 or ".so" in file.name) and _is_elf(file)}
+    # ldd fails for static programs, and still tells of the others
+    needed = set(_NEEDED.findall(_output("ldd", *map(str, binaries)))) if binaries else set()
+    return {
+        os.path.join(_LIBRARIES, name or path): Entry(Path(path))  # noqa: PTH118 - the loader keeps its absolute path
+        for name, path in sorted(needed)
+        if Path(path).resolve() not in binaries
+    }
+
+
+def _is_elf(file: Path) -> bool:
+    with file.open("rb") as start:
+        return start.read(4) == b"\x7fELF"
+
+
+def _output(*command: str) -> str:
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout  # noqa: S603 - no shell

@@ -1,0 +1,101 @@
+"""Layers from files. Times, owners and the umask of this machine leave no trace, so equal files give an equal layer."""
+
+import fnmatch
+import hashlib
+import io
+import posixpath
+import tarfile
+import tempfile
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+
+from isal import isal_zlib
+
+from sextant.images.content import ContentStore
+from sextant.images.errors import InvalidArgumentError
+from sextant.images.local import store_file
+from sextant.images.oci.manifest import OCI_LAYER, Descriptor
+
+_NEVER = (".git", ".venv", "__pycache__", ".*_cache")
+_GZIP_WINDOW = 31
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """A file with this content or that of this path; without content a symbolic link, or else a directory."""
+
+    content: Path | bytes | None = None
+    mode: int = 0o755
+    link: str = ""
+    owner: int = 0
+
+    @classmethod
+    def of(cls, file: Path, owner: int = 0) -> "Entry":
+        if not file.is_file():
+            raise InvalidArgumentError(f"{file} is not a file or a directory")
+        return cls(file, 0o755 if file.stat().st_mode & 0o100 else 0o644, owner=owner)
+
+
+Tree = dict[str, Entry]
+"""Entries by their absolute path in the image."""
+
+
+def tree_of(source: Path, target: str, exclude: Collection[str] = (), owner: int = 0) -> Tree:
+    """Return ``source`` placed at ``target``; ``exclude`` has patterns for names and for paths below ``source``."""
+    if not source.is_dir():
+        return {target + source.name if target.endswith("/") else target: Entry.of(source, owner)}
+    tree = {target: Entry(owner=owner)}
+    patterns, pending = [one.rstrip("/") for one in (*_NEVER, *exclude)], [source]
+    while pending:
+        for path in pending.pop().iterdir():
+            relative = str(path.relative_to(source))
+            if any(fnmatch.fnmatchcase(name, pattern) for name in (path.name, relative) for pattern in patterns):
+                continue
+            if path.is_symlink():
+                entry = Entry(link=str(path.readlink()), owner=owner)
+            elif path.is_dir():
+                entry = Entry(owner=owner)
+                pending.append(path)
+            else:
+                entry = Entry.of(path, owner)
+            tree[posixpath.join(target, relative)] = entry
+    return tree
+
+
+def with_parents(tree: Tree) -> Tree:
+    return {str(parent): Entry() for path in tree for parent in PurePosixPath(path).parents} | tree
+
+
+def store_layer(tree: Tree, content: ContentStore) -> tuple[Descriptor, str]:
+    """Return the compressed layer and its diff id."""
+    diff, compressor = hashlib.sha256(), isal_zlib.compressobj(2, wbits=_GZIP_WINDOW)
+    with tempfile.TemporaryFile(dir=content.ingests) as file:
+        for piece in _tar(tree):
+            diff.update(piece)
+            file.write(compressor.compress(piece))
+        file.write(compressor.flush())
+        return store_file(content, file, f"{OCI_LAYER}+gzip"), f"sha256:{diff.hexdigest()}"
+
+
+def _tar(tree: Tree) -> Iterator[bytes]:
+    entries = {posixpath.normpath(path).lstrip("/"): entry for path, entry in tree.items()}
+    for name in sorted(filter(None, entries)):
+        if posixpath.basename(name).startswith(".wh."):
+            raise InvalidArgumentError(f"/{name}: in a layer this name would delete a file")
+        entry, info = entries[name], tarfile.TarInfo(name)
+        info.mode, info.uid, info.gid, info.linkname = entry.mode, entry.owner, entry.owner, entry.link
+        if entry.content is None:
+            info.type = tarfile.SYMTYPE if entry.link else tarfile.DIRTYPE
+            yield info.tobuf()
+            continue
+        with entry.content.open("rb") if isinstance(entry.content, Path) else io.BytesIO(entry.content) as file:
+            info.size = file.seek(0, io.SEEK_END)
+            file.seek(0)
+            yield info.tobuf()
+            while piece := file.read(1 << 20):
+                yield piece
+            if file.tell() != info.size:
+                raise InvalidArgumentError(f"/{name} changed while it was read")
+        yield bytes(-info.size % tarfile.BLOCKSIZE)
+    yield bytes(2 * tarfile.BLOCKSIZE)

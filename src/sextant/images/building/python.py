@@ -1,0 +1,107 @@
+"""Python packages in an image: a project installed by pip, or distributions as they are installed here."""
+
+import importlib.util
+import struct
+import subprocess
+import sys
+from collections.abc import Iterable
+from importlib import metadata
+from pathlib import Path
+
+from packaging.requirements import InvalidRequirement, Requirement
+
+from sextant.images.building.layers import Entry, Tree, tree_of
+from sextant.images.errors import InternalError, InvalidArgumentError
+
+PACKAGES = "/opt/python"
+"""On ``PYTHONPATH``, and its ``bin`` on ``PATH``."""
+
+_OF_THIS_MACHINE = ("direct_url.json", "RECORD")
+_UNCHECKED_HASH = struct.pack("<I8x", 1)
+
+
+def project_tree(project: str, directory: Path, version: str, interpreter: str, work: Path) -> Tree:
+    """Install ``project`` (a path with optional extras, as pip takes it) and its dependencies for Python ``version``."""
+    path, bracket, extras = project.partition("[")
+    _pip("wheel", "--no-deps", "--wheel-dir", str(work / "wheel"), str((directory / path).absolute()))
+    (wheel,) = (work / "wheel").iterdir()
+    is_own = version.split(".")[:2] == [str(number) for number in sys.version_info[:2]]
+    foreign = [] if is_own else ["--python-version", version, "--only-binary=:all:"]
+    _pip("install", "--no-compile", "--target", str(work / "site"), *foreign, f"{wheel}{bracket}{extras}")
+    tree = tree_of(work / "site", PACKAGES, [f"*.dist-info/{name}" for name in _OF_THIS_MACHINE])
+    return tree | _scripts(metadata.distributions(path=[str(work / "site")]), interpreter)
+
+
+def _pip(*arguments: str) -> None:
+    command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet", *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - no shell
+    if done.returncode:
+        raise InternalError(f"pip {arguments[0]} failed: {done.stderr.strip()[-2000:]}")
+
+
+def installed_tree(requirements: Iterable[str], interpreter: str) -> Tree:
+    """Return the installed distributions that meet ``requirements``, with those that they need."""
+    distributions, tree = _closure(requirements), Tree()
+    for distribution in distributions:
+        is_editable = '"editable":true' in (distribution.read_text("direct_url.json") or "").replace(" ", "")
+        for name in distribution.files or ():
+            file = Path(name.locate())
+            if not file.is_file() or name.suffix == ".pyc" or name.name in _OF_THIS_MACHINE:
+                continue
+            if is_editable and name.suffix == ".pth":
+                tree |= _editable_packages(file)
+            elif name.parts[0] != "..":
+                tree[f"{PACKAGES}/{name}"] = Entry.of(file)
+            elif name.parent.name == "bin":
+                tree[f"{PACKAGES}/bin/{name.name}"] = Entry.of(file)
+    return tree | _scripts(distributions, interpreter)
+
+
+def _closure(requirements: Iterable[str]) -> list[metadata.Distribution]:
+    found: dict[tuple[str, str], metadata.Distribution] = {}
+    try:
+        pending = [Requirement(text) for text in requirements]
+    except InvalidRequirement as problem:
+        raise InvalidArgumentError(f"host.python: {problem}") from problem
+    while pending:
+        wanted = pending.pop()
+        present = next(iter(metadata.distributions(name=wanted.name)), None)
+        if present is None or not wanted.specifier.contains(present.version, prereleases=True):
+            raise InvalidArgumentError(f"host.python: {wanted.name}{wanted.specifier} is not installed in {sys.prefix}")
+        for extra in ("", *wanted.extras):
+            if (present.name, extra) not in found:
+                found[present.name, extra] = present
+                needs = map(Requirement, present.requires or ())
+                pending += [one for one in needs if one.marker is None or one.marker.evaluate({"extra": extra})]
+    return [one for (_, extra), one in found.items() if not extra]
+
+
+def _editable_packages(pth: Path) -> Tree:
+    roots = [Path(line) for line in pth.read_text().splitlines() if line.startswith("/")]
+    packages = [marker.parent for root in roots for marker in root.glob("*/__init__.py")]
+    if not packages:
+        raise InvalidArgumentError(f"{pth} leads to no package: install its distribution without --editable")
+    return {path: entry for one in packages for path, entry in tree_of(one, f"{PACKAGES}/{one.name}").items()}
+
+
+def _scripts(distributions: Iterable[metadata.Distribution], interpreter: str) -> Tree:
+    return {
+        f"{PACKAGES}/bin/{one.name}": Entry(
+            f"#!{interpreter}\nimport sys\nfrom {one.module} import {one.attr.partition('.')[0]}\n"
+            f"if __name__ == '__main__':\n    sys.exit({one.attr}())\n".encode()
+        )
+        for distribution in distributions
+        for one in distribution.entry_points.select(group="console_scripts")
+    }
+
+
+def bytecode_of(tree: Tree) -> Tree:
+    """Return the up-to-date bytecode that this machine has for the sources, marked to be used without their times."""
+    found = {}
+    for path, entry in tree.items():
+        if path.endswith(".py") and isinstance(entry.content, Path):
+            cache, source = Path(importlib.util.cache_from_source(str(entry.content))), entry.content.stat()
+            code = cache.read_bytes() if cache.exists() else b""
+            if code[4:16] == struct.pack("<III", 0, int(source.st_mtime) & 0xFFFFFFFF, source.st_size):
+                found[importlib.util.cache_from_source(path)] = Entry(code[:4] + _UNCHECKED_HASH + code[16:], 0o644)
+    return found

@@ -1,0 +1,66 @@
+"""What an image is made of: ``image.yaml``, or ``[tool.sextant.image]`` in a ``pyproject.toml``."""
+
+import tomllib
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+
+from sextant.foundation import yamlio
+from sextant.images.errors import InvalidArgumentError
+from sextant.images.oci.documents import as_utf8
+
+SCRATCH = "scratch"
+_Absolute = Annotated[str, msgspec.Meta(pattern="^/")]
+
+
+class Copy(msgspec.Struct, forbid_unknown_fields=True):
+    """A file, or the content of a directory. A file keeps its name if ``to`` ends with a slash."""
+
+    source: str = msgspec.field(name="from")
+    to: _Absolute
+    exclude: tuple[str, ...] = ()
+    owner: Annotated[int, msgspec.Meta(ge=0)] = 0
+
+
+class FromHost(msgspec.Struct, forbid_unknown_fields=True):
+    """Programs of this machine, and this Python with the installed distributions that ``python`` names."""
+
+    programs: tuple[str, ...] = ()
+    python: tuple[str, ...] | None = None
+
+
+class Recipe(msgspec.Struct, forbid_unknown_fields=True):
+    base: str = SCRATCH
+    host: FromHost | None = None
+    project: str = ""
+    files: tuple[Copy, ...] = ()
+    entrypoint: list[str] | None = None
+    command: list[str] | None = None
+    env: dict[str, str | int] = {}
+    labels: dict[str, str] = {}
+    ports: tuple[int | Annotated[str, msgspec.Meta(pattern="^[0-9]+(/(tcp|udp|sctp))?$")], ...] = ()
+    user: str | int | None = None
+    workdir: _Absolute | None = None
+
+
+def load_recipe(place: Path) -> tuple[Recipe, Path]:
+    """Return the recipe in a file or a directory, and the directory that its paths start from."""
+    candidates = [place / "image.yaml", place / "pyproject.toml"] if place.is_dir() else [place]
+    file = next((one for one in candidates if one.exists()), None)
+    if file is None:
+        raise InvalidArgumentError(f"{place} has neither image.yaml nor pyproject.toml")
+    try:
+        text = as_utf8(file.read_bytes()).decode()
+        document = _of_project(tomllib.loads(text)) if file.suffix == ".toml" else yamlio.load(text)
+        return msgspec.convert(document, Recipe), file.parent
+    except (msgspec.ValidationError, tomllib.TOMLDecodeError, yamlio.YAMLError, UnicodeError) as problem:
+        raise InvalidArgumentError(f"{file}: {problem}") from problem
+
+
+def _of_project(pyproject: dict[str, Any]) -> dict[str, Any]:
+    """A project that says nothing runs its only script, as nobody."""
+    given = pyproject.get("tool", {}).get("sextant", {}).get("image", {})
+    scripts = list(pyproject.get("project", {}).get("scripts", ()))
+    start = {"entrypoint": scripts} if len(scripts) == 1 and "command" not in given else {}
+    return {"project": ".", "user": 65534, **start, **given}
