@@ -260,6 +260,9 @@ async def main(pki, pod):
         while (message := await socket.receive()) is not None:
             found.append(message)
         print(socket.subprotocol, found)
+    for offered in ([], ["v4.base64.channel.k8s.io"]):
+        socket = await client.websocket(f"{base}/portforward?ports=8080", subprotocols=offered)
+        print(await socket.receive())
     await client.close()
 
 asyncio.run(main(*sys.argv[1:]))
@@ -273,6 +276,8 @@ def test_commands_and_logs_over_websockets_of_old_clients(cluster: RealCluster) 
         "channel.k8s.io [b'\\x01said\\n']",
         "binary.k8s.io [b'setup\\n']",
         "base64.binary.k8s.io ['c2V0dXAK']",
+        str(b"\0" + (8080).to_bytes(2, "little")),
+        "0kB8=",
     ]
 
 

@@ -15,7 +15,12 @@ from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import RawStream, TransportError, UpgradeRefusedError, WebSocket
 from sextant.wire.http.spdy import DataReceived, Event, GoneAway, SpdyError, SpdyServer, StreamOpened, StreamReset
 
-PORT_FORWARD_PROTOCOLS = ("SPDY/3.1+portforward.k8s.io", "v4.channel.k8s.io", "portforward.k8s.io")
+PORT_FORWARD_PROTOCOLS = (
+    "SPDY/3.1+portforward.k8s.io",
+    "v4.channel.k8s.io",
+    "v4.base64.channel.k8s.io",
+    "portforward.k8s.io",
+)
 MAX_PENDING = 256
 
 logger = logging.getLogger("sextant.node.portforward")

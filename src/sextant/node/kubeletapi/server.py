@@ -14,7 +14,7 @@ from sextant.foundation.component import Host
 from sextant.foundation.flows import local_addresses
 from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.cri import CRIClient, CRIError
-from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, Dialect
+from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, V4, Dialect
 from sextant.node.kubeletapi.podlogs import PodLogs, is_true
 from sextant.node.kubeletapi.portforward import PORT_FORWARD_PROTOCOLS, RawCarrier, SpdyForwarder, WebSocketCarrier
 from sextant.node.kubeletapi.requesterror import RequestError
@@ -162,11 +162,6 @@ class KubeletServer:
         async with open_stream(url, dialect.runtime_protocol) as far:
             await pump(socket, far, dialect.to_runtime, dialect.to_client)
 
-    async def _join(self, socket: WebSocket, url: str, protocol: str) -> None:
-        """Pass messages between the caller and the runtime's streaming server."""
-        async with open_stream(url, protocol) as far:
-            await pump(socket, far)
-
     # ----------------------------------------------------------------------------------------------------- port-forward
     async def _port_forward(self, request: Request, pod: JSONObject) -> Reply:
         observed = await self._cri.observe(pod["metadata"]["uid"])
@@ -175,14 +170,16 @@ class KubeletServer:
             raise RequestError(400, f'pod "{pod["metadata"]["name"]}" has no running sandbox')
         forwarder = SpdyForwarder(self._cri, sandbox.id)
         if request.is_websocket:
-            protocol = next((one for one in request.websocket_protocols if one in PORT_FORWARD_PROTOCOLS), None)
+            offered = request.websocket_protocols
+            protocol = next((one for one in offered if one in PORT_FORWARD_PROTOCOLS), None if offered else "")
             if protocol is None:
-                raise RequestError(400, f"no known subprotocol in {request.websocket_protocols}")
+                raise RequestError(400, f"no known subprotocol in {offered}")
             if protocol.startswith("SPDY/"):
                 return WebSocketResponse(lambda socket: forwarder.run(WebSocketCarrier(socket)), subprotocol=protocol)
-            ports = [int(port) for port in request.query().get("port", []) if port.isdigit()]
+            ports = [int(port) for port in ",".join(request.query().get("port", [])).split(",") if port.isdigit()]
             url = await self._cri.streaming_url("PortForward", {"podSandboxId": sandbox.id, "port": ports})
-            return WebSocketResponse(lambda socket: self._join(socket, url, protocol), subprotocol=protocol)
+            dialect = Dialect(protocol or V4)
+            return WebSocketResponse(lambda socket: self._converse(socket, url, dialect), subprotocol=protocol)
         if "spdy/3.1" in request.headers.get("upgrade").lower():
             return _raw_port_forward(forwarder)
         raise RequestError(400, "port-forward needs an upgrade to WebSocket or SPDY/3.1")
