@@ -20,6 +20,7 @@ from sextant.foundation.assembly import assemble
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError, flatten, one_sentence
 from sextant.foundation.lifecycle import running
+from sextant.foundation.memory import give_back_when_quiet
 from sextant.foundation.registry import Registry
 from sextant.foundation.tracing import ENDPOINT_VARIABLE
 
@@ -92,7 +93,13 @@ async def _serve(registry: Registry, stages: Sequence[Stage], present: dict[str,
         # What start-up made lives as long as the process: the collector need not look at it again.
         gc.collect()
         gc.freeze()
-        await stop.wait()
+        async with asyncio.TaskGroup() as group:
+            # the systems that hold a cluster's objects, whose number may fall by orders of magnitude
+            holds_objects = present.keys() & {"apiserver", "controllers", "scheduler"}
+            tidying = group.create_task(give_back_when_quiet(SystemClock())) if holds_objects else None
+            await stop.wait()
+            if tidying is not None:
+                tidying.cancel()
         logger.info("stopping")
         tell_systemd("STOPPING=1")
     return exit_codes.OK

@@ -286,6 +286,8 @@ class RestClient:
 
         """
         headers = self._headers(accept, content_type if body else "")
+        # In the server's own process a read or a refusal never waits: a loop of them would shut everybody else out.
+        await self.clock.sleep(0)
         for attempt in range(MAX_RETRIES + 1):
             began = self.clock.monotonic()
             response = await self.transport.request(

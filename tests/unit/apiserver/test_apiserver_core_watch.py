@@ -195,6 +195,22 @@ async def test_replaying_any_revision_gives_the_list(api):
         assert state == wanted
 
 
+async def test_a_quiet_ring_lets_go_of_large_objects(tmp_path):
+    clock = VirtualClock()
+    async with running_api(tmp_path, clock) as api:
+        cache: WatchCache = api.server.registry.lookup("", "v1", "configmaps").store.kind.cache
+        first = int((await api.config_map("a"))["metadata"]["resourceVersion"])
+        for letter in "abc":
+            await api.patch(f"{CONFIG_MAPS}/a", {"data": {"n": letter * 600_000}})
+        await cache.fresh()
+        assert len(cache.changes_after(first)) == 3
+        await clock.advance(RING_SECONDS + 1)
+        await api.patch("/api/v1/namespaces/default", {"metadata": {"labels": {"a": "b"}}})
+        await cache.fresh()
+        with pytest.raises(StatusError, match="too old"):
+            cache.changes_after(first)
+
+
 async def test_the_ring_forgets_by_age_and_by_number(tmp_path):
     clock = VirtualClock()
     async with running_api(tmp_path, clock) as api:

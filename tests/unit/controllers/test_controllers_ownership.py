@@ -151,3 +151,24 @@ async def test_changes_of_a_large_key_are_batched_and_not_lost():
         first, second = await times.get(), await times.get()
         task.cancel()
     assert second - first >= 0.1
+
+
+async def test_a_namespace_of_several_pages_is_emptied(world, monkeypatch):
+    monkeypatch.setattr("sextant.controllers.namespaces.controller.PAGE", 3)
+    namespace = await world.namespace()
+    for number in range(10):
+        await world.client.create(r.SECRETS, {"metadata": {"name": f"s{number}"}}, namespace)
+    await world.client.delete(r.NAMESPACES, namespace)
+
+    async def is_gone():
+        return await world.get(r.NAMESPACES, namespace) is None
+
+    await world.until(is_gone, 60)
+    assert await world.items(r.SECRETS, namespace) == []
+
+
+async def test_a_request_in_the_servers_process_gives_others_a_turn(world):
+    others = []
+    asyncio.get_running_loop().call_soon(others.append, "ran")
+    await world.client.call("GET", "/version")
+    assert others == ["ran"]

@@ -39,6 +39,8 @@ RING_MINIMUM, RING_SIZE = 128, 4096
 RING_SECONDS = 300.0
 # Large objects are not kept so long: beyond this many bytes of them only RING_LEAST changes stay.
 RING_BYTES, RING_LEAST = 16 * 1024 * 1024, 16
+# Changes older than RING_SECONDS stay only in a ring smaller than this.
+AGED_BYTES = 1024 * 1024
 # How many revisions of history a starting cache asks the store for, so that watches from recent revisions still work.
 HISTORY_REVISIONS = 1000
 FRESHNESS_TIMEOUT_SECONDS = 3.0
@@ -310,6 +312,8 @@ class WatchCache:
             change = self._change(event, puts.get(event.kv))
             if change is not None:
                 self._record(change)
+        if not batch.events:
+            self._trim(self._clock.monotonic())
         # A batch with events vouches for their revisions only; one without vouches for its own.
         reached = batch.events[-1].kv.mod_revision if batch.events else batch.revision
         # Until the state of the start is reached the cache is not ready, whatever it has replayed.
@@ -351,7 +355,7 @@ class WatchCache:
         ring = self._ring
         while (
             len(ring) > RING_SIZE
-            or (len(ring) > RING_MINIMUM and ring[0].at < now - RING_SECONDS)
+            or ((len(ring) > RING_MINIMUM or self._ring_bytes > AGED_BYTES) and ring[0].at < now - RING_SECONDS)
             or (len(ring) > RING_LEAST and self._ring_bytes > RING_BYTES)
         ):
             dropped = ring.popleft()

@@ -1,5 +1,6 @@
 """The namespace controller: deletes the content, pods first, then lets the namespace go."""
 
+import asyncio
 from typing import Any
 
 from sextant.apimachinery.status import StatusError
@@ -16,6 +17,8 @@ JSONObject = dict[str, Any]
 FINALIZER = "kubernetes"
 # Pods mostly need much less than the grace they are given, and looking again costs one list.
 LONGEST_WAIT_SECONDS = 3.0
+# More than a page is deleted piece by piece: no request or reply grows with the namespace.
+PAGE, AT_ONCE = 500, 16
 BACKGROUND = DeleteOptions(propagation="Background")
 METADATA = Selection(metadata_only=True)
 
@@ -52,6 +55,7 @@ class NamespaceController:
         report = await self._delete_content(name)
         namespace = await self._write_status(namespace, report)
         if not report.is_done:
+            self.runner.pace(name, report.remaining.total())
             return Result(after=min(max(1.0, report.estimate_seconds / 2), LONGEST_WAIT_SECONDS))
         await self._finalize(namespace)
         return None
@@ -74,24 +78,36 @@ class NamespaceController:
         self, name: str, resource: ResourceType, verbs: set[str], report: DeletionReport
     ) -> None:
         try:
-            items = await self._list(resource, name)
-            # What is ending already is not asked again: of thousands of pods that would keep the server busy for nothing.
-            if all(item["metadata"].get("deletionTimestamp") for item in items):
-                report.saw(f"{resource}.", items)
+            left = DeletionReport()
+            has_deleted = False
+            async for page in self._client.list_pages(resource, name, selection=METADATA, limit=PAGE):
+                items = page.get("items") or []
+                is_all = not left.remaining and not page["metadata"].get("continue")
+                left.saw(f"{resource}.", items)
+                # What is ending already is not asked again: of thousands of pods that would keep the server busy.
+                names = [item["metadata"]["name"] for item in items if not item["metadata"].get("deletionTimestamp")]
+                has_deleted |= bool(names)
+                if names and is_all and "deletecollection" in verbs:
+                    await self._client.delete_collection(resource, name, selection=METADATA, options=BACKGROUND)
+                else:
+                    await self._delete_each(resource, name, names)
+            if not has_deleted:
+                report.include(left)
                 return
-            if "deletecollection" in verbs:
-                await self._client.delete_collection(resource, name, selection=METADATA, options=BACKGROUND)
-            else:
-                for item in items:
-                    await self._client.delete(resource, item["metadata"]["name"], name, options=BACKGROUND)
-            report.saw(f"{resource}.", await self._list(resource, name))
+            async for page in self._client.list_pages(resource, name, selection=METADATA, limit=PAGE):
+                report.saw(f"{resource}.", page.get("items") or [])
         except StatusError as exc:
             if exc.code not in {404, 405}:
                 report.content_errors.append(f"{resource}: {exc}")
 
-    async def _list(self, resource: ResourceType, name: str) -> list[JSONObject]:
-        listed = await self._client.list(resource, name, selection=METADATA)
-        return listed.get("items") or []
+    async def _delete_each(self, resource: ResourceType, namespace: str, names: list[str]) -> None:
+        for at in range(0, len(names), AT_ONCE):
+            asked = (
+                self._client.delete(resource, name, namespace, options=BACKGROUND) for name in names[at : at + AT_ONCE]
+            )
+            for result in await asyncio.gather(*asked, return_exceptions=True):
+                if isinstance(result, BaseException) and not is_not_found(result):
+                    raise result
 
     async def _write_status(self, namespace: JSONObject, report: DeletionReport) -> JSONObject:
         old = namespace.get("status") or {}

@@ -24,6 +24,12 @@ class DeletionReport:
     def is_done(self) -> bool:
         return not self.discovery_errors and not self.content_errors and not self.remaining
 
+    def include(self, other: "DeletionReport") -> None:
+        """Count what another report has seen."""
+        self.remaining += other.remaining
+        self.finalizers += other.finalizers
+        self.estimate_seconds = max(self.estimate_seconds, other.estimate_seconds)
+
     def saw(self, resource: str, items: list[JSONObject]) -> None:
         """Count what is left of one resource."""
         if not items:

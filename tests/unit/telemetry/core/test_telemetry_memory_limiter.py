@@ -5,11 +5,12 @@ from opentelemetry.proto.trace.v1 import trace_pb2
 
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
+from sextant.foundation.memory import give_back
 from sextant.telemetry.component import Duration, Payload, RefusedError, Signal
 from sextant.telemetry.meter import Instruments
 from sextant.telemetry.processors.memory_limiter.config import MemoryLimiterConfig
 from sextant.telemetry.processors.memory_limiter.limiter import MemoryLimiter
-from sextant.telemetry.processors.memory_limiter.memory import give_back, total_bytes, used_bytes
+from sextant.telemetry.processors.memory_limiter.memory import total_bytes, used_bytes
 from sextant.testing.telemetry import Sink, counted, settings_for
 
 MIB = 1 << 20

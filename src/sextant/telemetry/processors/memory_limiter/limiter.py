@@ -4,9 +4,10 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from sextant.foundation.component import Host, Status
+from sextant.foundation.memory import give_back
 from sextant.telemetry.component import Consumer, Level, Payload, Processor, RefusedError, Settings, Signal
 from sextant.telemetry.processors.memory_limiter.config import MemoryLimiterConfig
-from sextant.telemetry.processors.memory_limiter.memory import give_back, total_bytes, used_bytes
+from sextant.telemetry.processors.memory_limiter.memory import total_bytes, used_bytes
 
 _MIB: Final = 1 << 20
 _ITEMS: Final = {

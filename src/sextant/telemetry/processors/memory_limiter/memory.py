@@ -1,10 +1,8 @@
-"""How much memory this process uses and may use, and how to give some back."""
+"""How much memory this process uses and may use."""
 
-import ctypes
-import gc
 import os
 import resource
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -39,19 +37,3 @@ def _group_limits(groups: Path, root: Path) -> Iterator[int]:
                 yield int(text)
             if parent == base:
                 break
-
-
-def _trimmer() -> Callable[[int], int] | None:
-    """Return the C library's ``malloc_trim``; None where it has none, as on musl."""
-    trim: Callable[[int], int] | None = getattr(ctypes.CDLL(None), "malloc_trim", None)
-    return trim
-
-
-_TRIM: Final = _trimmer()
-
-
-def give_back() -> None:
-    """Collect garbage and return what is free to the system: only then does ``used_bytes`` fall."""
-    gc.collect()
-    if _TRIM is not None:
-        _TRIM(0)

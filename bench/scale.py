@@ -1,0 +1,167 @@
+"""The whole control plane under many objects: processor time for each, the slowest answer meanwhile, memory afterwards.
+
+5,000 nodes without kubelets, 20,000 pods of 1,000 ReplicaSets with their Services, and 400 definitions of 200 KB.
+SEXTANT_SCALE=0.1 takes a tenth of each. Work that grows with the cluster shows as a last quarter dearer than the first.
+"""
+
+import asyncio
+import os
+import subprocess
+import sys
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+from bench import Result, Scenario
+from bench._machine import CLOCK, cpu_of, scratch
+from sextant.apimachinery.status import StatusError
+from sextant.cli.layout import Layout
+from sextant.cli.parts import load_states
+from sextant.client import resources as r
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import load_file
+from sextant.client.response_status import is_not_found
+from sextant.client.rest import DeleteOptions, RestClient, Selection
+from sextant.foundation.jsonio import JSONObject
+from sextant.testing.ports import free_port
+
+T = TypeVar("T")
+
+SCALE = float(os.environ.get("SEXTANT_SCALE", "1"))
+NODES, SETS, DEFINITIONS = (max(4, int(count * SCALE)) for count in (5_000, 1_000, 400))
+REPLICAS = 20
+CLIENTS = 8
+NAMESPACE = "many"
+# Watch caches keep deleted objects for five minutes.
+SETTLING_SECONDS = float(os.environ.get("SEXTANT_SETTLING_SECONDS", "480"))
+
+
+def scenarios() -> list[Scenario]:
+    return [Scenario("cluster", "5,000 nodes, 20,000 pods and 400 large definitions come and go", cluster)]
+
+
+def cluster() -> Iterator[Result]:
+    with scratch() as directory, asyncio.Runner() as loop:
+        layout = Layout(directory)
+        sextant(directory, "up", "--detach", "--only", "control-plane", "--port", str(free_port()))
+        try:
+            pid = load_states(layout.parts_file)[0].pid
+            assert pid
+            plane = Plane(pid, connect(load_file(layout.kubeconfig).client_config()))
+            yield Result("scale.memory.before", plane.megabytes(), "MB", "resident")
+            loop.run(plane.client.create(r.NAMESPACES, {"metadata": {"name": NAMESPACE}}))
+            for name, objects, work in plane.steps():
+                yield loop.run(plane.measure(name, objects, work))
+            loop.run(plane.client.close())
+            loop.run(CLOCK.sleep(SETTLING_SECONDS))
+            yield Result("scale.memory.after", plane.megabytes(), "MB", f"resident, {SETTLING_SECONDS:g} s later")
+        finally:
+            sextant(directory, "down")
+
+
+def sextant(directory: Path, *words: str) -> None:
+    subprocess.run([sys.executable, "-m", "sextant", *words, "--data-dir", directory], check=True, capture_output=True)
+
+
+@dataclass(frozen=True, slots=True)
+class Plane:
+    pid: int
+    client: RestClient
+
+    def megabytes(self) -> float:
+        return int(Path(f"/proc/{self.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 1e6
+
+    def steps(self) -> Iterator[tuple[str, int, Callable[[], Awaitable[None]]]]:
+        growth = (
+            ("definitions", DEFINITIONS, 1, self.add_definition),
+            ("nodes", NODES, 1, self.add_node),
+            ("pods", SETS, REPLICAS, self.add_application),
+        )
+        for name, count, objects_each, add in growth:
+            for quarter in range(4):
+                numbers = range(count * quarter // 4, count * (quarter + 1) // 4)
+                yield f"{name}.quarter-{quarter + 1}", len(numbers) * objects_each, partial(each, numbers, add)
+        yield "pods.delete", SETS * REPLICAS, self.remove_namespace
+        yield "nodes.delete", NODES, partial(self.remove, r.NODES)
+        yield "definitions.delete", DEFINITIONS, partial(self.remove, r.CUSTOMRESOURCEDEFINITIONS)
+
+    async def measure(self, name: str, objects: int, work: Callable[[], Awaitable[None]]) -> Result:
+        """Delays are counted in the server's processor time too, which other load on the machine does not change."""
+        began, slowest, busiest = cpu_of(self.pid), 0.0, 0.0
+        working = asyncio.ensure_future(work())
+        while not working.done():
+            asked, cpu = CLOCK.monotonic(), cpu_of(self.pid)
+            await self.client.get(r.NAMESPACES, "default")
+            slowest, busiest = max(slowest, CLOCK.monotonic() - asked), max(busiest, cpu_of(self.pid) - cpu)
+            await asyncio.wait([working], timeout=0.1)
+        working.result()
+        spent = cpu_of(self.pid) - began
+        how = f"slowest GET {slowest:.2f} s ({busiest:.2f} s of CPU), then {self.megabytes():.0f} MB"
+        return Result(f"scale.{name}", spent / objects * 1000, "CPU ms each", how, cpu_seconds_ours=spent)
+
+    async def add_definition(self, number: int) -> None:
+        kind = r.CUSTOMRESOURCEDEFINITIONS
+        made = await self.client.create(kind, definition(number))
+        while not any(one["type"] == "Established" for one in made.get("status", {}).get("conditions") or ()):
+            await CLOCK.sleep(0.2)
+            made = await self.client.get(kind, made["metadata"]["name"])
+
+    async def add_node(self, number: int) -> None:
+        room = {"cpu": "8", "memory": "32Gi", "pods": "110"}
+        status = {"capacity": room, "allocatable": room, "conditions": [{"type": "Ready", "status": "True"}]}
+        await self.client.create(r.NODES, {"metadata": {"name": f"node-{number}"}, "status": status})
+
+    async def add_application(self, number: int) -> None:
+        name = f"app-{number}"
+        metadata, labels = {"name": name, "namespace": NAMESPACE}, {"app": name}
+        # No kubelet speaks for these nodes, so they are soon tainted as unreachable.
+        pod = {"containers": [{"name": "app", "image": "app:1"}], "tolerations": [{"operator": "Exists"}]}
+        template = {"metadata": {"labels": labels}, "spec": pod}
+        spec = {"replicas": REPLICAS, "selector": {"matchLabels": labels}, "template": template}
+        await self.client.create(
+            r.SERVICES, {"metadata": metadata, "spec": {"selector": labels, "ports": [{"port": 80}]}}
+        )
+        await self.client.create(r.REPLICASETS, {"metadata": metadata, "spec": spec})
+        while (await self.client.get(r.REPLICASETS, name, NAMESPACE))["status"].get("replicas") != REPLICAS:
+            await CLOCK.sleep(0.2)
+
+    async def remove_namespace(self) -> None:
+        await self.client.delete(r.NAMESPACES, NAMESPACE)
+        await self.remove(r.PODS, NAMESPACE)
+        while any(one["metadata"]["name"] == NAMESPACE for one in (await self.client.list(r.NAMESPACES))["items"]):
+            await CLOCK.sleep(1)
+
+    async def remove(self, kind: r.ResourceType, namespace: str = "") -> None:
+        async def delete(name: str) -> None:
+            try:
+                await self.client.delete(kind, name, namespace, options=DeleteOptions(grace_seconds=0))
+            except StatusError as error:
+                if not is_not_found(error):
+                    raise
+
+        while found := (await self.client.list(kind, namespace, selection=Selection(metadata_only=True)))["items"]:
+            await each([one["metadata"]["name"] for one in found], delete)
+            await CLOCK.sleep(1)
+
+
+async def each(items: Iterable[T], work: Callable[[T], Awaitable[None]]) -> None:
+    left = iter(items)
+
+    async def take() -> None:
+        for item in left:
+            await work(item)
+
+    await asyncio.gather(*(take() for _ in range(CLIENTS)))
+
+
+def definition(number: int) -> JSONObject:
+    def fields(count: int, schema: JSONObject) -> JSONObject:
+        return {"type": "object", "properties": {f"field{number}x{at}": schema for at in range(count)}}
+
+    schema = fields(30, fields(30, {"type": "string", "description": "What this field is for. " * 7}))
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
+    group, names = f"g{number // 10}.example.com", {"plural": f"things{number}", "kind": f"Thing{number}"}
+    spec = {"group": group, "scope": "Namespaced", "names": names, "versions": [version]}
+    return {"metadata": {"name": f"things{number}.{group}"}, "spec": spec}

@@ -1,0 +1,25 @@
+"""Garbage is collected when the process is quiet, and not while it is busy."""
+
+import asyncio
+import gc
+import weakref
+
+import pytest
+
+from sextant.foundation.clock import VirtualClock
+from sextant.foundation.memory import LOOK_SECONDS, give_back_when_quiet
+
+
+@pytest.mark.parametrize(("load", "is_collected"), [(0.01, True), (0.9, False)])
+async def test_cycles_go_in_quiet_times(load, is_collected):
+    def cycle():
+        pass
+
+    clock, cycle.itself, seen = VirtualClock(), cycle, weakref.ref(cycle)
+    gc.collect()  # it is old now: only a full collection finds it
+    del cycle
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(give_back_when_quiet(clock, lambda: clock.monotonic() * load))
+        await clock.advance(LOOK_SECONDS + 1)
+        task.cancel()
+    assert (seen() is None) is is_collected
