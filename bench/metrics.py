@@ -14,6 +14,7 @@ from bench import Result, Scenario
 from bench._machine import CLOCK, scratch
 from bench._metrics_servers import COMMANDS, OURS, PEER, Server, Targets, serving
 from sextant.foundation.lifecycle import StandaloneHost
+from sextant.metrics.model.storage import Sample
 from sextant.metrics.promtool.tsdb_blocks import create_blocks_from_storage
 from sextant.metrics.tsdb import Options, Storage
 from sextant.scrape.batch import Batch
@@ -101,6 +102,9 @@ async def write_day(data: Path, start: int, targets: int) -> int:
             values[reset:] -= values[reset]
             for row, sample in enumerate(values.astype(np.float64)):
                 sink.write(Batch((start + row * STEP) * 1000 + target * 137, series, sample))
+        storage.append(
+            [Sample(labels_of({"__name__": "later"}), (start + 2 * DAY) * 1000, 1.0)]
+        )  # the day gets compacted
         await storage.write_blocks()
         await storage.stop()
     return targets * rows * len(names)
@@ -129,7 +133,10 @@ def queries() -> Iterable[Result]:
         used = [
             asyncio.run(query_seconds(command, place, start)) for command, place in zip(COMMANDS, places, strict=False)
         ]
-        sizes = [sum(file.stat().st_size for file in place.glob("0*/**/*")) / samples for place in places]
+        sizes = [
+            sum(file.stat().st_size for file in place.glob("**/01*/**/*") if file.is_file()) / samples
+            for place in places
+        ]
     for number, (name, query) in enumerate(QUERIES.items()):
         yield result(name, [1 / one[number] for one in used], "queries/s", query)
     how = f"all five, {targets * 100} series over a day in steps of 1m, with JSON; per CPU second"

@@ -9,7 +9,7 @@ import numpy as np
 
 from sextant.metrics.model.samples import ABSENT, SeriesGroup
 from sextant.metrics.model.storage import Refusal, Sample
-from sextant.metrics.promql.histograms.arithmetic import is_reset
+from sextant.metrics.tsdb.core.resets import continues
 from sextant.scrape.batch import Metadata
 from sextant.scrape.histogram import Histogram, ResetHint
 from sextant.scrape.labels import NAME, Labels, Matcher, MatchOp, matches_all
@@ -110,12 +110,8 @@ def _is_same(old: float | Histogram, new: float | Histogram) -> bool:
 
 def _with_hint(histogram: Histogram, before: float | Histogram | None) -> Histogram:
     """Return a counter with what the sample before it tells: "no reset" is sure, a reset is left to whoever reads both."""
-    hint = ResetHint.UNKNOWN
-    if isinstance(before, Histogram) and before.reset_hint is not ResetHint.GAUGE:
-        is_alike = (before.schema, before.zero_threshold) == (histogram.schema, histogram.zero_threshold)
-        if is_alike and before.custom_values == histogram.custom_values and not is_reset(histogram, before):
-            hint = ResetHint.NO_RESET
-    return replace(histogram, reset_hint=hint)
+    is_next = isinstance(before, Histogram) and continues(before, histogram)
+    return replace(histogram, reset_hint=ResetHint.NO_RESET if is_next else ResetHint.UNKNOWN)
 
 
 def _group(times: tuple[int, ...], members: list[tuple[_Series, int]]) -> SeriesGroup:

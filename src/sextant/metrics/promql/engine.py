@@ -13,6 +13,7 @@ from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import Frame, Grid, Ints, drops_of, merged, stacked, without_reserved
 from sextant.metrics.promql.values.result import Result
 from sextant.metrics.promql.values.source import Guard, Limits, Options, Reader
+from sextant.metrics.promql.values.totals import selectors_of_totals
 from sextant.scrape.histogram import Histogram
 
 NO_LIMITS = Limits()
@@ -70,6 +71,7 @@ class _Run:
         self._expr = resolved(expr, times)
         self._query = query
         self._reader = reader
+        reader.of_totals = frozenset(selectors_of_totals(expr))
         self._notes = Annotations()
         self._grid = Grid.between(times.start, times.end, times.step or 1)
         self._evaluator = Evaluator(self._grid, reader, self._notes, Constancy())

@@ -37,7 +37,7 @@ def histogram_document(histogram: Histogram) -> dict[str, Any]:
     for bucket in negative_buckets(histogram):
         _add(buckets, bucket, _OPEN_RIGHT)
     width = histogram.zero_threshold
-    _add(buckets, Bucket(-width, width, histogram.zero_count), _CLOSED)
+    _add(buckets, Bucket(-width, width, max(0.0, histogram.zero_count)), _CLOSED)
     for place, bucket in zip(sorted(histogram.positive), positive_buckets(histogram), strict=True):
         _add(buckets, bucket, _CLOSED if is_custom(histogram) and place == 0 else _OPEN_LEFT)
     found = {"count": value_text(histogram.count), "sum": value_text(histogram.sum)}

@@ -86,3 +86,8 @@ def test_the_command_prints_failures_and_a_summary(tmp_path):
 def test_a_huge_value_before_a_reset_leaves_later_windows_exact():
     script = "load 1m\n  c 1e20 1 2 3 1\n\neval range from 1m to 4m step 1m increase(c[2m])\n  {} 0 2 2 2\n"
     assert run_script(script).failures == []
+
+
+def test_corners_of_the_language():
+    outcome = run_script(Path(__file__).with_name("corners.test").read_text())
+    assert (outcome.failures, outcome.passed) == ([], 11)

@@ -122,17 +122,17 @@ class Evaluator:
 
     def _selector(self, expr: VectorSelector) -> Frame:
         if expr.extension != "smoothed":
-            return self._lookup(expr.matchers, expr.shift).frame
+            return self._lookup(expr.matchers, expr.shift, expr.span).frame
         moments, lookback = self._moments(expr.shift), self._options.lookback
         first, last = int(moments.min()) - lookback + 1, int(moments.max()) + lookback
-        batches = self._reader.batches(expr.matchers, first, last, len(moments), keeps_stale=False)
+        batches = self._reader.batches(expr.matchers, first, last, len(moments), keeps_stale=False, span=expr.span)
         frames = [smoothed_samples(samples, moments, lookback, expr.span, self._notes) for samples in batches]
         return stacked(frames, len(moments))
 
-    def _lookup(self, matchers: tuple[Matcher, ...], shift: TimeShift) -> Lookup:
+    def _lookup(self, matchers: tuple[Matcher, ...], shift: TimeShift, span: Span | None = None) -> Lookup:
         moments, lookback = self._moments(shift), self._options.lookback
         first, last = int(moments.min()) - lookback + 1, int(moments.max())
-        batches = self._reader.batches(matchers, first, last, len(moments), keeps_stale=True)
+        batches = self._reader.batches(matchers, first, last, len(moments), keeps_stale=True, span=span)
         return joined_lookups([last_samples(samples, moments, lookback) for samples in batches])
 
     def _unary(self, expr: Unary) -> Value:
@@ -344,7 +344,9 @@ class Evaluator:
         moments = self._moments(expr.selector.shift)
         first = int(moments.min()) - expr.range + 1 - (lookback if extension else 0)
         last = int(moments.max()) + (lookback if extension == "smoothed" else 0)
-        batches = self._reader.batches(expr.selector.matchers, first, last, len(moments), keeps_stale=False)
+        batches = self._reader.batches(
+            expr.selector.matchers, first, last, len(moments), keeps_stale=False, span=expr.selector.span
+        )
         return batches, Range(moments, expr.range, self._grid.times, lookback, extension, expr.span, check)
 
     def subquery(self, expr: Subquery) -> tuple[Frame, Grid]:

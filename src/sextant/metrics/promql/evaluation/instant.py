@@ -41,7 +41,7 @@ ELEMENTWISE: Final[dict[str, _Float1]] = {
 
 
 OF_HISTOGRAMS: Final[dict[str, Callable[[Histogram], float]]] = {
-    "histogram_avg": lambda histogram: histogram.sum / histogram.count if histogram.count else math.nan,
+    "histogram_avg": lambda histogram: float(np.divide(histogram.sum, histogram.count)),
     "histogram_count": lambda histogram: histogram.count,
     "histogram_stddev": lambda histogram: _root(variance(histogram)),
     "histogram_stdvar": variance,

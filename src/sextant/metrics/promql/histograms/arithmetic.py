@@ -200,7 +200,7 @@ def is_reset(current: Histogram, previous: Histogram) -> bool:
 
 
 def _has_less(current: Mapping[int, float], previous: Mapping[int, float]) -> bool:
-    return any(current.get(index, 0.0) < count for index, count in previous.items())
+    return any(current[index] < count if index in current else count != 0 for index, count in previous.items())
 
 
 def is_same(left: Histogram, right: Histogram) -> bool:

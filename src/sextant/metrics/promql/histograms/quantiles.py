@@ -35,7 +35,9 @@ def histogram_quantile(q: float, histogram: Histogram) -> Quantile:
     if not from_below:
         buckets.reverse()
     if not buckets:
-        return Quantile(math.nan if rank > 0 else 0.0)
+        if math.isnan(histogram.sum):
+            return Quantile(math.nan, NanEffect.RESULT if rank > 0 else NanEffect.SKEW)
+        return Quantile(0.0 if rank > 0 else math.nan)
     seen, position = 0.0, -1
     for position, bucket in enumerate(buckets):  # noqa: B007 - the place where it ends is the result
         seen += bucket.count

@@ -82,10 +82,10 @@ def _zero_part(histogram: Histogram, limit: float, *, keeps_lower: bool) -> tupl
     width = histogram.zero_threshold
     bucket = one_sided_zero(histogram, Bucket(-width, width, histogram.zero_count))
     lower, upper, count = bucket.lower, bucket.upper, bucket.count
-    if (limit >= upper) if keeps_lower else (limit <= lower):
-        return count, (lower + upper) / 2
-    if (limit <= lower) if keeps_lower else (limit >= upper):
-        return 0.0, 0.0
+    if math.isnan(limit):
+        return limit, limit
+    if not lower < limit < upper:
+        return (count, (lower + upper) / 2) if (limit > lower) == keeps_lower else (0.0, 0.0)
     if keeps_lower:
         return count * (limit - lower) / (upper - lower), (lower + limit) / 2
     return count * (upper - limit) / (upper - lower), (limit + upper) / 2

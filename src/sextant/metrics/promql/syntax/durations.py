@@ -55,14 +55,16 @@ class DurationParser:
 
     def _unary(self) -> DurationOperand:
         sign = self._reader.take()
+        if self._reader.peek.kind in ("+", "-"):
+            return self._operations(_signed(sign.kind, sign.start, self._arithmetic(2)), 0)
         return _signed(sign.kind, sign.start, self._atom())
 
     def _arithmetic(self, floor: int) -> DurationOperand:
+        sign = self._reader.accept("+", "-")
+        return self._operations(_signed(sign.kind, sign.start, self._arithmetic(2)) if sign else self._atom(), floor)
+
+    def _operations(self, left: DurationOperand, floor: int) -> DurationOperand:
         reader = self._reader
-        if sign := reader.accept("+", "-"):
-            left = _signed(sign.kind, sign.start, self._arithmetic(2))
-        else:
-            left = self._atom()
         while (strength := _PRECEDENCE.get(reader.peek.kind, 0)) > floor:
             operator = reader.take()
             right = self._arithmetic(strength - (operator.kind == "^"))
@@ -98,7 +100,7 @@ class DurationParser:
 def _wrapped(inner: DurationOperand, span: tuple[int, int]) -> DurationExpr:
     if isinstance(inner, DurationExpr):
         return DurationExpr(inner.op, inner.left, inner.right, inner.span, is_wrapped=True)
-    return DurationExpr("+", None, inner, span, is_wrapped=True)
+    return DurationExpr("+", None, inner, (span[0], inner.span[1]), is_wrapped=True)
 
 
 def _signed(sign: str, start: int, operand: DurationOperand) -> DurationOperand:

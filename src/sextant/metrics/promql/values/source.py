@@ -6,6 +6,7 @@ from typing import Final
 
 from sextant.metrics.model.samples import SeriesGroup
 from sextant.metrics.model.storage import Queryable
+from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.syntax.errors import (
     CostLimitError,
     QueryCanceledError,
@@ -14,6 +15,7 @@ from sextant.metrics.promql.syntax.errors import (
 )
 from sextant.metrics.promql.values.frames import Frame
 from sextant.metrics.promql.values.samples import Samples, read
+from sextant.metrics.promql.values.totals import drop_buckets
 from sextant.scrape.labels import Matcher
 
 BATCH: Final = 1 << 22
@@ -105,9 +107,11 @@ class Reader:
     source: Queryable
     options: Options
     guard: Guard
+    of_totals: frozenset[Span] = frozenset()
+    """The selectors that need no buckets of native histograms."""
 
     def batches(
-        self, matchers: tuple[Matcher, ...], first: int, last: int, steps: int, *, keeps_stale: bool
+        self, matchers: tuple[Matcher, ...], first: int, last: int, steps: int, *, keeps_stale: bool, span: Span | None
     ) -> Iterator[Samples]:
         """Yield the samples between two times, both included, some series at a time."""
         waiting: list[SeriesGroup] = []
@@ -119,11 +123,13 @@ class Reader:
             rows += len(group.labels)
             self.guard.expect(rows * steps)
             if size >= BATCH:
-                yield self._sorted(waiting, keeps_stale=keeps_stale)
+                yield self._sorted(waiting, span, keeps_stale=keeps_stale)
                 waiting, size = [], 0
-        yield self._sorted(waiting, keeps_stale=keeps_stale)
+        yield self._sorted(waiting, span, keeps_stale=keeps_stale)
 
-    def _sorted(self, groups: list[SeriesGroup], *, keeps_stale: bool) -> Samples:
+    def _sorted(self, groups: list[SeriesGroup], span: Span | None, *, keeps_stale: bool) -> Samples:
         samples = read(groups, keeps_stale=keeps_stale, uses_start_times=self.options.uses_start_times)
         self.guard.charge(sum(len(group.labels) for group in groups), samples.count)
+        for series in samples.mixed if span in self.of_totals else ():
+            drop_buckets(series)
         return samples

@@ -238,8 +238,9 @@ def _predict_linear(window: Window) -> float:
 
 def _double_exponential_smoothing(window: Window) -> Sample | None:
     for name, short, factor in zip(("smoothing", "trend"), ("sf", "tf"), window.parameters, strict=True):
-        if not 0 < factor < 1:
-            raise QueryError(f"invalid {name} factor. Expected: 0 < {short} < 1, got: {factor:f}")
+        if factor <= 0 or factor >= 1:
+            shown = f"{factor:f}" if math.isfinite(factor) else f"{factor:+}".title()
+            raise QueryError(f"invalid {name} factor. Expected: 0 < {short} < 1, got: {shown}")
     return _trend(_smoothing)(window)
 
 

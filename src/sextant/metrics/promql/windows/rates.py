@@ -100,14 +100,17 @@ def _change(window: Window, *, is_counter: bool) -> Sample | None:
 def _histogram_change(window: Window, *, is_counter: bool) -> Histogram | None:
     points = window.histograms
     first, last = points.values[0], points.values[-1]
-    _note_hints(window, first, last, is_counter=is_counter)
     if is_counter and _is_reset_at(points, 1):
         second = points.values[1]
         first = Histogram(schema=second.schema, custom_values=second.custom_values)
     inner = points.values[1:-1] if is_counter else []
     if any(is_custom(histogram) != is_custom(first) for histogram in (last, *inner)):
+        ends = (points.values[0].reset_hint, last.reset_hint)
+        if is_counter and ResetHint.GAUGE in ends and is_custom(last) != is_custom(first):
+            window.warn(not_a_counter(window.metric))
         window.warn(mixed_schemas(window.metric))
         return None
+    _note_hints(window, first, last, is_counter=is_counter)
     schema = min(histogram.schema for histogram in (first, last, *inner))
     result = window.subtracted(with_schema(last, schema), first)
     if is_counter and result is not None:
