@@ -44,6 +44,7 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     "Single systems": {
         "run": ("run:run", "Run one system in the foreground."),
         "store": ("store:store", "Read and change a store, or an etcd, in etcdctl's words."),
+        "promtool": ("promtool:promtool", "Check configurations and rules, and query metrics, in promtool's words."),
         "telemetry": ("telemetry:telemetry", "Write components for the telemetry collector."),
         "components": ("components:components", "List what this installation can run."),
     },

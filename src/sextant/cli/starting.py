@@ -95,6 +95,8 @@ def say_ready(layout: Layout, settings: ClusterSettings) -> None:
         click.echo(f"ready: {', '.join(system.name for system in chosen(settings))}", err=True)
         return
     click.echo(f"the cluster is ready at {settings.server_url}", err=True)
+    if any(system.name == "metrics" for system in chosen(settings)):
+        click.echo("pods and metrics: http://127.0.0.1:9090", err=True)
     if _has_telemetry(settings):
         click.echo("traces and logs: http://127.0.0.1:16686", err=True)
     click.echo(f"kubeconfig: export KUBECONFIG={layout.kubeconfig}", err=True)

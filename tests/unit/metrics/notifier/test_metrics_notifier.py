@@ -79,7 +79,8 @@ async def test_alerts_reach_every_alertmanager_with_the_labels_of_the_server(rec
         assert notifier.active == sorted([f"http://{one}/am/api/v2/alerts", f"http://{two}/api/v2/alerts"])
         assert notifier.dropped == ["http://gone:1/am/api/v2/alerts"]
         notifier("up == 0", [alert("A"), alert("B", resolved_at=200.5)])
-        await until(lambda: first.alerts and second.alerts)
+        # a stop sends again what has not been acknowledged
+        await until(lambda: all(queue.statistics.sent for found in notifier.sets for queue in found.queues.values()))
     assert first.requests[0][0] == "/am/api/v2/alerts"
     assert first.alerts[0] == {
         "labels": {"alertname": "A", "cluster": "east"},
