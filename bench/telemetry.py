@@ -6,7 +6,6 @@
 import asyncio
 import contextlib
 import os
-import shutil
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterable, Iterator
@@ -18,6 +17,7 @@ from opentelemetry.proto.trace.v1 import trace_pb2
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
 from sextant.foundation.lifecycle import StandaloneHost
+from sextant.foundation.programs import find_program
 from sextant.telemetry.exporters.otlp.exporter import METHODS
 from sextant.telemetry.pdata.shallow import count_items
 from sextant.telemetry.pdata.signal import Signal
@@ -33,14 +33,23 @@ ROUNDS = 3
 REQUESTS = 3000
 SPANS = 100
 LANES = 16
-PEER = shutil.which("otelcol")
+PEER = find_program("otelcol")
+UNNUMBERED = b"########"
 METHOD = METHODS[Signal.TRACES]
 PROCESSORS = {
     "pass": "{}",
     "attributes": "{attributes: {actions: [{key: bench, value: 1, action: upsert}]}}",
     "filter": '{filter: {traces: {span: [\'attributes["http.attribute0"] == "nothing"\']}}}',
     "transform": '{transform: {trace_statements: [\'set(span.attributes["bench"], Concat([span.name, "x"], "-"))\']}}',
+    "tail_sampling": "{tail_sampling: {decision_wait: 1s, num_traces: 400000, policies: [{name: all, type: status_code, status_code: {status_codes: [UNSET]}}]}}",
 }
+SPAN_METRICS = """
+connectors: {span_metrics: {metrics_flush_interval: 1h}}
+service:
+  pipelines:
+    traces: {exporters: [span_metrics, otlp]}
+    metrics: {receivers: [span_metrics], exporters: [otlp]}
+"""
 CONFIG = """
 receivers: {otlp: {protocols: {grpc: {endpoint: "127.0.0.1:GRPC"}, http: {endpoint: "127.0.0.1:HTTP"}}}}
 processors: {batch: , OWN}
@@ -57,7 +66,9 @@ def request() -> bytes:
     group.resource.attributes.add(key="service.name").value.string_value = "shop"
     scope = group.scope_spans.add()
     for _ in range(SPANS):
-        span = scope.spans.add(name="GET /api/v1/things", kind=2, trace_id=os.urandom(16), span_id=os.urandom(8))
+        span = scope.spans.add(
+            name="GET /api/v1/things", kind=2, trace_id=os.urandom(8) + UNNUMBERED, span_id=os.urandom(8)
+        )
         span.start_time_unix_nano, span.end_time_unix_nano = 10**18, 10**18 + 5
         for number in range(5):
             span.attributes.add(key=f"http.attribute{number}").value.string_value = f"some value {number}"
@@ -87,12 +98,15 @@ async def sink_at(port: int) -> AsyncIterator[Sink]:
 
 
 @contextlib.contextmanager
-def collecting(command: list[str], config: str) -> Iterator[int]:
+def collecting(command: list[str], *configs: str) -> Iterator[int]:
     """Run a collector and return its process id."""
     with scratch() as directory:
-        file = Path(directory, "collector.yaml")
-        file.write_text(config)
-        with subprocess.Popen([*command, "--config", str(file)], stderr=subprocess.DEVNULL) as process:
+        files = [Path(directory, f"{number}.yaml") for number in range(len(configs))]
+        for file, config in zip(files, configs, strict=True):
+            file.write_text(config)
+        with subprocess.Popen(
+            [*command, *(f"--config={file}" for file in files)], stderr=subprocess.DEVNULL
+        ) as process:
             try:
                 yield process.pid
             finally:
@@ -105,10 +119,11 @@ async def load(pid: int, port: int, sink: Sink, transport: str) -> tuple[float, 
     bodies, kind = [request() for _ in range(20)], [("content-type", "application/x-protobuf")]
 
     async def send(number: int) -> None:
+        body = bodies[number % 20].replace(UNNUMBERED, number.to_bytes(8))
         if transport == "grpc":
-            await channel.unary(METHOD, bodies[number % 20], timeout_seconds=60)
+            await channel.unary(METHOD, body, timeout_seconds=60)
         else:
-            reply = await client.request("POST", "/v1/traces", headers=kind, body=bodies[number % 20])
+            reply = await client.request("POST", "/v1/traces", headers=kind, body=body)
             assert reply.status == 200
 
     until = CLOCK.monotonic() + 60
@@ -144,12 +159,12 @@ def most_memory(pid: int) -> int:
 
 async def run_once(command: list[str], name: str, transport: str) -> tuple[float, int]:
     ports = {"GRPC": free_port(), "HTTP": free_port(), "SINK": free_port()}
-    own = PROCESSORS[name].strip("{}") if name == "pass" else PROCESSORS[name][1:-1]
+    own = PROCESSORS.get(name, "{}")[1:-1]
     config = CONFIG.replace(", OWN", f", {own}" if own else "").replace("NAMES", f"{name}, batch" if own else "batch")
     for key, port in ports.items():
         config = config.replace(f"127.0.0.1:{key}", f"127.0.0.1:{port}")
     async with sink_at(ports["SINK"]) as sink:
-        with collecting(command, config) as pid:
+        with collecting(command, config, SPAN_METRICS if name == "span_metrics" else "{}") as pid:
             return await load(pid, ports[transport.upper()], sink, transport)
 
 
@@ -174,5 +189,5 @@ def measure(name: str, transport: str) -> Iterable[Result]:
 def scenarios() -> Iterable[Scenario]:
     yield Scenario("pass", "received, batched and sent over gRPC", partial(measure, "pass", "grpc"))
     yield Scenario("pass-http", "received over HTTP", partial(measure, "pass", "http"))
-    for name in list(PROCESSORS)[1:]:
-        yield Scenario(name, f"with the processor {name}", partial(measure, name, "grpc"))
+    for name in [*PROCESSORS, "span_metrics"][1:]:
+        yield Scenario(name, f"with {name}", partial(measure, name, "grpc"))

@@ -1,10 +1,14 @@
 """Two collectors and one lease: one works, the other goes on when it ends."""
 
+from contextlib import AsyncExitStack
+
+from collectors import eventually
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import Duration
 from sextant.telemetry.extensions.k8s_leader_elector.extension import KubernetesLeadership, LeaderElectorConfig
 from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.testing.collector import collector
 from sextant.testing.telemetry import settings_for
 
 
@@ -44,3 +48,22 @@ async def test_one_of_two_works() -> None:
         while working != ["first", "second"]:
             await clock.sleep(0.02)
         await second.stop()
+
+
+async def test_receivers_work_in_the_collector_that_leads() -> None:
+    async with Cluster(ClusterOptions(listen=True, scheduler=False)) as cluster, AsyncExitStack() as first_runs:
+        access = f"auth_type: kubeConfig, kube_config_path: {cluster.kubeconfig}"
+        config = f"""
+extensions::k8s_leader_elector: {{{access}, lease_name: one, lease_namespace: default, retry_period: 100ms}}
+receivers::k8s_cluster: {{{access}, k8s_leader_elector: k8s_leader_elector, collection_interval: 50ms}}
+exporters: {{sink: }}
+service: {{extensions: [k8s_leader_elector], pipelines: {{metrics: {{receivers: [k8s_cluster], exporters: [sink]}}}}}}
+"""
+        first = (await first_runs.enter_async_context(collector(config))).sinks["sink"].payloads
+        await eventually(lambda: first)
+        async with collector(config) as second:
+            first.clear()
+            await eventually(lambda: len(first) > 10)
+            assert second.sinks["sink"].payloads == []
+            await first_runs.aclose()
+            await eventually(lambda: second.sinks["sink"].payloads)

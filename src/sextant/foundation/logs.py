@@ -44,6 +44,11 @@ def configure(
     root.propagate = False
 
 
+def extra_fields(record: logging.LogRecord) -> dict[str, Any]:
+    """Return what was given as ``extra``."""
+    return {key: value for key, value in record.__dict__.items() if key not in _STANDARD}
+
+
 def _fields(formatter: logging.Formatter, record: logging.LogRecord) -> dict[str, Any]:
     fields: dict[str, Any] = {
         "time": datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z"),
@@ -51,7 +56,7 @@ def _fields(formatter: logging.Formatter, record: logging.LogRecord) -> dict[str
         "logger": record.name.removeprefix("sextant."),
         "msg": record.getMessage(),
     }
-    fields.update((key, value) for key, value in record.__dict__.items() if key not in _STANDARD)
+    fields.update(extra_fields(record))
     if record.exc_info:
         fields["error"] = formatter.formatException(record.exc_info)
     return fields

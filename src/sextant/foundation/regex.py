@@ -64,9 +64,9 @@ class Regex:
         match = self._compiled.fullmatch(text)
         return None if match is None else self._fill(match, template)
 
-    def replace_all(self, text: str, template: str) -> str:
-        """Replace every match by ``template`` filled from it, as Go's ``ReplaceAllString``."""
-        return self._replaced(text, lambda match: self._fill(match, template))
+    def replace_all(self, text: str, template: str, change: Callable[[str], str] = str) -> str:
+        """Replace every match by ``template`` filled from it, as Go's ``ReplaceAllString``, and passed through ``change``."""
+        return self._replaced(text, lambda match: change(self._fill(match, template)))
 
     def replace_each(self, text: str, change: Callable[[str], str]) -> str:
         """Replace every match by what ``change`` makes of it, as Go's ``ReplaceAllStringFunc``."""

@@ -45,7 +45,9 @@ class Catalog:
         type_ = self._folded.get((kind, _fold(id_.type)))
         if type_ is not None:
             return self._get(kind, type_)
-        for factory in self.all(kind):
+        # the likeliest first, since each that is looked at is loaded
+        for type_ in sorted(self._registry.types(kind), key=lambda known: not id_.type.startswith(known)):
+            factory = self._get(kind, type_)
             if id_.type in factory.aliases:
                 return factory
         if id_.type == "logging" and kind == EXPORTER:

@@ -16,6 +16,7 @@ from sextant.client.leaderelection import LeaderElector, LeadershipLostError, Le
 from sextant.client.resources import (
     DAEMONSETS,
     DEPLOYMENTS,
+    ENDPOINTSLICES,
     JOBS,
     NAMESPACES,
     NODES,
@@ -33,6 +34,7 @@ from sextant.telemetry.component import Config
 __all__ = [
     "DAEMONSETS",
     "DEPLOYMENTS",
+    "ENDPOINTSLICES",
     "JOBS",
     "NAMESPACES",
     "NODES",

@@ -4,12 +4,12 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.errors import one_sentence
 from sextant.telemetry.component import ComponentID, Settings
 from sextant.telemetry.config import CollectorConfig
 from sextant.telemetry.extending import ExtensionView, RunningExtension
-from sextant.telemetry.extensions.interfaces import PipelineWatcher
+from sextant.telemetry.interfaces import PipelineWatcher
 from sextant.telemetry.kept import Kept
 from sextant.telemetry.meter import Instruments
 from sextant.telemetry.overview import Overview, PipelineView
@@ -164,3 +164,13 @@ class Collector:
             overview=self.overview,
             pipeline=pipeline,
         )
+
+
+async def dry_run(config: CollectorConfig) -> None:
+    """Make the components of all pipelines and start none.
+
+    Raises:
+        StartError: one cannot be made, or not for its pipeline's signal.
+
+    """
+    Collector(SystemClock(), lambda _: None, Instruments()).pipelines.prepare(config)

@@ -18,6 +18,28 @@ class CollectorConfigError(SextantError):
     """A configuration cannot be used; the text is in otelcol's words."""
 
 
+class LogProcessing(Config, frozen=True):
+    """Where records of the collector's own log are sent; times are milliseconds."""
+
+    exporter: dict[str, Any] = msgspec.field(default_factory=dict)
+    schedule_delay: int = 1000
+    export_timeout: int = 30000
+    max_queue_size: int = 2048
+    max_export_batch_size: int = 512
+
+    def __post_init__(self) -> None:
+        for name in ("schedule_delay", "export_timeout", "max_queue_size", "max_export_batch_size"):
+            if getattr(self, name) <= 0:
+                raise ValueError(f"'{name}' must be positive")
+
+
+class LogProcessor(Config, frozen=True):
+    """One of the two; both send in batches."""
+
+    batch: LogProcessing | None = None
+    simple: LogProcessing | None = None
+
+
 class LogsConfig(Config, frozen=True):
     """How the collector writes its own log."""
 
@@ -30,8 +52,13 @@ class LogsConfig(Config, frozen=True):
     output_paths: list[str] = msgspec.field(default_factory=lambda: ["stderr"])
     error_output_paths: list[str] = msgspec.field(default_factory=lambda: ["stderr"])
     initial_fields: dict[str, Any] = msgspec.field(default_factory=dict)
-    processors: list[Any] = msgspec.field(default_factory=list)
+    processors: list[LogProcessor] = msgspec.field(default_factory=list)
     disable_zap_resource: bool = False
+
+    def __post_init__(self) -> None:
+        levels = ["debug", "info", "warn", "warning", "error", "dpanic", "panic", "fatal"]
+        if self.level.lower() not in levels:
+            raise ValueError(f'unrecognized level: "{self.level}" (valid values: {levels})')
 
 
 class PrometheusReader(Config, frozen=True):
@@ -107,6 +134,16 @@ class TelemetryConfig(Config, frozen=True):
     metrics: MetricsConfig = MetricsConfig()
     traces: Any = None
     resource: dict[str, Any] = msgspec.field(default_factory=dict)
+
+    @property
+    def without_effect(self) -> list[str]:
+        """The keys that are given and change nothing."""
+        given = {
+            "traces": self.traces,
+            "metrics::views": self.metrics.views,
+            "logs::initial_fields": self.logs.initial_fields,
+        }
+        return [key for key, value in given.items() if value]
 
 
 class PipelineConfig(Config, frozen=True):

@@ -33,6 +33,11 @@ GATES: Final = (
     Gate(APPEND_LISTS, "Alpha", "Combines lists when resolving configs from different sources.", "v0.120.0"),
     Gate(QUEUE_BATCHES, "Alpha", "Enables batching in the sending queue of exporters by default.", "v0.158.0"),
     Gate(NO_PIPELINES, "Alpha", "Allow starting the Collector without starting any pipelines.", "v0.122.0"),
+    Gate("ottl.functions.enableLambda", "Stable", "Functions of OTTL take lambdas.", "v0.155.0"),
+    Gate("pkg.ottl.enableDynamicMapKeys", "Stable", "Keys of map literals may be computed.", "v0.164.0"),
+    Gate("pkg.ottl.functions.enableDynamicSliceArguments", "Stable", "Lists as arguments may be computed.", "v0.163.0"),
+    Gate("pkg.ottl.functions.enableExperimental", "Stable", "OTTL has its experimental functions.", "v0.163.0"),
+    Gate("processor.transform.enableExperimentalFunctions", "Stable", "So has the processor transform.", "v0.166.0"),
 )
 
 
@@ -46,7 +51,7 @@ class Gates:
         """Switch by ``id,-id,+id``.
 
         Raises:
-            GateError: an identifier is empty or unknown.
+            GateError: an identifier is empty or unknown, or a stable gate is switched off.
 
         """
         for number, entry in enumerate(text.split(",") if text else []):
@@ -55,6 +60,8 @@ class Gates:
             id_ = entry.removeprefix("-").removeprefix("+")
             if id_ not in self.on:
                 raise GateError(f'no such feature gate "{id_}". valid gates: [{" ".join(sorted(self.on))}]')
+            if entry.startswith("-") and any(gate.id == id_ and gate.stage == "Stable" for gate in GATES):
+                raise GateError(f'feature gate "{id_}" is stable, can not be disabled')
             self.on[id_] = not entry.startswith("-")
 
     def is_on(self, id_: str) -> bool:

@@ -21,7 +21,7 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.frontend import Serve
 from sextant.foundation.registry import Deps, Factory, Registry
 from sextant.telemetry.catalog import SECTIONS, Catalog
-from sextant.telemetry.collector import VERSION
+from sextant.telemetry.collector import VERSION, dry_run
 from sextant.telemetry.component import TelemetryFactory
 from sextant.telemetry.config import CollectorConfig
 from sextant.telemetry.confmap.values import Duration
@@ -198,7 +198,7 @@ class Otelcol:
 
     def _validate(self, line: Line, gates: Gates) -> None:
         logs.configure(level="warning")
-        self._load(line, gates)
+        asyncio.run(dry_run(self._load(line, gates)))
 
     def _print_config(self, line: Line, gates: Gates) -> None:
         mode, form = line.last("mode", "redacted").lower(), line.last("format", "yaml").lower()

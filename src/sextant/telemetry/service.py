@@ -2,7 +2,9 @@
 
 import asyncio
 import signal
+from contextlib import AsyncExitStack
 from pathlib import Path
+from uuid import uuid4
 
 import msgspec
 
@@ -13,11 +15,13 @@ from sextant.telemetry.catalog import Catalog
 from sextant.telemetry.collector import VERSION, Collector
 from sextant.telemetry.component import ComponentID
 from sextant.telemetry.config import CollectorConfig
-from sextant.telemetry.exposition import Uptime, measure_process
 from sextant.telemetry.gates import Gates
 from sextant.telemetry.loading import load_config
-from sextant.telemetry.measuring import MeasurementReaders
 from sextant.telemetry.meter import Instruments
+from sextant.telemetry.own.declarative import resource_attributes
+from sextant.telemetry.own.exposition import Uptime, measure_process
+from sextant.telemetry.own.logs import log_outputs
+from sextant.telemetry.own.measuring import MeasurementReaders
 from sextant.telemetry.pdata.signal import Signal
 
 
@@ -43,6 +47,9 @@ class TelemetryService:
         self.instruments = Instruments()
         self.collector: Collector | None = None
         self.measurements: MeasurementReaders | None = None
+        self._identity = {"service.name": "otelcol", "service.version": VERSION, "service.instance.id": str(uuid4())}
+        self._about: dict[str, str] = {}
+        self._logs = AsyncExitStack()
         self._host: Host | None = None
         self._wanted = asyncio.Event()
         self._crash: BaseException | None = None
@@ -51,11 +58,10 @@ class TelemetryService:
     async def start(self, host: Host) -> None:
         self._host = host
         measure_process(self.instruments, Uptime(host.clock.monotonic))
-        about = {"service_name": "otelcol", "service_version": VERSION}
         config = await load_config(self._config.uris, self._catalog, self._gates.on)
         self.collector = Collector(host.clock, self._on_crash, self.instruments, self._gates.on)
         settings = self.collector.settings("service", ComponentID("telemetry"), frozenset((Signal.METRICS,)))
-        self.measurements = MeasurementReaders(self.instruments, about, host, settings)
+        self.measurements = MeasurementReaders(self.instruments, self._about, host, settings)
         try:
             await self._apply(config, self.collector, self.measurements)
         except BaseException:
@@ -86,6 +92,7 @@ class TelemetryService:
         finally:
             if measurements is not None:
                 await measurements.stop()
+            await self._logs.aclose()
 
     async def reload(self) -> None:
         """Read the configuration again and become what it says.
@@ -99,8 +106,19 @@ class TelemetryService:
             await self._apply(config, self.collector, self.measurements)
 
     async def _apply(self, config: CollectorConfig, collector: Collector, measurements: MeasurementReaders) -> None:
-        await collector.apply(config)
-        await measurements.apply(config.service.telemetry.metrics)
+        assert self._host is not None
+        own = config.service.telemetry
+        logs = await log_outputs(own.logs, self._about, collector.settings("service", ComponentID("logs")), self._host)
+        try:
+            await collector.apply(config)
+            logs, self._logs = self._logs, logs
+        finally:
+            await logs.aclose()
+        self._about.clear()
+        self._about.update(resource_attributes(self._identity, own.resource))
+        await measurements.apply(own.metrics)
+        for key in own.without_effect:
+            self._host.logger.warning("service::telemetry::%s has no effect in this collector", key)
 
     def _on_crash(self, error: BaseException) -> None:
         self._crash = self._crash or error

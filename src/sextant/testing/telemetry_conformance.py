@@ -6,6 +6,7 @@
     async def test_conformance(case): await case.check()
 
 A component's folder has ``testdata/config.yaml``: configurations that can be started on any machine, as in a collector's file.
+They are really started, so their addresses are those of loopback with port 0.
 """
 
 import asyncio
@@ -16,6 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import StandaloneHost
@@ -58,6 +60,12 @@ class Case:
             AssertionError: something differs, or is left behind.
 
         """
+        # no component finds the cluster or the daemon of whoever runs the tests
+        nowhere = {"KUBECONFIG": str(directory / "no-kubeconfig"), "KUBERNETES_SERVICE_HOST": "", "DOCKER_HOST": ""}
+        with patch.dict(os.environ, nowhere):
+            await self._check(directory, extensions)
+
+    async def _check(self, directory: Path, extensions: Mapping[str, Any] | None) -> None:
         environ = {"TELEMETRY_TEST_DIRECTORY": str(directory)}
         resolver = Resolver([], {"env": from_environment(environ, settings_for(str(self.id)).logger)})
         config = decode(await resolver.expand(dict(self.raw or {})), self.factory.config)
@@ -123,7 +131,9 @@ def cases(registry: Registry) -> list[Case]:
 def folder_of(factory: TelemetryFactory) -> Path:
     """Return the folder of a component: where its factory's functions are."""
     made_by = inspect.getclosurevars(factory.create).nonlocals.get("build", factory.config)
-    return Path(inspect.getfile(made_by)).parent
+    return Path(
+        inspect.getfile(made_by if inspect.isclass(made_by) or inspect.isfunction(made_by) else factory.config)
+    ).parent
 
 
 def _open_files() -> int:

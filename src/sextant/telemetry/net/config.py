@@ -1,5 +1,6 @@
 """The keys that network components have in common: otelcol's ``confighttp``, ``configgrpc``, ``configtls``, ``configauth``."""
 
+import os
 from dataclasses import replace
 from typing import Any, Literal
 
@@ -8,6 +9,8 @@ import msgspec
 from sextant.telemetry.component import Config, Duration, Secret, Section
 from sextant.telemetry.net.listening import host_and_port
 from sextant.wire.grpc.server import GRPC_LIMITS
+from sextant.wire.http.pool import Origin
+from sextant.wire.http.proxies import proxy_for
 from sextant.wire.limits import Limits
 from sextant.wire.tls import ClientTLS, ServerTLS
 
@@ -249,6 +252,10 @@ class HTTPClientConfig(ClientConfig, frozen=True):
     cookies: dict[str, Any] | None = None
     force_attempt_http2: bool = True
 
+    def proxy(self, url: str) -> str:
+        """Return the proxy on the way to ``url``: the one that is configured, or the environment's."""
+        return self.proxy_url or proxy_for(Origin.parse(url), os.environ)
+
 
 class ClientKeepalive(Config, frozen=True):
     """When a client asks a silent server for a sign of life."""
@@ -264,5 +271,5 @@ class GRPCClientConfig(ClientConfig, frozen=True):
     keepalive: Section[ClientKeepalive] = None
     wait_for_ready: bool = False
     user_agent: str = ""
-    balancer_name: str = "round_robin"
+    balancer_name: Literal["round_robin", "pick_first", ""] = "round_robin"
     authority: str = ""

@@ -7,11 +7,12 @@ from typing import Any, Final
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Settings
-from sextant.telemetry.extensions.interfaces import ServerAuthenticator, UnauthenticatedError
+from sextant.telemetry.interfaces import ServerAuthenticator, UnauthenticatedError
 from sextant.telemetry.net.compression import ENCODINGS, decompress
 from sextant.telemetry.net.config import CORSConfig, GRPCServerConfig, HTTPServerConfig, ServerConfig
 from sextant.telemetry.net.listening import KeptListener, host_and_port, is_everywhere
 from sextant.telemetry.pdata.payload import Client
+from sextant.wire.budget import UploadBudget
 from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.grpc.server import GrpcServer, ServerCall, Services
 from sextant.wire.http.handling import plain
@@ -19,6 +20,7 @@ from sextant.wire.http.messages import BodyTooLargeError, Headers, Reply, Reques
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
 
 MOST_BODY_BYTES: Final = 20 << 20
+MOST_UNFINISHED_BYTES: Final = 128 << 20
 _MIB: Final = 1 << 20
 
 
@@ -51,6 +53,7 @@ class _Endpoint:
         owner = f"{settings.id} {type(self).__name__}"
         self._listener = None if config.transport == "unix" else KeptListener(settings.kept, config.endpoint, owner)
         self._server: HttpServer | None = None
+        self._budget = UploadBudget(MOST_UNFINISHED_BYTES)
 
     @property
     def address(self) -> tuple[str, int] | str:
@@ -143,13 +146,36 @@ class HTTPEndpoint(_Endpoint):
         if encoding and encoding not in self._encodings:
             return self._refuse(request, 400, f"unsupported Content-Encoding: {encoding}")
         try:
-            body = await request.body(self._limit)
+            body = await self._body(request)
+            if body is None:
+                return self._refuse(request, 503, "too many requests are unfinished, and this was the oldest")
             if encoding:
                 body = decompress(encoding, body, self._limit)
         except (BodyTooLargeError, ValueError) as error:
             text = "http: request body too large" if isinstance(error, BodyTooLargeError) else str(error)
             return self._refuse(request, 400, text)
         return await self._handler(Incoming(request, body, client))
+
+    async def _body(self, request: Request) -> bytes | None:
+        """Return the whole body, or None if it had to give way to younger ones.
+
+        Raises:
+            BodyTooLargeError: it is beyond the limit.
+
+        """
+        body, size, upload = bytearray(), 0, object()
+        try:
+            async for piece in request.body_stream:
+                if len(body) < size:
+                    break
+                size += len(piece)
+                if size > self._limit:
+                    raise BodyTooLargeError(self._limit)
+                body += piece
+                self._budget.hold(upload, size, body.clear)
+        finally:
+            self._budget.release(upload)
+        return bytes(body) if len(body) == size else None
 
 
 class GRPCEndpoint(_Endpoint):
@@ -161,6 +187,8 @@ class GRPCEndpoint(_Endpoint):
         self._limits = config.limits()
         self._is_anonymous = not config.auth and not config.include_metadata
         register(self._services)
+        for path in self._services.methods:
+            self._services.method(path).budget = self._budget
 
     async def start(self, host: Host) -> None:
         await self._begin(GrpcServer(self._services, [await self._open()], self._limits, host.clock), host)

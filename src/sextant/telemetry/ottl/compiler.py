@@ -37,6 +37,18 @@ from sextant.telemetry.ottl.values import Value, type_name
 
 _NO_CONTEXT: Final = Context.__new__(Context)  # what constant expressions are computed on: it has nothing
 Cell = list[Value]
+_SYNONYMS: Final = {
+    "value": ("target", "time", "duration", "subdocument", "useragent"),
+    "target": ("time",),
+    "values": ("vals",),
+    "format_string": ("format",),
+    "format_arguments": ("vals",),
+    "headers": ("header",),
+    "regex": ("regexpattern",),
+    "severity_mapping": ("mapping",),
+    "url_string": ("uri",),
+}
+"""Parameters that upstream's manual calls one thing and its parser another."""
 
 
 class Compiler:
@@ -265,7 +277,8 @@ def _by_parameter(function: Function, node: Call) -> dict[str, tuple[int, Argume
     if not required <= len(arguments) <= len(parameters):
         message = f"incorrect number of arguments. Expected: {len(parameters)} Received: {len(arguments)}"
         raise GrammarError(message, node.offset)
-    names = {_plain(parameter.name): parameter.name for parameter in parameters}
+    names = {other: parameter.name for parameter in parameters for other in _SYNONYMS.get(parameter.name, ())}
+    names |= {_plain(parameter.name): parameter.name for parameter in parameters}
     given: dict[str, tuple[int, Argument]] = {}
     for position, argument in enumerate(arguments):
         if argument.name and _plain(argument.name) not in names:
@@ -290,7 +303,7 @@ def _folded(parts: Sequence[Expression], whole: Expression) -> Expression:
         return whole
     try:
         value = whole.get(_NO_CONTEXT)
-    except EvalError:
+    except (EvalError, ValueError, OverflowError):
         return whole  # it fails whenever the statement runs, and is told then
     return constant(value) if type(value) in IMMUTABLE else whole
 

@@ -5,7 +5,7 @@ class OttlError(Exception):
     """The root of this package's errors."""
 
 
-class ParseError(OttlError):
+class ParseError(OttlError, ValueError):
     """A statement is not one: ``str()`` starts with the line and the column where that shows."""
 
     def __init__(self, message: str, text: str = "", offset: int | None = None) -> None:

@@ -120,6 +120,8 @@ def _caller(function: Callable[..., Value], getters: Sequence[Getter]) -> Getter
 
 def converted(expression: Expression, kind: Type) -> Expression:
     """Return ``expression`` with its value converted; constants are converted once."""
+    if kind is ANY:
+        return expression
     get, convert = expression.get, kind.convert
     if not expression.is_constant:
         return Expression(lambda context: convert(get(context)), expression.set)
@@ -187,7 +189,7 @@ def _float_like(value: Value) -> float | None:
 def parse_float(text: str) -> float:
     """Read a number as Go's ``strconv.ParseFloat``: no spaces around it."""
     try:
-        if text.strip() == text:
+        if text.strip() == text and text.isascii() and ("x" in text.lower()) == ("p" in text.lower()):
             return float.fromhex(text) if text.lower().lstrip("+-").startswith("0x") else float(text)
     except (ValueError, OverflowError):
         pass  # told below, in Go's words
@@ -205,7 +207,9 @@ def _int_like(value: Value) -> int | None:
         case str():
             digits = value[1:] if value[:1] in {"+", "-"} else value
             is_number = digits.isascii() and digits.isdecimal() and len(digits) < 20
-            return int(value) if is_number and -(1 << 63) <= int(value) < 1 << 63 else None
+            if is_number and -(1 << 63) <= int(value) < 1 << 63:
+                return int(value)
+            raise EvalError(f'strconv.ParseInt: parsing "{value}": invalid syntax')
         case _:
             raise EvalError(f"unsupported type: {type_name(value)}")
 

@@ -14,6 +14,8 @@ from sextant.telemetry.ottl.signature import Environment, Functions
 from sextant.telemetry.ottl.values import Value
 
 T = TypeVar("T")
+_DATA_ERRORS = (EvalError, ValueError, OverflowError)
+"""Protobuf and the calendar refuse numbers beyond their ranges with the latter two."""
 
 
 class ErrorMode(Enum):
@@ -129,7 +131,7 @@ class StatementSequence:
         for statement in self._statements:
             try:
                 statement.execute(context)
-            except EvalError as error:
+            except _DATA_ERRORS as error:
                 if self._mode is ErrorMode.PROPAGATE:
                     raise OttlError(f"failed to execute statement: {statement.text}, {error}") from error
                 if self._mode is ErrorMode.IGNORE:
@@ -154,7 +156,7 @@ class ConditionSequence:
             try:
                 if condition.matches(context):
                     return True
-            except EvalError as error:
+            except _DATA_ERRORS as error:
                 if self._mode is ErrorMode.PROPAGATE:
                     raise OttlError(f"failed to eval condition: {condition.text}, {error}") from error
                 if self._mode is ErrorMode.IGNORE:

@@ -10,6 +10,7 @@ import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
+from decimal import Decimal
 from typing import Any, Final, TypeAlias
 
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValue, KeyValueList
@@ -18,6 +19,7 @@ from sextant.telemetry.ottl.errors import EvalError
 
 Value: TypeAlias = Any
 MAX_DEPTH: Final = 30  # deeper values could not be decoded by their receiver
+_MESSAGE_LIST: Final = type(KeyValueList().values)
 SECOND: Final = 1_000_000_000
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _CYCLE: Final = 146_097 * 86_400 * 1_000_000
@@ -125,6 +127,11 @@ class Slice:
         return iter(self.values)
 
 
+def is_message_list(value: Value) -> bool:
+    """Whether it is a list of events, links, data points or the like."""
+    return type(value) is _MESSAGE_LIST
+
+
 def get_value(value: AnyValue) -> Value:
     kind = value.WhichOneof("value")
     if kind is None:
@@ -136,7 +143,7 @@ def get_value(value: AnyValue) -> Value:
 
 
 def set_value(target: AnyValue, value: Value, depth: int = 0) -> None:
-    """Make ``target`` hold ``value``; values that OTLP has no form for leave it as it is, as upstream."""
+    """Make ``target`` hold ``value``; values that OTLP has no form for are an error."""
     match value:
         case str():
             target.string_value = value if value.isascii() else value.encode("utf-8", "replace").decode()
@@ -153,7 +160,7 @@ def set_value(target: AnyValue, value: Value, depth: int = 0) -> None:
         case None:
             target.Clear()
         case _:
-            pass
+            raise EvalError(f"unsupported type {type_name(value)} for set operation")
 
 
 def _compound(value: "Map | Slice | dict[str, Value] | list[Value]", depth: int) -> AnyValue:
@@ -184,6 +191,8 @@ def set_map(target: Map, value: Value) -> None:
     match value:
         case Map():
             target.replace(list(value.pairs))
+        case None:
+            target.replace([])
         case dict():
             target.replace(list(_compound(value, 0).kvlist_value.values))
         case _:
@@ -258,7 +267,7 @@ def _plain_digits(number: float) -> str:
     text = repr(number)
     if "e" not in text:
         return text.removesuffix(".0")
-    return str(int(number)) if abs(number) >= 1 else f"{number:.25f}".rstrip("0")
+    return f"{Decimal(text):f}"
 
 
 def to_json(value: Value, *, escapes_html: bool = False) -> str:

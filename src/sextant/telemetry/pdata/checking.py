@@ -13,10 +13,12 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
 from sextant.foundation.errors import SextantError
+from sextant.telemetry.pdata.expansion import explodes
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES, NOBODY, Client, Payload
 from sextant.telemetry.pdata.shallow import ItemsData
 from sextant.telemetry.pdata.signal import Signal
 
+TOO_MANY_MESSAGES: Final = "the request has too many messages for its size: send it in parts"
 _Field = descriptor_pb2.FieldDescriptorProto
 _TRACE_ID: Final = frozenset((0, 16))
 _SPAN_ID: Final = frozenset((0, 8))
@@ -36,6 +38,8 @@ def received(signal: Signal, data: bytes, client: Client = NOBODY, *, keeps_mess
 
     """
     kind = MESSAGE_TYPES[signal]
+    if explodes(kind.DESCRIPTOR, data):
+        raise MalformedError(TOO_MANY_MESSAGES)
     try:
         message = kind.FromString(data)
     except DecodeError as error:

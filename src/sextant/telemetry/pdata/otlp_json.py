@@ -8,7 +8,8 @@ from typing import Any, Final
 import orjson
 from google.protobuf import json_format
 
-from sextant.telemetry.pdata.checking import MalformedError
+from sextant.telemetry.pdata.checking import TOO_MANY_MESSAGES, MalformedError
+from sextant.telemetry.pdata.expansion import json_explodes
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.pdata.signal import Signal
 
@@ -24,6 +25,8 @@ def from_json(signal: Signal, data: bytes) -> bytes:
         MalformedError: it is no JSON, or no telemetry of that signal.
 
     """
+    if json_explodes(data):
+        raise MalformedError(TOO_MANY_MESSAGES)
     try:
         document = orjson.loads(data)
         if not isinstance(document, dict):

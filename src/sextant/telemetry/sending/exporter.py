@@ -7,7 +7,7 @@ from typing import Protocol
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Level, Payload, Settings, Signal
 from sextant.telemetry.errors import RefusedError
-from sextant.telemetry.extensions.interfaces import Storage
+from sextant.telemetry.interfaces import Storage
 from sextant.telemetry.kept import Kept
 from sextant.telemetry.sending.channel import Channel, Counters
 from sextant.telemetry.sending.config import QueueConfig, RetryConfig

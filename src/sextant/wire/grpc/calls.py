@@ -207,6 +207,15 @@ class ServerCall:
         self._kept = size
         if size and host.incomplete_bytes > host.most_incomplete_bytes:
             raise GrpcError(Status.RESOURCE_EXHAUSTED, "too much of incomplete messages waits on this connection")
+        if (budget := self._method.budget) is not None:
+            if size:
+                budget.hold(self, size, self._evict)
+            else:
+                budget.release(self)
+
+    def _evict(self) -> None:
+        self._cancel(GrpcError(Status.UNAVAILABLE, "too many requests are unfinished, and this was the oldest"))
+        self._reader = None
 
     def _close(self, code: int) -> None:
         self._is_done = True

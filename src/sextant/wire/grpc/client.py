@@ -51,6 +51,7 @@ class GrpcChannel:
         message_bytes: int = MESSAGE_BYTES,
         compression: bytes = b"",
         user_agent: str = "grpc-sextant",
+        authority: str = "",
     ) -> None:
         wanted = limits or ClientLimits()
         limits = replace(wanted, h2=replace(wanted.h2, keepalive_seconds=keepalive_seconds))
@@ -63,6 +64,7 @@ class GrpcChannel:
             for name in names
         ]
         self._current = 0
+        self._authority = authority
         self._metadata = framing.encode_metadata(metadata)
         self._message_bytes = message_bytes
         self._compression = compression
@@ -227,7 +229,7 @@ class GrpcChannel:
             (b":method", b"POST"),
             (b":scheme", b"https" if connection.is_tls else b"http"),
             (b":path", method.encode("ascii")),
-            (b":authority", origin.authority.encode("latin-1")),
+            (b":authority", (self._authority or origin.authority).encode("latin-1")),
             (b"content-type", b"application/grpc"),
             (b"te", b"trailers"),
             (b"user-agent", self._user_agent),

@@ -6,6 +6,7 @@ The exposition has the names that Go's Prometheus interceptors for gRPC gave the
 from collections.abc import Iterable
 from typing import Final
 
+from sextant.wire.budget import UploadBudget
 from sextant.wire.grpc.framing import Status
 
 _SPELLED: Final = {Status.OK: "OK", Status.CANCELLED: "Canceled"}
@@ -19,6 +20,8 @@ class Method:
         self.shape = shape
         self.message_bytes = message_bytes
         """The largest request message."""
+        self.budget: UploadBudget | None = None
+        """What bounds the incomplete messages of all connections together."""
         self.started = 0
         self.succeeded = 0
         self.failed: dict[int, int] = {}

@@ -85,13 +85,15 @@ async def test_system(tmp_path: Path) -> None:
 
 
 async def test_servers_are_only_asked_where_the_configuration_says() -> None:
-    assert await found("detectors: [ec2, gcp, azure, docker]") == {}
+    assert await found("detectors: [ec2, eks, gcp, azure, aks, docker]") == {}
     document = {"region": "eu-1", "instanceId": "i-1", "instanceType": "big"}
     paths = {
         "/latest/api/token": "secret",
         "/latest/dynamic/instance-identity/document": json.dumps(document),
         "/latest/meta-data/hostname": "box",
-        "/latest/meta-data/tags/instance": "team\nother",
+        "/latest/meta-data/tags/instance": "team\nother\neks:cluster-name",
+        "/latest/meta-data/tags/instance/eks:cluster-name": "shop",
+        "/metadata/instance/compute": json.dumps({"resourceGroupName": "MC_group_shop_north"}),
         "/latest/meta-data/tags/instance/team": "red",
         "/info": json.dumps({"Name": "dock", "OSType": "Linux"}),
     }
@@ -100,6 +102,10 @@ async def test_servers_are_only_asked_where_the_configuration_says() -> None:
         assert (result["cloud.region"], result["host.id"], result["host.name"]) == ("eu-1", "i-1", "box")
         assert result["ec2.tag.team"] == "red"
         assert server.requests[-1].headers.get("x-aws-ec2-metadata-token") == "secret"
+        named = f"{{endpoint: '{server.url}', resource_attributes: {{k8s.cluster.name: {{enabled: true}}}}}}"
+        for cloud, name in (("aws", "eks"), ("azure", "aks")):
+            result = await found(f"{{detectors: [{name}], {name}: {named}}}")
+            assert result == {"cloud.provider": cloud, "cloud.platform": f"{cloud}_{name}", "k8s.cluster.name": "shop"}
         result = await found("detectors: [docker]", {"DOCKER_HOST": server.url.replace("http", "tcp")})
         assert result == {"host.name": "dock", "os.type": "linux"}
         with pytest.raises(ExceptionGroup) as caught:
@@ -140,7 +146,7 @@ async def test_resources_get_what_was_found(override: str, expected: dict[str, s
 @pytest.mark.parametrize(
     ("config", "problem"),
     [
-        ("detectors: [eks]", "invalid detector key: eks"),
+        ("detectors: [moon]", "invalid detector key: moon"),
         ("system: {resource_attributes: {x: {enabled: true}}}", "has invalid keys: x"),
         ("timeout: 0s", "retry.enabled requires either timeout > 0"),
     ],

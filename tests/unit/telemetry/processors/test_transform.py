@@ -159,7 +159,7 @@ async def test_exemplars_have_their_values_and_a_cache() -> None:
     config = """
       metric_statements:
         - set(exemplar.cache["v"], exemplar.double_value) where exemplar.int_value == 0
-        - set(exemplar.filtered_attributes["v"], exemplar.cache["v"]) where metric.name == "g"
+        - set(exemplar.filtered_attributes["v"], exemplar.cache["v"]) where exemplar.cache["v"] != nil and metric.name == "g"
         - set(exemplar.double_value, 3.0)
     """
     point = {"as_int": 3, "exemplars": [{"as_double": 1.5}, {"as_int": 2}]}
@@ -255,7 +255,7 @@ async def test_spans_are_named_after_their_attributes() -> None:
 @pytest.mark.parametrize(
     ("config", "message"),
     [
-        ("log_statements: ['clear(log.attributes)']", 'inferred context "log" does not support the function "clear"'),
+        ("log_statements: ['erase(log.attributes)']", 'inferred context "log" does not support the function "erase"'),
         ("metric_statements: ['convert_sum_to_gauge()']", "unable to infer context from statements"),
         ("log_statements: ['set(span.name, \"x\")']", 'inferred context "span" is not a valid candidate'),
         ("log_statements: [{context: span, statements: []}]", "unknown context span"),

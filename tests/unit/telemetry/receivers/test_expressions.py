@@ -1,7 +1,7 @@
 import pytest
 
-from sextant.telemetry.receivers.stanza.expr.language import compile_condition, compile_expression
-from sextant.telemetry.receivers.stanza.expr.tokens import ExprError
+from sextant.telemetry.expr.language import compile_condition, compile_expression
+from sextant.telemetry.expr.tokens import ExprError
 
 ENTRY = {"body": "ERROR: no disk", "attributes": {"level": "warn", "n": 3, "a b": [1, 2, 3]}, "env": {"X": "y"}.get}
 

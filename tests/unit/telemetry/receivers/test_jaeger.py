@@ -220,7 +220,7 @@ def test_sizes_that_are_announced_cost_nothing() -> None:
 def test_wrong_configurations() -> None:
     for config, message in (
         ("protocols: {}", "must specify at least one protocol when using the Jaeger receiver"),
-        ("protocols: {grpc: {endpoint: 'localhost:0'}}", "invalid port number for the gRPC endpoint"),
+        ("protocols: {grpc: {endpoint: 'localhost:70000'}}", "port"),
         ("protocols: {grpc: }\nremote_sampling: {}", "remote sampling config detected"),
     ):
         with pytest.raises(InvalidError, match=message):

@@ -9,6 +9,7 @@ from typing import Any, Final, Literal, TextIO
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Config, Level, Payload, Settings, Signal
+from sextant.telemetry.exporters.counting import ExportCounters
 from sextant.telemetry.exporters.debug.details import details
 from sextant.telemetry.exporters.debug.summary import summary
 from sextant.telemetry.sending.config import QueueConfig
@@ -50,6 +51,7 @@ class DebugExporter:
         self._open_files = ExitStack()
         self._second = -1
         self._seen = 0
+        self._counters = ExportCounters(settings)
 
     async def start(self, host: Host) -> None:
         del host
@@ -65,6 +67,10 @@ class DebugExporter:
         self._outputs = []
 
     async def consume(self, payload: Payload) -> None:
+        with self._counters.exporting(payload):
+            self._show(payload)
+
+    def _show(self, payload: Payload) -> None:
         if not self._is_sampled():
             return
         title, groups, group_title, items = _COUNTS[payload.signal]

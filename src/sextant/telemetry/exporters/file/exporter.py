@@ -6,6 +6,7 @@ import zstandard
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Level, Payload, Settings
+from sextant.telemetry.exporters.counting import ExportCounters
 from sextant.telemetry.exporters.file.config import FileConfig
 from sextant.telemetry.exporters.file.writer import RotatingFile
 from sextant.telemetry.pdata.items import Attributes
@@ -24,6 +25,7 @@ class FileExporter:
         self._settings = settings
         self.needs = Level.FULL if config.format == "json" else Level.RAW
         self._files: dict[Path, RotatingFile] = {}
+        self._counters = ExportCounters(settings)
 
     async def start(self, host: Host) -> None:
         if not self._config.group_by.enabled:
@@ -36,6 +38,10 @@ class FileExporter:
             self._files.popitem()[1].close()
 
     async def consume(self, payload: Payload) -> None:
+        with self._counters.exporting(payload):
+            self._append(payload)
+
+    def _append(self, payload: Payload) -> None:
         if not self._config.group_by.enabled:
             self._file(Path(self._config.path)).write(self._encoded(payload))
             return

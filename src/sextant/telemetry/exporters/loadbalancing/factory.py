@@ -1,6 +1,7 @@
 """The factory of ``loadbalancing``."""
 
 from sextant.telemetry.component import Signal, Stability, exporter
-from sextant.telemetry.exporters.loadbalancing.exporter import LoadBalancer, LoadBalancingConfig
+from sextant.telemetry.exporters.loadbalancing.config import LoadBalancingConfig
+from sextant.telemetry.exporters.loadbalancing.exporter import build
 
-FACTORY = exporter("loadbalancing", LoadBalancingConfig, LoadBalancer, dict.fromkeys(Signal, Stability.ALPHA))
+FACTORY = exporter("loadbalancing", LoadBalancingConfig, build, dict.fromkeys(Signal, Stability.ALPHA))

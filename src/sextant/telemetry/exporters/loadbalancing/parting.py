@@ -1,5 +1,6 @@
 """A payload taken apart by what decides where each piece goes."""
 
+import os
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
@@ -14,12 +15,13 @@ def parts(payload: Payload, routing: RoutingKey, attributes: Sequence[str]) -> M
     """Return the pieces of a payload by their keys."""
     found: dict[bytes, Any] = {}
     places: dict[tuple[bytes, int, int], Any] = {}
+    untraced = os.urandom(16)  # records without a trace would else all go to one back end
     kind = MESSAGE_TYPES[payload.signal]
     groups, scopes, items = _FIELDS[payload.signal]
     for number, resource in enumerate(getattr(payload.message(), groups)):
         for place, scope in enumerate(getattr(resource, scopes)):
             for item in getattr(scope, items):
-                key = _key(payload.signal, routing, attributes, resource, item)
+                key = _key(payload.signal, routing, attributes, resource, item, untraced)
                 target = places.get((key, number, place))
                 if target is None:
                     message = found.setdefault(key, kind())
@@ -45,10 +47,12 @@ def _copy_frame(message: Any, resource: Any, scope: Any, groups: str, scopes: st
     return target
 
 
-def _key(signal: Signal, routing: RoutingKey, attributes: Sequence[str], resource: Any, item: Any) -> bytes:
+def _key(
+    signal: Signal, routing: RoutingKey, attributes: Sequence[str], resource: Any, item: Any, untraced: bytes
+) -> bytes:
     if signal is not Signal.METRICS and routing in ("", "traceID"):
         trace_id: bytes = item.trace_id
-        return trace_id
+        return trace_id or untraced
     about = Attributes(resource.resource.attributes)
     if routing == "attributes":
         own = Attributes(item.attributes) if signal is not Signal.METRICS else {}

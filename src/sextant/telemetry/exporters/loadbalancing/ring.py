@@ -1,4 +1,4 @@
-"""Which of several back ends a key belongs to; the same one that the Collector's exporter would choose."""
+"""Which of several back ends a key belongs to."""
 
 import zlib
 from bisect import bisect_left

@@ -1,13 +1,17 @@
 """A client of OTLP's gRPC services; its name in the Collector is ``otlp_grpc``, formerly ``otlp``."""
 
 import re
+from collections import deque
+from dataclasses import replace
 from typing import Final
+from urllib.parse import urlsplit
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Duration, Payload, Settings, Signal
-from sextant.telemetry.extensions.interfaces import ClientAuthenticator
+from sextant.telemetry.interfaces import ClientAuthenticator
 from sextant.telemetry.net.answers import error_of_grpc, tell_partial_success
 from sextant.telemetry.net.config import GRPCClientConfig
+from sextant.telemetry.net.resolving import addresses
 from sextant.telemetry.sending.config import QueueConfig, RetryConfig, check_timeout
 from sextant.telemetry.sending.exporter import SendingExporter
 from sextant.wire.grpc.client import GrpcChannel
@@ -19,6 +23,7 @@ METHODS: Final = {
     Signal.LOGS: "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
 }
 _PACKED: Final = {"gzip": b"gzip", "snappy": b"snappy", "zstd": b"zstd"}
+_RESOLVE_SECONDS: Final = 30
 USER_AGENT: Final = "sextant-otelcol"
 
 
@@ -43,7 +48,8 @@ class OTLPClient:
     def __init__(self, config: OTLPExporterConfig, settings: Settings) -> None:
         self._config = config
         self._settings = settings
-        self._channel: GrpcChannel | None = None
+        self._channels: deque[GrpcChannel] = deque()
+        self._retired: list[GrpcChannel] = []
         self._authentication: ClientAuthenticator | None = None
 
     async def start(self, host: Host) -> None:
@@ -54,10 +60,36 @@ class OTLPClient:
         target = re.sub(r"^dns:///?", "", config.endpoint)
         if "://" not in target:
             target = f"{'http' if config.tls.insecure else 'https'}://{target}"
-        self._channel = GrpcChannel(
-            target,
-            config.tls.made() if target.startswith("https://") else None,
-            clock=host.clock,
+        self._channels.append(self._channel(target, [target]))
+        if config.endpoint.startswith("dns:") and config.balancer_name == "round_robin":
+            host.spawn(self._follow_addresses(target), name="resolver")
+
+    async def _follow_addresses(self, target: str) -> None:
+        """Keep a channel to each address of the name; each falls back on the other addresses."""
+        url = urlsplit(target)
+        known: list[str] = []
+        while True:
+            try:
+                found = [f"{url.scheme}://{one}" for one in await addresses(url.hostname or "", url.port or 443)]
+            except OSError as error:
+                self._settings.logger.warning("failed to resolve %s: %s", url.hostname, error)
+                found = known
+            if found != known:
+                known, self._retired = found, list(self._channels)
+                self._channels = deque(self._channel(target, found[n:] + found[:n]) for n in range(len(found)))
+            await self._settings.clock.sleep(_RESOLVE_SECONDS)
+            while self._retired:
+                await self._retired.pop().close()
+
+    def _channel(self, target: str, places: list[str]) -> GrpcChannel:
+        """Return a channel that dials ``places`` and expects ``target`` there."""
+        config, url = self._config, urlsplit(target)
+        tls = replace(config.tls.made(), server_name=config.tls.server_name_override or url.hostname)
+        return GrpcChannel(
+            places,
+            tls if url.scheme == "https" else None,
+            clock=self._settings.clock,
+            authority=config.authority or url.netloc,
             metadata=[(name.lower(), str(value)) for name, value in config.headers.items()],
             keepalive_seconds=config.keepalive.time if config.keepalive is not None else None,
             compression=_PACKED.get(config.compression, b""),
@@ -65,14 +97,14 @@ class OTLPClient:
         )
 
     async def stop(self) -> None:
-        if self._channel is not None:
-            await self._channel.close()
+        for channel in (*self._channels, *self._retired):
+            await channel.close()
 
     async def push(self, payload: Payload) -> None:
-        assert self._channel is not None
         metadata = [] if self._authentication is None else await self._authentication.credentials()
+        self._channels.rotate()
         try:
-            reply = await self._channel.unary(
+            reply = await self._channels[0].unary(
                 METHODS[payload.signal],
                 payload.data,
                 timeout_seconds=self._config.timeout or None,

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Duration, Payload, Settings, Signal
 from sextant.telemetry.errors import RefusedError
-from sextant.telemetry.extensions.interfaces import ClientAuthenticator
+from sextant.telemetry.interfaces import ClientAuthenticator
 from sextant.telemetry.net.answers import error_of_http, tell_partial_success
 from sextant.telemetry.net.compression import compress
 from sextant.telemetry.net.config import HTTPClientConfig
@@ -41,8 +41,6 @@ class OTLPHTTPExporterConfig(HTTPClientConfig, frozen=True):
         for url in filter(None, given):
             if urlsplit(url).scheme not in ("http", "https") or not urlsplit(url).hostname:
                 raise ValueError(f'endpoint must be a valid URL, found "{url}"')
-        if self.proxy_url:
-            raise ValueError("'proxy_url' is not supported")
 
     def url(self, signal: Signal) -> str:
         """Return where a signal is sent, "" if nowhere."""
@@ -87,7 +85,9 @@ class OTLPHTTPClient:
             if origin not in self._clients:
                 tls = config.tls.made() if parts.scheme == "https" else None
                 http2: Literal["auto"] | bool = "auto" if config.force_attempt_http2 else False
-                self._clients[origin] = HttpClient(origin, tls, limits=limits, clock=host.clock, http2=http2)
+                self._clients[origin] = HttpClient(
+                    origin, tls, limits=limits, clock=host.clock, http2=http2, proxy=config.proxy(origin)
+                )
 
     async def stop(self) -> None:
         for client in self._clients.values():

@@ -10,7 +10,7 @@ from sextant.telemetry.errors import PermanentError, RefusedError, is_permanent
 from sextant.telemetry.exporters.prometheusremotewrite.config import V2, PrometheusRemoteWriteConfig
 from sextant.telemetry.exporters.prometheusremotewrite.encoding import requests_v1, requests_v2
 from sextant.telemetry.exporters.prometheusremotewrite.translation import Translator
-from sextant.telemetry.extensions.interfaces import ClientAuthenticator
+from sextant.telemetry.interfaces import ClientAuthenticator
 from sextant.telemetry.net.answers import error_of_http
 from sextant.telemetry.net.compression import compress
 from sextant.telemetry.pdata.payload import Client
@@ -56,7 +56,8 @@ class RemoteWriter:
             self._authentication = extensions.get(client.auth.authenticator, ClientAuthenticator)  # type: ignore[type-abstract]
         limits = ClientLimits(response_bytes=_REPLY_BYTES, idle_seconds=client.idle_conn_timeout or 90.0)
         tls = client.tls.made() if self._parts.scheme == "https" else None
-        self._client = HttpClient(f"{self._parts.scheme}://{self._parts.netloc}", tls, limits=limits, clock=host.clock)
+        origin = f"{self._parts.scheme}://{self._parts.netloc}"
+        self._client = HttpClient(origin, tls, limits=limits, clock=host.clock, proxy=client.proxy(origin))
 
     async def stop(self) -> None:
         if self._client is not None:

@@ -8,8 +8,8 @@ import msgspec
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Config, Secret, Settings
-from sextant.telemetry.extensions.interfaces import UnauthenticatedError
 from sextant.telemetry.extensions.watched import WatchedFile
+from sextant.telemetry.interfaces import UnauthenticatedError
 from sextant.wire.http.messages import Headers
 
 

@@ -9,7 +9,7 @@ from uuid import uuid4
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
-from sextant.telemetry.cluster import ClusterAccess, LeaderElector, LeadershipLostError, LeaseSettings
+from sextant.telemetry.cluster import ClusterAccess, LeaderElector, LeadershipLostError, LeaseSettings, RestClient
 from sextant.telemetry.component import Duration, Settings
 
 
@@ -42,11 +42,12 @@ class KubernetesLeadership:
         self._settings = settings
         self._leads = asyncio.Event()
         self._lost = asyncio.Event()
+        self._client: RestClient | None = None
         self._election = TaskSet(self._failed)
 
     async def start(self, host: Host) -> None:
         config = self._config
-        client = config.client(host.clock)
+        client = self._client = config.client(host.clock)
         identity = f"{socket.gethostname()}_{uuid4()}"
         lease = LeaseSettings(
             config.lease_namespace,
@@ -60,6 +61,8 @@ class KubernetesLeadership:
 
     async def stop(self) -> None:
         await self._election.cancel()
+        if self._client is not None:
+            await self._client.close()
 
     async def while_leading(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         while True:

@@ -15,12 +15,12 @@ MONTHS: Final = (
 )  # fmt: skip
 DAYS: Final = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 _COMPOUND: Final = {
-    "D": "%m/%d/%y",
-    "x": "%m/%d/%y",
+    "D": "%m/%d/%Y",
+    "x": "%m/%d/%Y",
     "F": "%Y-%m-%d",
     "T": "%H:%M:%S",
     "X": "%H:%M:%S",
-    "r": "%I:%M:%S %p",
+    "r": "%I:%M:%S %P",
     "R": "%H:%M",
     "c": "%a %b %d %H:%M:%S %Y",
     "h": "%b",
@@ -71,7 +71,7 @@ def zone_named(name: str) -> tzinfo:
         return UTC
     try:
         return ZoneInfo(name)
-    except (OSError, ValueError) as error:
+    except (OSError, ValueError, KeyError) as error:
         raise EvalError(f"unknown time zone {name}") from error
 
 
@@ -144,13 +144,14 @@ def _digits(parts: _Parts, least: int, most: int) -> str:
 
 def _read_number(parts: _Parts, letter: str) -> None:
     name, least, most, minimum, maximum = _NUMBERS[letter]
-    if letter in _SPACED:
-        while parts.text.startswith(" ", parts.position):
-            parts.position += 1
-    number = int(_digits(parts, least, most))
+    while parts.text.startswith(" ", parts.position):
+        parts.position += 1
+    is_date = letter == "Y" and ("%D" in parts.layout or "%x" in parts.layout)
+    digits = _digits(parts, 2 if is_date else least if "year" in name else 1, most)
+    number = int(digits)
     if not minimum <= number <= maximum:
         raise EvalError(f'parsing time "{parts.text}": {name} out of range')
-    if name == "short year":
+    if "year" in name and len(digits) == 2:
         name, number = "year", number + (1900 if number >= 69 else 2000)
     parts.numbers[name] = number
     if letter == "S" and parts.text[parts.position : parts.position + 1] in {".", ","}:
@@ -238,7 +239,11 @@ def _offset(seconds: int, zone: tzinfo) -> int:
 
 
 def format_time(time: Time, layout: str) -> str:
-    return "".join(_written(time, directive) for directive in directives(layout))
+    text = ""
+    for directive in directives(layout):
+        # only a fraction of zero is written as nothing, and it takes its point with it
+        text = text + piece if (piece := _written(time, directive)) else text.rstrip(".,")
+    return text
 
 
 def _written(time: Time, directive: str) -> str:
@@ -251,11 +256,11 @@ def _written(time: Time, directive: str) -> str:
             number = (number - 1) % 12 + 1
         return str(number).rjust(2) if letter in _SPACED else str(number).zfill(least)
     if letter in _FRACTIONS:
-        return f"{time.nanoseconds % SECOND:09d}"[: _FRACTIONS[letter]]
+        return f"{time.nanoseconds % SECOND:09d}"[: _FRACTIONS[letter]].rstrip("0")
     if letter in _OFFSETS:
         offset = f"{local:%z}".ljust(7, "0")
         return {
-            "z": offset[:5],
+            "z": offset[:5] if local.utcoffset() else "Z",
             "i": offset[:3],
             "j": f"{offset[:3]}:{offset[3:5]}",
             "k": f"{offset[:3]}:{offset[3:5]}:{offset[5:7]}",

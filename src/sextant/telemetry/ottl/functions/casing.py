@@ -1,4 +1,4 @@
-"""Names in snake case and in camel case, ASCII letters only, as upstream's library does it."""
+"""Changes of case. Snake case and camel case know ASCII letters only, as upstream's library."""
 
 from typing import Final
 
@@ -51,3 +51,13 @@ def camel(text: str) -> str:
         starts_word = char in _DIGIT or char in _BREAKS
         was_upper = is_upper
     return "".join(pieces)
+
+
+def lower(text: str) -> str:
+    """Map each letter to one letter, whatever surrounds it, as Go does."""
+    return text.lower() if text.isascii() else "".join(char.lower()[0] for char in text)
+
+
+def upper(text: str) -> str:
+    """Map each letter to one letter, as Go does: ß stays."""
+    return text.upper() if text.isascii() else "".join(big if len(big := char.upper()) == 1 else char for char in text)

@@ -21,7 +21,7 @@ from sextant.telemetry.ottl.signature import (
     one_of,
     optional,
 )
-from sextant.telemetry.ottl.values import Map, Slice, Value, get_value, raw, to_text, type_name
+from sextant.telemetry.ottl.values import Map, Slice, Value, get_value, is_message_list, raw, to_text, type_name
 
 COLLECTIONS: Final[Functions] = {}
 
@@ -40,7 +40,7 @@ def values(target: Map) -> list[Value]:
 def length(target: Value) -> int:
     if isinstance(target, str):
         return len(target) if target.isascii() else len(target.encode())
-    if isinstance(target, Map | Slice | dict | list | bytes):
+    if isinstance(target, Map | Slice | dict | list | bytes) or is_message_list(target):
         return len(target)
     raise EvalError(
         f"target arg must be of type string, []any, map[string]any, pcommon.Map, pcommon.Slice, or pcommon.Value (of type String, Map, Slice), but got {type_name(target)}"
@@ -76,7 +76,7 @@ _TYPE_ORDER: Final = {bool, int, float, str, type(None)}
 def sort(target: Value, order: str) -> Value:
     """Sort numbers as numbers and everything else as text; what has no order stays as it is."""
     if not isinstance(target, Slice | list):
-        return target
+        raise EvalError(f"sort with unsupported type: '{type_name(target)}'. Target is not a list")
     items = LIST.convert(target)
     if not {type(item) for item in items} <= _TYPE_ORDER:
         return items

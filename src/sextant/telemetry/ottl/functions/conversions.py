@@ -20,36 +20,24 @@ from sextant.telemetry.ottl.signature import (
     declare,
     declare_builder,
 )
-from sextant.telemetry.ottl.values import Identifier, Map, Slice, Value, type_name
+from sextant.telemetry.ottl.values import Identifier, Map, Slice, Value, is_message_list, type_name
 
 CONVERSIONS: Final[Functions] = {}
 SPAN_FUNCTIONS: Final[Functions] = {}
 _ANY: Final = ("value", ANY)
 
 
-def _or_nil(convert: Callable[[Value], Value]) -> Type:
-    """Return a type whose values that cannot be converted are nil."""
-
-    def attempt(value: Value) -> Value:
-        try:
-            return convert(value)
-        except EvalError:
-            return None
-
-    return Type(attempt)
-
-
-@declare(CONVERSIONS, "Bool", ("value", _or_nil(BOOL_LIKE.convert)))
+@declare(CONVERSIONS, "Bool", ("value", BOOL_LIKE))
 def bool_(value: bool | None) -> bool | None:
     return value
 
 
-@declare(CONVERSIONS, "Double", ("value", _or_nil(FLOAT_LIKE.convert)))
+@declare(CONVERSIONS, "Double", ("value", FLOAT_LIKE))
 def double(value: float | None) -> float | None:
     return value
 
 
-@declare(CONVERSIONS, "Int", ("value", _or_nil(INT_LIKE.convert)))
+@declare(CONVERSIONS, "Int", ("value", INT_LIKE))
 def int_(value: int | None) -> int | None:
     return value
 
@@ -89,6 +77,8 @@ def _integer(text: str, base: int) -> int | None:
     digits = text.lstrip("+-")
     if not digits or not digits.isascii() or len(text) - len(digits) > 1 or (base and "_" in text):
         return None
+    if digits != digits.strip() or (base, digits[:2].lower()) in {(16, "0x"), (8, "0o"), (2, "0b")}:
+        return None
     is_octal = not base and len(digits) > 1 and digits[0] == "0" and (digits[1].isdecimal() or digits[1] == "_")
     try:
         return int(text.replace("_", ""), 8) if is_octal else int(text, base)
@@ -123,7 +113,7 @@ def is_map(value: Value) -> bool:
 
 @declare(CONVERSIONS, "IsList", _ANY)
 def is_list(value: Value) -> bool:
-    return isinstance(value, Slice | list)
+    return isinstance(value, Slice | list) or is_message_list(value)
 
 
 @declare(CONVERSIONS, "IsEmpty", _ANY)

@@ -23,10 +23,13 @@ from sextant.telemetry.ottl.signature import (
     optional,
 )
 from sextant.telemetry.ottl.values import (
+    Identifier,
     Map,
     Slice,
+    Time,
     Value,
     get_value,
+    is_message_list,
     set_value,
     to_text,
     type_name,
@@ -37,15 +40,27 @@ EDITORS: Final[Functions] = {}
 
 @declare_builder(EDITORS, "set", ("target", TARGET), ("value", ANY))
 def build_set(_: Environment, target: Expression, value: Expression) -> Getter:
-    """Change a field; nil changes nothing."""
+    """Change a field; nil empties an attribute, a map or a list, and is an error for other fields."""
     change, get = setter(target), value.get
+    return lambda context: change(context, get(context))
 
-    def run(context: Context) -> None:
-        found = get(context)
-        if found is not None:
-            change(context, found)
 
-    return run
+@declare_builder(EDITORS, "clear", ("target", TARGET))
+def build_clear(_: Environment, target: Expression) -> Getter:
+    change = setter(target)
+    return lambda context: change(context, _zero(target.get(context)))
+
+
+def _zero(value: Value) -> Value:
+    match value:
+        case Identifier():
+            return Identifier(value.kind, bytes(len(value.value)))
+        case Time():
+            return Time(0)
+        case Slice():
+            return []
+        case _:
+            return None if is_message_list(value) else type(value)()
 
 
 def setter(target: Expression) -> Setter:
@@ -126,10 +141,12 @@ def _check_limit(limit: int, priority_keys: list[str]) -> None:
 def build_merge_maps(_: Environment, target: Expression, source: Expression, strategy: Expression) -> Getter:
     def run(context: Context) -> None:
         how, into = strategy.get(context), target.get(context)
+        known = {pair.key: pair.value for pair in reversed(into.pairs)}
         for pair in list(source.get(context)):
-            is_known = into.find(pair.key) is not None
-            if how == "upsert" or is_known == (how == "update"):
-                into.entry(pair.key).CopyFrom(pair.value)
+            if pair.key not in known and how != "update":
+                known[pair.key] = into.pairs.add(key=pair.key, value=pair.value).value
+            elif pair.key in known and how != "insert":
+                known[pair.key].CopyFrom(pair.value)
 
     return run
 
@@ -174,10 +191,10 @@ def build_truncate_all(
     return run
 
 
-@declare_builder(EDITORS, "append", ("target", TARGET), ("value", ANY, None), ("values", optional(LIST), None))
+@declare_builder(EDITORS, "append", ("target", TARGET), ("value", ANY, ...), ("values", optional(LIST), None))
 def build_append(_: Environment, target: Expression, value: Expression, values: Expression) -> Getter:
     """Add to a list; a single value becomes the first element of one, and what is missing comes to be."""
-    if value.is_constant and value.constant is None and values.is_constant and values.constant is None:
+    if value.constant is ... and values.constant is None:
         raise EvalError("at least one of the optional arguments ('value' or 'values') must be provided")
     change = setter(target)
 
@@ -185,7 +202,7 @@ def build_append(_: Environment, target: Expression, value: Expression, values: 
         found = target.get(context)
         elements = _elements(found)
         one = value.get(context)
-        change(context, elements + ([] if one is None else [one]) + (values.get(context) or []))
+        change(context, elements + ([] if one is ... else [one]) + (values.get(context) or []))
 
     return run
 
@@ -219,7 +236,7 @@ def build_delete_index(_: Environment, target: Expression, start_index: Expressi
     return run
 
 
-_DEPTH: Final = at_least(0, "invalid depth '{}' for flatten function, must be greater than or equal to 0")
+_DEPTH: Final = at_least(1, "invalid depth '{}' for flatten function, must be greater than 0")
 
 
 @declare_builder(
@@ -264,7 +281,8 @@ class _Flat:
             self.add_map(f"{name}.", Map(value.kvlist_value.values), depth + 1)
         elif kind == "array_value" and depth < self._depth:
             for index, item in enumerate(value.array_value.values):
-                self._add(name if self._is_resolving else f"{name}.{index}", item, depth + 1)
+                opens = item.WhichOneof("value") in {"kvlist_value", "array_value"} and depth + 1 < self._depth
+                self._add(name if self._is_resolving and not opens else f"{name}.{index}", item, depth + 1)
         else:
             self._put(name, value)
 

@@ -1,6 +1,6 @@
 """Go's ``fmt.Sprintf`` for the values of statements, with its way of telling mistakes."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from sextant.telemetry.ottl.values import Duration, Time, Value, float_text, raw, rfc3339, to_json, type_name
@@ -8,7 +8,7 @@ from sextant.telemetry.ottl.values import Duration, Time, Value, float_text, raw
 MAX_WIDTH: Final = 10_000
 _FLAGS: Final = frozenset("+-# 0")
 _INT_VERBS: Final = {"d": "d", "b": "b", "o": "o", "x": "x", "X": "X", "c": "c"}
-_FLOAT_VERBS: Final = frozenset("eEfFgG")
+_FLOAT_VERBS: Final = frozenset("eEfFgGx")
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,17 +17,22 @@ class Verb:
     flags: str
     width: int
     precision: int | None
+    index: int = 0
+    """Which value it names, as in ``%[2]d``."""
 
 
 def sprintf(template: str, values: list[Value]) -> str:
     pieces: list[str] = []
     position = used = 0
+    is_reordered = False
     while position < len(template):
         start = template.find("%", position)
         if start < 0:
             break
         pieces.append(template[position:start])
         verb, position = _verb(template, start + 1)
+        if verb.index:
+            used, is_reordered = verb.index - 1, True
         if verb.letter == "%":
             pieces.append("%")
         elif not verb.letter:
@@ -35,10 +40,10 @@ def sprintf(template: str, values: list[Value]) -> str:
         elif used >= len(values):
             pieces.append(f"%!{verb.letter}(MISSING)")
         else:
-            pieces.append(_pad(_formatted(verb, values[used]), verb))
+            pieces.append(_argument(verb, values[used]))
             used += 1
     pieces.append(template[position:])
-    if used < len(values):
+    if used < len(values) and not is_reordered:
         extra = ", ".join(f"{_type(value)}={_plain(value)}" for value in values[used:])
         pieces.append(f"%!(EXTRA {extra})")
     return "".join(pieces)
@@ -53,7 +58,11 @@ def _verb(template: str, position: int) -> tuple[Verb, int]:
     precision = None
     if template[position : position + 1] == ".":
         precision, position = _number(template, position + 1)
-    return Verb(template[position : position + 1], flags, width, precision), position + 1
+    index = 0
+    if template.startswith("[", position):
+        index, position = _number(template, position + 1)
+        position += 1
+    return Verb(template[position : position + 1], flags, width, precision, index), position + 1
 
 
 def _number(template: str, position: int) -> tuple[int, int]:
@@ -63,14 +72,26 @@ def _number(template: str, position: int) -> tuple[int, int]:
     return min(int(template[start:position] or 0), MAX_WIDTH), position
 
 
-def _formatted(verb: Verb, value: Value) -> str:
+def _argument(verb: Verb, value: Value) -> str:
+    """Write a value; one that the verb is not for is marked, and written as its type is by default."""
+    text = _formatted(verb, value)
+    if text is not None:
+        return _pad(text, verb)
+    usual = replace(verb, letter={int: "d", float: "g", str: "s"}.get(type(value), "v"))
+    shown = "<nil>" if value is None else f"{_type(value)}={_argument(usual, value)}"
+    return f"%!{verb.letter}({shown})"
+
+
+def _formatted(verb: Verb, value: Value) -> str | None:
     letter = verb.letter
     if letter == "v":
         return _plain(value)
     if letter == "T":
         return _type(value)
     if type(value) is int and letter in _INT_VERBS:
-        return _signed(verb, format(value, _INT_VERBS[letter]))
+        return _signed(verb, format(value, _INT_VERBS[letter]).zfill((verb.precision or 0) + (value < 0)))
+    if type(value) is int and letter == "q":
+        return f"'{value:c}'"
     if type(value) is float and letter in _FLOAT_VERBS:
         return _signed(verb, _float(verb, value))
     if type(value) is bool and letter == "t":
@@ -79,8 +100,7 @@ def _formatted(verb: Verb, value: Value) -> str:
         return _text(verb, value)
     if isinstance(value, Time | Duration | dict | list) and letter == "s":
         return _plain(value)
-    shown = "<nil>" if value is None else f"{_type(value)}={_plain(value)}"
-    return f"%!{letter}({shown})"
+    return None
 
 
 def _signed(verb: Verb, digits: str) -> str:
@@ -90,6 +110,9 @@ def _signed(verb: Verb, digits: str) -> str:
 
 
 def _float(verb: Verb, value: float) -> str:
+    if verb.letter == "x":
+        mantissa, _, exponent = value.hex().partition("p")
+        return f"{mantissa.rstrip('0').rstrip('.')}p{int(exponent or 0):+03d}"
     if verb.letter in {"g", "G"} and verb.precision is None:
         return float_text(value)
     return format(value, f".{6 if verb.precision is None else min(verb.precision, 340)}{verb.letter}")

@@ -70,7 +70,7 @@ def _format(value: Value) -> str | None:
 
 
 GLOB: Final = Type(_glob, is_strict=True)
-FORMAT: Final = Type(_format, is_strict=True)
+FORMAT: Final = Type(_format)
 _OPTIONS: Final = (("function", optional(FUNCTION), None), ("replacement_format", FORMAT, None))
 Replace = Callable[[Context, str], str | None]
 
@@ -100,10 +100,8 @@ def _parts(pattern: Expression, replacement: Expression, function: Expression, f
             return None
         if call is None:
             return str(regex.replace_all(text, template))
-        result = text
-        for match, filled in regex.expansions(text, template):
-            result = result.replace(match, _formatted(_string(call(context, filled)), format_.get(context)))
-        return result
+        around = format_.get(context)
+        return str(regex.replace_all(text, template, lambda new: _formatted(_string(call(context, new)), around)))
 
     return replace
 
@@ -180,10 +178,9 @@ def build_replace_all_patterns(_: Environment, target: Expression, mode: Express
                 if new is not None:
                     value.string_value = new
             return
-        renamed = Map()
         for pair in attributes:
-            new_key = replace(context, pair.key)
-            renamed.entry(pair.key if new_key is None else new_key).CopyFrom(pair.value)
-        attributes.replace(list(renamed))
+            if (new_key := replace(context, pair.key)) is not None:
+                pair.key = new_key
+        attributes.replace(list({pair.key: pair for pair in attributes}.values()))
 
     return run

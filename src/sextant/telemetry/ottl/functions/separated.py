@@ -7,7 +7,7 @@ def split_quoted(text: str, delimiter: str) -> list[str]:
     """Split at ``delimiter`` but not within quotes, which are taken away; empty pieces are left out."""
     pieces: list[str] = []
     current: list[str] = []
-    quote, position = "", 0
+    quote, position, is_escaped = "", 0, False
     while position < len(text):
         char = text[position]
         if not quote and text.startswith(delimiter, position):
@@ -16,7 +16,10 @@ def split_quoted(text: str, delimiter: str) -> list[str]:
                 current = []
             position += len(delimiter)
             continue
-        if not quote and char in "\"'":
+        if is_escaped or char == "\\":
+            is_escaped = not is_escaped
+            current.append(char)
+        elif not quote and char in "\"'":
             quote = char
         elif char == quote:
             quote = ""

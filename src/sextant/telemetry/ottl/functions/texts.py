@@ -8,7 +8,7 @@ from typing import Final
 
 from sextant.foundation.regex import Regex
 from sextant.telemetry.ottl.errors import EvalError
-from sextant.telemetry.ottl.functions.casing import camel, snake
+from sextant.telemetry.ottl.functions.casing import camel, lower, snake, upper
 from sextant.telemetry.ottl.functions.formatting import sprintf
 from sextant.telemetry.ottl.signature import (
     ANY,
@@ -18,46 +18,36 @@ from sextant.telemetry.ottl.signature import (
     LIST,
     PATTERN,
     STRING,
+    STRING_LIKE,
     Functions,
-    Type,
     declare,
     list_of,
     one_of,
     text_like,
 )
-from sextant.telemetry.ottl.values import Map, Slice, Value, to_json, type_name
+from sextant.telemetry.ottl.values import Value, type_name
 
 TEXTS: Final[Functions] = {}
 _BASE64: Final = ("base64", "base64-raw", "base64-url", "base64-raw-url")
-_CASES: Final = {"lower": str.lower, "upper": str.upper, "snake": snake, "camel": camel}
+_REPAIRED: Final = Regex("\ufffd+")
+_CASES: Final = {"lower": lower, "upper": upper, "snake": snake, "camel": camel}
 _TARGET: Final = ("target", STRING)
 
 
-def _matched_text(value: Value) -> str | None:
-    """Return the string that IsMatch looks at: bytes as base64, unlike other functions."""
-    return base64.b64encode(value).decode() if isinstance(value, bytes) else text_like(value)
-
-
-@declare(TEXTS, "IsMatch", ("target", Type(_matched_text)), ("pattern", PATTERN))
+@declare(TEXTS, "IsMatch", ("target", STRING_LIKE), ("pattern", PATTERN))
 def is_match(target: str | None, pattern: Regex) -> bool:
     return target is not None and pattern.search(target)
 
 
 @declare(TEXTS, "Concat", ("values", LIST), ("delimiter", STRING))
 def concat(values: list[Value], delimiter: str) -> str:
-    for value in values:
-        if isinstance(value, Map | Slice | dict | list):
-            raise EvalError(f"Concat: cannot concatenate a map or list, got {type_name(value)}")
-    return delimiter.join("<nil>" if value is None else _piece(value) for value in values)
+    return delimiter.join(["<nil>" if text is None else text for text in map(text_like, values)])
 
 
-def _piece(value: Value) -> str:
-    return value.hex() if isinstance(value, bytes) else value if isinstance(value, str) else _identifier(value)
-
-
-def _identifier(value: Value) -> str:
-    found = getattr(value, "value", None)
-    return found.hex() if isinstance(found, bytes) else to_json(value)
+@declare(TEXTS, "ToValidUTF8", _TARGET, ("replacement", STRING, "\ufffd"))
+def to_valid_utf8(target: str, replacement: str) -> str:
+    """Replace what was repaired when the text arrived."""
+    return _REPAIRED.replace_each(target, lambda _: replacement)
 
 
 @declare(TEXTS, "ConvertCase", _TARGET, ("to_case", one_of("case", *_CASES)))
@@ -77,12 +67,12 @@ def to_snake_case(target: str) -> str:
 
 @declare(TEXTS, "ToLowerCase", _TARGET)
 def to_lower_case(target: str) -> str:
-    return target.lower()
+    return lower(target)
 
 
 @declare(TEXTS, "ToUpperCase", _TARGET)
 def to_upper_case(target: str) -> str:
-    return target.upper()
+    return upper(target)
 
 
 @declare(TEXTS, "Substring", _TARGET, ("start", INT), ("length", INT), ("utf8_safe", BOOL, False))
@@ -165,7 +155,9 @@ def decode(value: Value, encoding: str) -> str:
 
 def _from_base64(data: bytes, variant: str) -> str:
     is_raw = "raw" in variant
-    padded = data + (b"=" * (-len(data) % 4) if is_raw and not data.endswith(b"=") else b"")
+    padded = data + (b"=" * (-len(data) % 4) if is_raw else b"")
+    if (is_raw and b"=" in data) or ("url" in variant and (b"+" in data or b"/" in data)):
+        raise EvalError(f"could not decode: illegal base64 data in {data[:40]!r}")
     try:
         decoded = base64.b64decode(padded, altchars=b"-_" if "url" in variant else b"+/", validate=True)
     except binascii.Error as error:
@@ -174,16 +166,17 @@ def _from_base64(data: bytes, variant: str) -> str:
 
 
 @declare(TEXTS, "Hex", ("value", BYTES_LIKE))
-def hex_(value: bytes | None) -> str | None:
-    return None if value is None else value.hex()
+def hex_(value: bytes | None) -> str:
+    return (value or b"").hex()
 
 
 @declare(TEXTS, "IsInCIDR", _TARGET, ("networks", list_of(STRING)))
 def is_in_cidr(target: str, networks: list[str]) -> bool:
     try:
         address = ipaddress.ip_address(target)
-    except ValueError as error:
-        raise EvalError(f"invalid IP address: {target}") from error
+    except ValueError:
+        return False
+    address = getattr(address, "ipv4_mapped", None) or address
     return any(address in _network(network) for network in networks)
 
 
@@ -196,10 +189,12 @@ def _network(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
     raise EvalError(f"invalid CIDR address: {text}")
 
 
-@declare(TEXTS, "IsValidLuhn", ("value", ANY))
-def is_valid_luhn(value: Value) -> bool:
-    text = str(value) if type(value) is int else value
-    if not isinstance(text, str) or not (text.isascii() and text.isdecimal()):
+@declare(TEXTS, "IsValidLuhn", ("value", STRING_LIKE))
+def is_valid_luhn(value: str | None) -> bool:
+    text = "nil" if value is None else value.replace(" ", "")
+    if not text:
+        return False
+    if not (text.isascii() and text.isdecimal()):
         raise EvalError(f"value must be a string of digits or an integer, but got {type_name(value)}")
     total = 0
     for place, char in enumerate(reversed(text)):

@@ -134,9 +134,9 @@ def messages(path: str) -> Entry:
 
 
 def replace_messages(target: Any, value: Value) -> None:
-    if type(value) is not type(target):
+    if value is not None and type(value) is not type(target):
         raise EvalError(f"expected {type(target).__name__} but got {type_name(value)}")
-    copies = [type(item).FromString(item.SerializeToString()) for item in value]
+    copies = [type(item).FromString(item.SerializeToString()) for item in value or ()]
     del target[:]
     target.extend(copies)
 

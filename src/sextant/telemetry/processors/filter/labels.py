@@ -2,12 +2,12 @@
 
 from collections.abc import Sequence
 
+from sextant.telemetry.expr.language import compile_condition
+from sextant.telemetry.expr.tokens import ExprError
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 from sextant.telemetry.ottl.walk import points_of
 from sextant.telemetry.processors.matching import Predicate
-from sextant.telemetry.receivers.stanza.expr.language import compile_condition
-from sextant.telemetry.receivers.stanza.expr.tokens import ExprError
 
 _NAMES = ("MetricName", "MetricType", "HasLabel", "Label")
 

@@ -19,6 +19,8 @@ _OPTIONAL: Final = {
     ),
     "docker": ("container.image.name", "container.name"),
     "k8s_api": ("host.id",),
+    "eks": (*_CLOUD[2:], "cloud.availability_zone", "host.image.id", "host.type", "k8s.cluster.name"),
+    "aks": ("k8s.cluster.name",),
     "azure": ("cloud.availability_zone",),
     "gcp": ("gcp.gce.instance.hostname", "gcp.gce.instance.name"),
 }
@@ -32,6 +34,8 @@ _DEFAULT: Final = {
     "ec2": (*_CLOUD, "cloud.availability_zone", "host.image.id", "host.type"),
     "gcp": (*_CLOUD, "cloud.availability_zone", "host.type", "k8s.cluster.name"),
     "azure": (*_CLOUD, "azure.resourcegroup.name", "azure.vm.name", "azure.vm.scaleset.name", "azure.vm.size"),
+    "eks": _CLOUD[:2],
+    "aks": _CLOUD[:2],
     "heroku": (
         *("cloud.provider", "heroku.app.id", "heroku.dyno.id", "heroku.release.commit"),
         *("heroku.release.creation_timestamp", "service.instance.id", "service.name", "service.version"),
@@ -104,6 +108,12 @@ class EC2(Tagged, frozen=True):
     tags_from_imds: bool = False
 
 
+class EKS(Remote, frozen=True):
+    """All is read from the metadata server, so the node's name is not needed."""
+
+    node_from_env_var: str = ""
+
+
 class Cluster(ClusterAccess, frozen=True):
     """A Kubernetes API server."""
 
@@ -132,6 +142,8 @@ class ResourceDetectionConfig(HTTPClientConfig, frozen=True):
     k8snode: Node = Node()
     kubeadm: Cluster = Cluster()
     ec2: EC2 = EC2()
+    eks: EKS = EKS()
+    aks: Remote = Remote()
     gcp: Remote = Remote()
     azure: Tagged = Tagged()
     heroku: Detector = Detector()

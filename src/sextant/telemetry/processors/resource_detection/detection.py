@@ -128,10 +128,13 @@ class Detection:
         if name == "docker":
             endpoint = endpoint or self._environ.get("DOCKER_HOST", "")
         if not endpoint:
+            self._settings.logger.warning("the detector %s finds nothing until '%s::endpoint' is set", name, name)
             raise MissingError(f"'{name}::endpoint' is not set")
         calls: dict[str, Callable[[servers.Ask], Awaitable[dict[str, Value]]]] = {
             "docker": lambda ask: servers.docker(ask, config.wanted("docker")),
             "ec2": lambda ask: servers.ec2(ask, config.ec2.tags),
+            "eks": lambda ask: servers.eks(ask, config.wanted("eks")),
+            "aks": servers.aks,
             "gcp": servers.gcp,
             "azure": lambda ask: servers.azure(ask, config.azure.tags),
         }

@@ -65,6 +65,21 @@ async def ec2(ask: Ask, tags: Sequence[str]) -> dict[str, Value]:
     return found
 
 
+async def eks(ask: Ask, wanted: frozenset[str]) -> dict[str, Value]:
+    """Return what is known of a node of EKS; the cluster's name is among its tags."""
+    found = await ec2(ask, ["^(aws:)?eks:cluster-name$"] if "k8s.cluster.name" in wanted else [])
+    named = {"k8s.cluster.name" if key.startswith("ec2.tag.") else key: value for key, value in found.items()}
+    return named | {"cloud.platform": "aws_eks"}
+
+
+async def aks(ask: Ask) -> dict[str, Value]:
+    """Return what is known of a node of AKS, whose resource group is called ``MC_group_cluster_location``."""
+    group = (await azure(ask, [])).get("azure.resourcegroup.name", "")
+    parts = group.split("_")
+    name = parts[2] if len(parts) == 4 and parts[0].upper() == "MC" else group
+    return {"cloud.provider": "azure", "cloud.platform": "azure_aks", "k8s.cluster.name": name}
+
+
 async def gcp(ask: Ask) -> dict[str, Value]:
     """Return what the metadata server of a Google Cloud machine says; on a node of GKE also the cluster's name."""
     instance = await _json(ask, "/computeMetadata/v1/instance/?recursive=true", _GOOGLE)

@@ -8,7 +8,7 @@ from typing import Any, Final
 from sextant.foundation.component import Host
 from sextant.foundation.regex import Regex
 from sextant.telemetry.component import Consumer, Settings, Signal
-from sextant.telemetry.extensions.interfaces import Storage
+from sextant.telemetry.interfaces import Storage
 from sextant.telemetry.receivers.file_log.config import FileLogConfig
 from sextant.telemetry.receivers.file_log.matching import FileMatcher
 from sextant.telemetry.receivers.file_log.reading import LogFile, Record

@@ -72,11 +72,9 @@ class JaegerConfig(Config, frozen=True):
             if protocol is None:
                 continue
             try:
-                port = host_and_port(protocol.endpoint)[1]
+                host_and_port(protocol.endpoint)
             except ValueError as error:
                 raise ValueError(f"invalid port number for {_NAMES[name]}: {error}") from error
-            if not port:
-                raise ValueError(f"invalid port number for {_NAMES[name]}: port number must be between 1 and 65535")
         if self.remote_sampling is not None:
             raise ValueError(
                 "remote sampling config detected in the Jaeger receiver; use the `jaegerremotesampling` extension instead"

@@ -1,6 +1,6 @@
 """What ``k8s_cluster`` may be told, and the metrics that it has."""
 
-from typing import Any, Final, Literal
+from typing import Final, Literal
 
 import msgspec
 
@@ -87,7 +87,7 @@ class K8sClusterConfig(ClusterAccess, frozen=True):
     namespaces: list[str] = msgspec.field(default_factory=list)
     metrics: dict[str, MeasureSettings] = msgspec.field(default_factory=dict)
     resource_attributes: dict[str, AttributeSettings] = msgspec.field(default_factory=dict)
-    k8s_leader_elector: Any = None
+    k8s_leader_elector: str = ""
 
     def __post_init__(self) -> None:
         check_measures([CATALOG], self.metrics, self.resource_attributes)
@@ -95,12 +95,8 @@ class K8sClusterConfig(ClusterAccess, frozen=True):
             raise ValueError('"collection_interval": requires positive value')
         if self.distribution == "openshift":
             raise ValueError("'openshift' is not a supported distribution. Must be: kubernetes")
-        for name, value in (
-            ("metadata_exporters", self.metadata_exporters),
-            ("k8s_leader_elector", self.k8s_leader_elector),
-        ):
-            if value:
-                raise ValueError(f"'{name}' is not supported")
+        if self.metadata_exporters:
+            raise ValueError("'metadata_exporters' is not supported")
 
     @property
     def scope(self) -> list[str]:

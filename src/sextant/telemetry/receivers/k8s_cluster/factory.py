@@ -1,7 +1,10 @@
 """The factory of ``k8s_cluster``."""
 
+from functools import partial
+
 from sextant.telemetry.component import Signal, Stability, receiver
 from sextant.telemetry.receivers.k8s_cluster.config import K8sClusterConfig
 from sextant.telemetry.receivers.k8s_cluster.receiver import K8sCluster
+from sextant.telemetry.receivers.leading import elected
 
-FACTORY = receiver("k8s_cluster", K8sClusterConfig, K8sCluster, {Signal.METRICS: Stability.BETA})
+FACTORY = receiver("k8s_cluster", K8sClusterConfig, partial(elected, K8sCluster), {Signal.METRICS: Stability.BETA})

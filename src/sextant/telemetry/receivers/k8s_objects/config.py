@@ -65,13 +65,11 @@ class K8sObjectsConfig(ClusterAccess, frozen=True):
     error_mode: Literal["propagate", "ignore", "silent"] = "propagate"
     include_initial_state: bool = False
     cache_sync_timeout: Duration = Duration(10)
-    k8s_leader_elector: Any = None
+    k8s_leader_elector: str = ""
 
     def __post_init__(self) -> None:
         if self.interval < 0:
             raise ValueError("interval must not be negative")
-        if self.k8s_leader_elector:
-            raise ValueError("'k8s_leader_elector' is not supported")
         for one in self.objects:
             if one.mode == "pull" and 0 < self.interval_of(one) <= one.initial_delay:
                 raise ValueError("initial_delay must be less than interval")

@@ -14,7 +14,7 @@ from sextant.foundation.regex import Regex
 from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.cluster import NAMESPACES, Discovery, ResourceType, RestClient, Selection, StatusError
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
-from sextant.telemetry.extensions.interfaces import Storage
+from sextant.telemetry.interfaces import Storage
 from sextant.telemetry.receivers.counting import ReceiverCounters
 from sextant.telemetry.receivers.k8s_objects.config import K8sObjectsConfig, ObjectConfig
 from sextant.telemetry.receivers.k8s_objects.following import Following

@@ -1,4 +1,4 @@
 exporters:
   otlp:
-    endpoint: 127.0.0.1:4317
+    endpoint: 127.0.0.1:0
     tls: {insecure: true}

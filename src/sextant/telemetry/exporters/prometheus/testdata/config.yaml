@@ -1,8 +1,8 @@
 exporters:
   prometheus:
-    endpoint: "127.0.0.1:8889"
+    endpoint: "127.0.0.1:0"
   prometheus/all:
-    endpoint: "127.0.0.1:8889"
+    endpoint: "127.0.0.1:0"
     namespace: shop
     const_labels:
       region: north
@@ -17,7 +17,7 @@ exporters:
       enabled: true
       exclude_service_attributes: true
   prometheus/labels:
-    endpoint: "127.0.0.1:8889"
+    endpoint: "127.0.0.1:0"
     resource_constant_labels:
       included: [service.name, "k8s.*"]
       excluded: [k8s.pod.uid]

@@ -1,6 +1,6 @@
 exporters:
   prometheus_remote_write:
-    endpoint: "https://metrics.example:7900/api/v1/push"
+    endpoint: "https://127.0.0.1:0/api/v1/push"
     external_labels:
       region: north
   prometheus_remote_write/all:
@@ -12,7 +12,7 @@ exporters:
       initial_interval: 10s
       max_interval: 60s
       max_elapsed_time: 10m
-    endpoint: "http://localhost:8888/api/v1/write"
+    endpoint: "http://127.0.0.1:0/api/v1/write"
     write_buffer_size: 524288
     add_metric_suffixes: false
     headers:
@@ -29,7 +29,7 @@ exporters:
     include_metadata_keys: [x-org-id]
   prometheus_remote_write/second:
     http:
-      endpoint: "http://localhost:8888/api/v1/write"
+      endpoint: "http://127.0.0.1:0/api/v1/write"
       timeout: 10s
     protobuf_message: io.prometheus.write.v2.Request
     translation_strategy: NoTranslation

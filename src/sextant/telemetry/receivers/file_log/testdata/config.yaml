@@ -8,8 +8,8 @@ receivers:
         timestamp: {parse_from: attributes.time, layout: '%Y-%m-%d'}
         severity: {parse_from: attributes.sev}
   file_log/kubernetes:
-    include: [/var/log/pods/*/*/*.log]
-    exclude: [/var/log/pods/*/otel-collector/*.log]
+    include: [testdata/pods/*/*/*.log]
+    exclude: [testdata/pods/*/otel-collector/*.log]
     start_at: end
     include_file_path: true
     include_file_name: false

@@ -1,18 +1,18 @@
 receivers:
   jaeger:
     protocols:
-      grpc:
-      thrift_http:
-      thrift_compact:
-      thrift_binary:
+      grpc: {endpoint: "127.0.0.1:0"}
+      thrift_http: {endpoint: "127.0.0.1:0"}
+      thrift_compact: {endpoint: "127.0.0.1:0"}
+      thrift_binary: {endpoint: "127.0.0.1:0"}
   jaeger/custom:
     protocols:
       grpc:
-        endpoint: "localhost:9876"
+        endpoint: "127.0.0.1:0"
       thrift_http:
-        endpoint: ":3456"
+        endpoint: "127.0.0.1:0"
       thrift_compact:
-        endpoint: "0.0.0.0:456"
+        endpoint: "127.0.0.1:0"
         queue_size: 100_000
         max_packet_size: 131_072
         workers: 100

@@ -2,7 +2,7 @@ receivers:
   kubelet_stats:
     collection_interval: 20s
     auth_type: serviceAccount
-    endpoint: "https://127.0.0.1:10250"
+    endpoint: "https://127.0.0.1:0"
     insecure_skip_verify: true
   kubelet_stats/more:
     collection_interval: 10s
@@ -10,7 +10,7 @@ receivers:
     ca_file: /path/to/ca.crt
     key_file: /path/to/apiserver.key
     cert_file: /path/to/apiserver.crt
-    endpoint: "127.0.0.1:10250"
+    endpoint: "127.0.0.1:0"
     extra_metadata_labels:
       - container.id
       - k8s.volume.type

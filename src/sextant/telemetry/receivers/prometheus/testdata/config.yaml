@@ -5,7 +5,7 @@ receivers:
         - job_name: otel-collector
           scrape_interval: 5s
           static_configs:
-            - targets: ["127.0.0.1:8888"]
+            - targets: ["127.0.0.1:0"]
         - job_name: k8s
           kubernetes_sd_configs:
             - role: pod
@@ -21,7 +21,7 @@ receivers:
     trim_metric_suffixes: true
     initial_scrape_offset: 10s
     target_allocator:
-      endpoint: http://my-targetallocator-service
+      endpoint: http://127.0.0.1:0
       interval: 30s
       collector_id: collector-1
       http_sd_config:

@@ -7,9 +7,9 @@ from typing import Any, Literal
 import msgspec
 
 from sextant.telemetry.component import Config
+from sextant.telemetry.expr.language import compile_condition, compile_expression
+from sextant.telemetry.expr.tokens import ExprError
 from sextant.telemetry.receivers.stanza.entry import NAMES, Entry
-from sextant.telemetry.receivers.stanza.expr.language import compile_condition, compile_expression
-from sextant.telemetry.receivers.stanza.expr.tokens import ExprError
 
 
 class OperatorError(Exception):

@@ -8,8 +8,8 @@ from typing import Any, Final
 import msgspec
 
 from sextant.foundation.regex import PatternError, Regex
+from sextant.telemetry.expr.tokens import ExprError
 from sextant.telemetry.receivers.stanza.entry import Entry
-from sextant.telemetry.receivers.stanza.expr.tokens import ExprError
 from sextant.telemetry.receivers.stanza.fields import MISSING, Field, RootableField
 from sextant.telemetry.receivers.stanza.operators.base import (
     Operator,

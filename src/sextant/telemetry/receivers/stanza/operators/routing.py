@@ -8,8 +8,8 @@ from typing import Any, Final
 import msgspec
 
 from sextant.telemetry.component import Config, Duration
+from sextant.telemetry.expr.tokens import ExprError
 from sextant.telemetry.receivers.stanza.entry import Entry
-from sextant.telemetry.receivers.stanza.expr.tokens import ExprError
 from sextant.telemetry.receivers.stanza.fields import Field
 from sextant.telemetry.receivers.stanza.operators.base import Operator, OperatorConfig, condition, template
 from sextant.telemetry.receivers.stanza.sizes import ByteSize

@@ -1,7 +1,7 @@
 receivers:
-  statsd:
+  statsd: {endpoint: "127.0.0.1:0"}
   statsd/2:
-    endpoint: "127.0.0.1:8127"
+    endpoint: "127.0.0.1:0"
     aggregation_interval: 70s
     enable_metric_type: true
     is_monotonic_counter: false

@@ -1,5 +1,5 @@
 receivers:
-  zipkin:
+  zipkin: {endpoint: "127.0.0.1:0"}
   zipkin/numbers:
-    endpoint: "localhost:8765"
+    endpoint: "127.0.0.1:0"
     parse_string_tags: true

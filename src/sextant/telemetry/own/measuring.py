@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Settings
 from sextant.telemetry.config import MetricsConfig, PeriodicReader, PrometheusReader
-from sextant.telemetry.exposition import exposition
 from sextant.telemetry.kept import Kept
 from sextant.telemetry.meter import Instruments
 from sextant.telemetry.net.listening import KeptListener
-from sextant.telemetry.reporting import Reporter
+from sextant.telemetry.own.exposition import exposition
+from sextant.telemetry.own.reporting import Reporter
 from sextant.wire.http.handling import plain
 from sextant.wire.http.messages import Reply, Request, Response
 from sextant.wire.http.server import HttpServer

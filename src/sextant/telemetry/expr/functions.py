@@ -4,8 +4,8 @@ import json
 from collections.abc import Callable
 from typing import Any, Final
 
+from sextant.telemetry.expr.tokens import ExprError
 from sextant.telemetry.ottl.values import to_json, to_text
-from sextant.telemetry.receivers.stanza.expr.tokens import ExprError
 
 
 def _length(value: Any) -> int:

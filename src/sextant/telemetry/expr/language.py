@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from sextant.foundation.regex import PatternError, Regex
-from sextant.telemetry.receivers.stanza.expr.functions import FUNCTIONS
-from sextant.telemetry.receivers.stanza.expr.tokens import ExprError, Token, tokenize
+from sextant.telemetry.expr.functions import FUNCTIONS
+from sextant.telemetry.expr.tokens import ExprError, Token, tokenize
 
 Environment = Mapping[str, Any]
 Evaluate = Callable[[Environment], Any]

@@ -5,15 +5,13 @@ from typing import Any
 
 from opentelemetry.proto.metrics.v1 import metrics_pb2
 
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.telemetry.component import Payload, Settings, Signal
 from sextant.telemetry.config import PeriodicReader
-from sextant.telemetry.confmap.decoding import decode
-from sextant.telemetry.exporters.otlp.exporter import OTLPClient, OTLPExporterConfig
-from sextant.telemetry.exporters.otlphttp.exporter import OTLPHTTPClient, OTLPHTTPExporterConfig
 from sextant.telemetry.meter import Instrument, Instruments, Labels
+from sextant.telemetry.own.declarative import client_of
 
 _CUMULATIVE = metrics_pb2.AGGREGATION_TEMPORALITY_CUMULATIVE
 
@@ -29,7 +27,7 @@ class Reporter:
         self._about = about
         self._clock = settings.clock
         self._began = settings.clock.now()
-        self._client = _client(reader, settings)
+        self._client = client_of(reader.exporter, Signal.METRICS, settings)
         self._host: Host | None = None
 
     async def start(self, host: Host) -> None:
@@ -44,35 +42,18 @@ class Reporter:
         await self._client.stop()
 
     async def _run(self, host: Host) -> None:
+        await self._clock.sleep(self._reader.interval / 1000)
         while self._host is not None:
-            await self._clock.sleep(self._reader.interval / 1000)
             await self._send(host)
+            await self._clock.sleep(self._reader.interval / 1000)
 
     async def _send(self, host: Host) -> None:
         message = measurements(self._instruments, self._about, self._began, self._clock)
         try:
-            await self._client.push(Payload.of(Signal.METRICS, message))
+            async with timeout(self._clock, self._reader.timeout / 1000):
+                await self._client.push(Payload.of(Signal.METRICS, message))
         except Exception as error:  # noqa: BLE001 - the next attempt has the same numbers and newer ones
             host.logger.warning("the collector's measurements were not sent: %s", one_sentence(error))
-
-
-def _client(reader: PeriodicReader, settings: Settings) -> OTLPClient | OTLPHTTPClient:
-    """Return the client for ``exporter::otlp`` of the declarative configuration.
-
-    Raises:
-        ValueError, SextantError: it names no exporter that is known, or cannot be read.
-
-    """
-    otlp = reader.exporter.get("otlp")
-    if not otlp:
-        raise ValueError(f"unknown exporter of a periodic reader: {list(reader.exporter)} (valid values: ['otlp'])")
-    given: dict[str, Any] = {"endpoint": otlp.get("endpoint", ""), "headers": otlp.get("headers") or {}}
-    given["timeout"] = f"{reader.timeout}ms"
-    if otlp.get("protocol", "http/protobuf") == "grpc":
-        tls = {"insecure": bool(otlp.get("insecure"))}
-        return OTLPClient(decode({**given, "tls": tls}, OTLPExporterConfig), settings)
-    url = given.pop("endpoint") or "http://localhost:4318/v1/metrics"
-    return OTLPHTTPClient(decode({**given, "metrics_endpoint": url}, OTLPHTTPExporterConfig), settings)
 
 
 def measurements(instruments: Instruments, about: Mapping[str, str], began: float, clock: Clock) -> Any:
@@ -80,7 +61,7 @@ def measurements(instruments: Instruments, about: Mapping[str, str], began: floa
     message = metrics_pb2.MetricsData()
     group = message.resource_metrics.add()
     for key, value in about.items():
-        group.resource.attributes.add(key=key.replace("_", ".", 1)).value.string_value = value
+        group.resource.attributes.add(key=key).value.string_value = value
     scope = group.scope_metrics.add()
     scope.scope.name = "sextant.telemetry"
     times = {"start_time_unix_nano": round(began * 1e9), "time_unix_nano": round(clock.now() * 1e9)}

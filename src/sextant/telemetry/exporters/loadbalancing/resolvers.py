@@ -1,0 +1,78 @@
+"""Where the back ends are: each resolver yields all of them, at once and whenever they may have changed."""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Iterator
+
+from sextant.foundation.clock import timeout
+from sextant.foundation.component import Host
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.jsonio import JSONMapping
+from sextant.telemetry.cluster import ENDPOINTSLICES, ClusterAccess, EventHandler, InformerFactory, Selection
+from sextant.telemetry.exporters.loadbalancing.config import DNSConfig, KubernetesConfig, ResolverConfig
+from sextant.telemetry.net.resolving import addresses, joined
+
+
+def resolve(config: ResolverConfig, host: Host) -> AsyncIterator[list[str]]:
+    """Return the resolver that is configured."""
+    if config.dns is not None:
+        return _by_dns(config.dns, host)
+    if config.k8s is not None:
+        return _by_endpoint_slices(config.k8s, host)
+    return _fixed(config.static.hostnames if config.static else [])
+
+
+async def _fixed(names: list[str]) -> AsyncIterator[list[str]]:
+    yield [name if ":" in name.rpartition("]")[2] else f"{name}:4317" for name in names]
+
+
+async def _by_dns(config: DNSConfig, host: Host) -> AsyncIterator[list[str]]:
+    found: list[str] = []
+    while True:
+        try:
+            async with timeout(host.clock, config.timeout or 1):
+                found = await addresses(config.hostname, config.port)
+        except OSError as error:
+            host.logger.warning("failed to resolve %s, the backends stay: %s", config.hostname, one_sentence(error))
+        yield found
+        await host.clock.sleep(config.interval or 5)
+
+
+async def _by_endpoint_slices(config: KubernetesConfig, host: Host) -> AsyncIterator[list[str]]:
+    is_in_pod = os.environ.get("KUBERNETES_SERVICE_HOST") and not os.environ.get("KUBECONFIG")
+    cluster = ClusterAccess(auth_type="serviceAccount" if is_in_pod else "kubeConfig")
+    name, namespace, *_ = *config.service.split("."), cluster.access().namespace or "default"
+    factory = InformerFactory(cluster.client(host.clock))
+    slices = factory.informer(ENDPOINTSLICES, namespace, Selection(f"kubernetes.io/service-name={name}"))
+    changed = asyncio.Event()
+
+    def note(*_: object) -> None:
+        changed.set()
+
+    slices.add_handler(EventHandler(note, note, note))
+    host.spawn(_follow(factory), name="endpoint slices")
+    await factory.wait_synced()
+    domain = f"{name}.{namespace}" if config.return_hostnames else ""
+    while True:
+        changed.clear()
+        hosts = {found for one in slices.store.list() for found in _ready_hosts(one, domain)}
+        yield [joined(found, port) for found in hosts for port in config.ports]
+        await changed.wait()
+
+
+async def _follow(factory: InformerFactory) -> None:
+    try:
+        await factory.run()
+    finally:
+        await factory.client.close()
+
+
+def _ready_hosts(endpoint_slice: JSONMapping, domain: str) -> Iterator[str]:
+    """Yield addresses, or with a ``domain`` the names below it."""
+    for endpoint in endpoint_slice.get("endpoints") or ():
+        if (endpoint.get("conditions") or {}).get("ready") is False:
+            continue
+        if domain and endpoint.get("hostname"):
+            yield f"{endpoint['hostname']}.{domain}"
+        else:
+            yield from endpoint["addresses"][:1]

@@ -1,0 +1,1 @@
+"""The collector's telemetry of itself, as ``service::telemetry`` configures it."""

@@ -1,0 +1,51 @@
+"""Resources and exporters as OpenTelemetry's declarative configuration writes them."""
+
+from dataclasses import replace
+from typing import Final
+from urllib.parse import unquote, urlsplit
+
+from sextant.foundation.config import ConfigError
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.telemetry.component import Settings, Signal
+from sextant.telemetry.confmap.decoding import decode
+from sextant.telemetry.exporters.otlp.exporter import OTLPClient, OTLPExporterConfig
+from sextant.telemetry.exporters.otlphttp.exporter import OTLPHTTPClient, OTLPHTTPExporterConfig
+from sextant.telemetry.sending.exporter import Sending
+
+_TLS_KEYS: Final = {
+    "insecure": "insecure",
+    "certificate": "ca_file",
+    "client_certificate": "cert_file",
+    "client_key": "key_file",
+}
+
+
+def resource_attributes(defaults: JSONMapping, resource: JSONMapping) -> dict[str, str]:
+    """Lay a map, or a list of ``attributes``, over the defaults; null takes one out."""
+    if isinstance(listed := resource.get("attributes"), list):
+        resource = {one.get("name", ""): one.get("value") for one in listed}
+    return {key: str(value) for key, value in {**defaults, **resource}.items() if value is not None}
+
+
+def client_of(exporter: JSONMapping, signal: Signal, settings: Settings) -> Sending:
+    """Return the client for ``exporter::otlp``.
+
+    Raises:
+        SextantError: it names no exporter that is known, or cannot be read.
+
+    """
+    otlp = exporter.get("otlp")
+    if not isinstance(otlp, dict):
+        raise ConfigError(f"service::telemetry::{signal}: unknown exporter {list(exporter)} (valid values: ['otlp'])")
+    pairs = (pair.partition("=") for pair in otlp.get("headers_list", "").split(",") if pair)
+    given: JSONObject = {
+        "headers": otlp.get("headers") or {name.strip(): unquote(value) for name, _, value in pairs},
+        "compression": otlp.get("compression", "none"),
+        "tls": {key: otlp[name] for name, key in _TLS_KEYS.items() if name in otlp},
+    }
+    settings = replace(settings, signals=frozenset({signal}))
+    if otlp.get("protocol") == "grpc":
+        return OTLPClient(decode({**given, "endpoint": otlp.get("endpoint")}, OTLPExporterConfig), settings)
+    url = otlp.get("endpoint") or "http://localhost:4318"
+    key = f"{signal}_endpoint" if urlsplit(url).path.strip("/") else "endpoint"
+    return OTLPHTTPClient(decode({**given, key: url}, OTLPHTTPExporterConfig), settings)

@@ -1,0 +1,59 @@
+"""Whether a request would fill the memory when decoded: two bytes on the wire are a whole span there."""
+
+from functools import cache
+from typing import Any, Final
+
+from sextant.wire.proto.codec import ProtoError, decode_varint
+
+_ALWAYS_ALLOWED: Final = 256 << 20
+_ALLOWED_FACTOR: Final = 16
+_LARGEST_MESSAGE: Final = 200
+_JSON_OBJECT: Final = 200
+_VARINT, _DELIMITED = 0, 2
+_FIXED_SIZES: Final = {1: 8, 5: 4}
+_NO_MESSAGE_TAGS: Final = bytes(byte for byte in range(256) if byte & 7 != _DELIMITED)
+
+
+def _allowed(data: bytes) -> int:
+    return max(_ALWAYS_ALLOWED, _ALLOWED_FACTOR * len(data))
+
+
+def json_explodes(data: bytes) -> bool:
+    """Whether it has more objects than any telemetry of its size."""
+    return (data.count(b"{") + data.count(b"[")) * _JSON_OBJECT > _allowed(data)
+
+
+def explodes(descriptor: Any, data: bytes) -> bool:
+    """Whether its messages are estimated beyond what is allowed. Only large and dense requests are walked to find out."""
+    room = _allowed(data)
+    most = room // _LARGEST_MESSAGE
+    if len(data) // 2 <= most or len(data.translate(None, _NO_MESSAGE_TAGS)) <= most:
+        return False
+    try:
+        return _room_left(descriptor, data, 0, len(data), room) < 0
+    except (ProtoError, RecursionError):
+        return False  # the decoder refuses it at the same place, and says why
+
+
+def _room_left(descriptor: Any, data: bytes, at: int, end: int, room: int) -> int:
+    size, messages = _shape(descriptor)
+    room -= size
+    while at < end and room >= 0:
+        tag, at = decode_varint(data, at, end)
+        if tag & 7 == _DELIMITED:
+            length, at = decode_varint(data, at, end)
+            if tag >> 3 in messages:
+                room = _room_left(messages[tag >> 3], data, at, min(at + length, end), room)
+            at += length
+        elif tag & 7 == _VARINT:
+            _, at = decode_varint(data, at, end)
+        else:
+            at += _FIXED_SIZES.get(tag & 7, 0)
+    return room
+
+
+@cache
+def _shape(descriptor: Any) -> tuple[int, dict[int, Any]]:
+    """Return about how many bytes a decoded message takes, and the types of its fields that are messages."""
+    size = 32 + 10 * sum(field.containing_oneof is None for field in descriptor.fields)
+    return size, {field.number: field.message_type for field in descriptor.fields if field.message_type}

@@ -1,0 +1,53 @@
+"""Receivers that work in one of several collectors: the one that holds the lease."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Protocol, TypeVar
+
+from sextant.foundation.backoff import Backoff
+from sextant.foundation.component import Component, Host
+from sextant.foundation.lifecycle import running
+from sextant.foundation.tasks import guard
+from sextant.telemetry.component import Consumer, Settings, Signal
+from sextant.telemetry.interfaces import Leadership
+
+
+class _Electable(Protocol):
+    @property
+    def k8s_leader_elector(self) -> str: ...
+
+
+C = TypeVar("C", bound=_Electable)
+
+
+def elected(
+    build: Callable[[C, Settings, Mapping[Signal, Consumer]], Component],
+    config: C,
+    settings: Settings,
+    next_: Mapping[Signal, Consumer],
+) -> Component:
+    """Build a receiver that waits for the lease if its configuration names an elector."""
+    make = partial(build, config, settings, next_)
+    return _WhileLeading(make, config.k8s_leader_elector, settings) if config.k8s_leader_elector else make()
+
+
+class _WhileLeading:
+    """Runs a fresh receiver for each term; one that fails is started again."""
+
+    def __init__(self, make: Callable[[], Component], elector: str, settings: Settings) -> None:
+        self._make = make
+        self._elector = elector
+        self._settings = settings
+
+    async def start(self, host: Host) -> None:
+        leadership = self._settings.extensions.get(self._elector, Leadership)  # type: ignore[type-abstract]
+        term = partial(guard, str(self._settings.id), self._receive, host.clock, Backoff(), host.logger)
+        host.spawn(leadership.while_leading(term), name="while leading")
+
+    async def stop(self) -> None:
+        """Do nothing: the term ends with the host's tasks."""
+
+    async def _receive(self) -> None:
+        async with running({str(self._settings.id): self._make()}, clock=self._settings.clock):
+            await asyncio.Event().wait()

@@ -1,0 +1,62 @@
+"""What the collector tells of itself, and what it finds before it starts."""
+
+import logging
+from pathlib import Path
+
+import pytest
+
+from collectors import backend
+from sextant.distribution import BUILTIN_FACTORIES
+from sextant.foundation.registry import Registry
+from sextant.telemetry.catalog import Catalog
+from sextant.telemetry.collector import dry_run
+from sextant.telemetry.component import Payload, Signal
+from sextant.telemetry.config import CollectorConfig
+from sextant.telemetry.gates import QUEUE_BATCHES, Gates
+from sextant.telemetry.loading import load_config
+from sextant.telemetry.meter import Instruments
+from sextant.telemetry.pipeline.graph import StartError
+from sextant.testing.collector import collector
+from sextant.testing.telemetry import counted, settings_for, spans
+from sextant.testing.telemetry_data import exporter, items, resources
+
+IDLE = "{receivers: {nop: }, exporters: {nop: }, service: {pipelines: {logs: {receivers: [nop], exporters: [nop]}}}}"
+
+
+async def test_log_and_measurements_are_sent_with_the_resource(tmp_path: Path) -> None:
+    async with backend() as behind:
+        own = f"""
+service::telemetry:
+  resource: {{service.name: edge, team_name: red, service.version: null, service.instance.id: null}}
+  metrics: {{readers: [periodic: &otlp {{exporter: {{otlp: {{protocol: http/protobuf, endpoint: "{behind.url}"}}}}}}]}}
+  logs: {{processors: [batch: *otlp], output_paths: [{tmp_path}/log]}}
+"""
+        async with collector(IDLE, own, is_measured=True):
+            logging.getLogger("sextant.telemetry.exporter.nop").warning("slow", extra={"seconds": 3})
+    logs, metrics = (Payload(signal, behind.bodies[f"/v1/{signal}"]) for signal in (Signal.LOGS, Signal.METRICS))
+    assert resources(logs)[0] == resources(metrics)[0] == {"service.name": "edge", "team_name": "red"}
+    (record,) = (one for one in items(logs) if one["body"] == "slow")
+    assert (record["severity_number"], record["attributes"]["seconds"]) == (13, "3")
+    assert "msg=slow seconds=3" in (tmp_path / "log").read_text()
+
+
+async def test_an_exporter_without_a_queue_counts() -> None:
+    instruments = Instruments()
+    await exporter("debug", "{}", settings_for("debug", instruments=instruments)).consume(spans("a", "b"))
+    assert counted(instruments)["otelcol_exporter_sent_spans"] == 2
+
+
+async def loaded(more: str, *gates: str) -> CollectorConfig:
+    switched = Gates().on | dict.fromkeys(gates, True)
+    return await load_config([f"yaml:{IDLE}", f"yaml:{more}"], Catalog(Registry(BUILTIN_FACTORIES)), switched)
+
+
+async def test_validation_finds_a_component_in_the_wrong_pipeline() -> None:
+    config = await loaded("processors: {interval: }\nservice::pipelines::logs::processors: [interval]")
+    with pytest.raises(StartError, match='"logs": telemetry type is not supported'):
+        await dry_run(config)
+
+
+async def test_a_gate_gives_queues_their_batches() -> None:
+    config = await loaded("exporters::otlp::endpoint: 127.0.0.1:0", QUEUE_BATCHES)
+    assert config.encoded()["exporters"]["otlp"]["sending_queue"]["batch"]["min_size"] == 8192
