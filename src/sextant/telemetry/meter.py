@@ -77,6 +77,10 @@ class Meter:
         self._instruments = instruments
         self._attributes = dict(attributes)
 
+    def with_attributes(self, **attributes: str) -> "Meter":
+        """Return the meter of a part of the component."""
+        return Meter(self._instruments, self._attributes | attributes)
+
     def counter(self, name: str, text: str = "", unit: str = "1", **attributes: str) -> Series:
         """Return what counts up: ``.add(amount)``."""
         return self._series("counter", name, text, unit, attributes)

@@ -21,6 +21,8 @@ from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
 
 MOST_BODY_BYTES: Final = 20 << 20
 MOST_UNFINISHED_BYTES: Final = 128 << 20
+_PIECE_BYTES: Final = 64
+"""What a piece of a body costs besides its content."""
 _MIB: Final = 1 << 20
 
 
@@ -163,19 +165,21 @@ class HTTPEndpoint(_Endpoint):
             BodyTooLargeError: it is beyond the limit.
 
         """
-        body, size, upload = bytearray(), 0, object()
+        pieces: list[bytes] = []
+        size, upload = 0, object()
         try:
             async for piece in request.body_stream:
-                if len(body) < size:
+                if size and not pieces:
                     break
                 size += len(piece)
                 if size > self._limit:
                     raise BodyTooLargeError(self._limit)
-                body += piece
-                self._budget.hold(upload, size, body.clear)
+                pieces.append(piece)
+                del piece  # it would outlive an eviction
+                self._budget.hold(upload, size + _PIECE_BYTES * len(pieces), pieces.clear)
         finally:
             self._budget.release(upload)
-        return bytes(body) if len(body) == size else None
+        return None if size and not pieces else b"".join(pieces)
 
 
 class GRPCEndpoint(_Endpoint):

@@ -1,6 +1,7 @@
 """A queue's payloads in files: appended in groups, finished in any order, and read again after whatever ended the process."""
 
 import asyncio
+import errno
 import logging
 import os
 from collections.abc import Iterable, Sequence
@@ -75,6 +76,7 @@ class LogStore:
         self._places: dict[int, tuple[Segment, int, int]] = {}
         self._pending: list[tuple[Entry, bytes, asyncio.Future[None]]] = []
         self._writer: asyncio.Task[None] | None = None
+        self._is_failing = False
         self._cached = 0
         self._number = 0
         self._file_number = 0
@@ -169,9 +171,31 @@ class LogStore:
         self._place(segment, entry, len(record))
 
     def _refusal(self, error: OSError) -> RefusedError:
-        return RefusedError(f"the queue in {self._directory} cannot be written: {error.strerror}")
+        """Report the first failure of a row, and make what room can be made for the sender's next attempt."""
+        text = f"the queue in {self._directory} cannot be written: {error.strerror}"
+        if not self._is_failing:
+            self._is_failing = True
+            self._logger.error("%s; senders are refused until it can", text)
+        if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+            try:
+                self._make_room()
+            except OSError as failure:
+                text += f", and no room can be made: {failure.strerror}"
+        return RefusedError(text)
+
+    def _make_room(self) -> None:
+        """Delete files of which all that can be read was sent."""
+        if self._active is not None and not self._active.open:
+            self._remove(self._active)
+        for path in self._directory.glob("*.damaged"):
+            with path.open("rb") as file:
+                is_sent = not is_foreign(file.read(HEAD_BYTES)) and path.stat().st_nlink == 1
+            if is_sent:
+                path.unlink()
+                self._logger.warning("%s was deleted to make room", path)
 
     def _place(self, segment: Segment, entry: Entry, length: int) -> None:
+        self._is_failing = False
         self._places[entry.number] = (segment, segment.size, length)
         segment.open.add(entry.number)
         segment.size += length

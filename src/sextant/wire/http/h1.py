@@ -192,6 +192,8 @@ class _Parser:
 
     def _next_piece(self, body: Body) -> bytes | End | None:
         piece, self._position = body.decode(self._data, self._position)
+        if self._position == len(self._data):
+            self._data, self._position = b"", 0  # a connection that waits keeps nothing that was read
         if piece is None and self._eof:
             if not body.at_eof():
                 raise ProtocolError("connection closed before the end of the body")

@@ -155,3 +155,12 @@ def test_globs(pattern: str, name: str, matches: bool) -> None:
 async def test_mistakes(config: str, problem: str) -> None:
     with pytest.raises(InvalidError, match=problem):
         await flushed(config)
+
+
+async def test_the_last_counts_are_sent_at_the_end() -> None:
+    outlets = SinkOutlets()
+    stage = connector("span_metrics", "{}", Signal.TRACES, Signal.METRICS, outlets)
+    await stage.consume(payload(Signal.TRACES, [{"name": "a"}] * 3, {"service.name": "shop"}))
+    await stage.stop()
+    await stage.stop()
+    assert [items(one)[0]["sum"]["data_points"][0]["as_int"] for one in outlets.payloads] == [3]

@@ -157,3 +157,23 @@ async def test_what_is_being_written_is_sent_though_its_sender_leaves(tmp_path: 
     await put(queue, "b")
     assert waiting(queue) == ["a", "b"]
     await queue.close()
+
+
+async def test_a_queue_that_filled_the_disk_frees_it_once_it_is_sent(tmp_path: Path, monkeypatch, caplog) -> None:
+    really = os.pwrite
+
+    def small_disk(descriptor: int, data: bytes, offset: int) -> int:
+        if sum(file.stat().st_size for file in tmp_path.iterdir()) + len(data) > 3000:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        return really(descriptor, data, offset)
+
+    monkeypatch.setattr(os, "pwrite", small_disk)
+    queue = open_queue(tmp_path)
+    await put(queue, "a" * 1000)
+    queue.finish(queue.take((), 1))
+    with pytest.raises(RefusedError):
+        await put(queue, "b" * 1000)
+    await put(queue, "b" * 1000)
+    assert waiting(queue) == ["b" * 1000]
+    assert caplog.text.count("No space left on device") == 1
+    await queue.close()

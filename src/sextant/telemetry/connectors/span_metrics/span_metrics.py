@@ -28,6 +28,8 @@ _TEMPORALITIES: Final = {
     True: AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA,
     False: AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE,
 }
+_KINDS: Final = {number: name for name, number in Span.SpanKind.items()}
+_CODES: Final = {number: name for name, number in Status.StatusCode.items()}
 AnyHistogram = ExplicitHistogram | ExponentialHistogram
 
 
@@ -60,6 +62,7 @@ class SpanMetrics(Connector):
         self._settings = settings
         self._rng = rng or random.Random()  # noqa: S311 - rounds numbers, guards no secret
         self._instance = str(uuid.uuid4())
+        self._is_over = False
         self._common = Dimensions(config.dimensions)
         self._of_calls = Dimensions(config.calls_dimensions)
         self._of_durations = Dimensions(config.histogram.dimensions)
@@ -70,6 +73,12 @@ class SpanMetrics(Connector):
 
     async def start(self, host: Host) -> None:
         host.spawn(self._flush_on(), name="span metrics")
+
+    async def stop(self) -> None:
+        """Send what was counted since the last interval: a reload loses no calls."""
+        if not self._is_over:
+            self._is_over = True
+            await self._flush()
 
     async def consume(self, payload: Payload) -> None:
         message = payload.message()
@@ -107,12 +116,16 @@ class SpanMetrics(Connector):
         def about(dimensions: Dimensions, event: Any = None) -> tuple[Key, Callable[[], list[KeyValue]]]:
             return self._described(around, dimensions, event, is_adjusted=is_adjusted)
 
-        series.calls.get(*about(self._of_calls), now, span, taken).value += times
+        of_calls = about(self._of_calls)
+        series.calls.get(*of_calls, now, span, taken).value += times
         if not histogram.disable:
-            series.duration.get(*about(self._of_durations), now, span, taken).observe(taken, times)
+            of_durations = (
+                about(self._of_durations) if histogram.dimensions or self._config.calls_dimensions else of_calls
+            )
+            series.duration.get(*of_durations, now, span, taken).observe(taken, times)
             if own_time is not None:
                 value = own_time / histogram.nanoseconds
-                series.self_time.get(*about(self._of_durations), now, span, value).observe(value, times)
+                series.self_time.get(*of_durations, now, span, value).observe(value, times)
         if self._config.events.enabled:
             for event in span.events:
                 series.events.get(*about(self._of_events, event), now, span, taken).value += times
@@ -160,14 +173,17 @@ class SpanMetrics(Connector):
     async def _flush_on(self) -> None:
         while True:
             await self._settings.clock.sleep(self._config.metrics_flush_interval)
-            message = self._message()
-            self._reset()
-            if not message.resource_metrics:
-                continue
-            try:
-                await self.next.consume(Payload.of(Signal.METRICS, message))
-            except (SextantError, ExceptionGroup) as error:
-                self._settings.logger.error("Failed ConsumeMetrics: %s", error)  # noqa: TRY400 - it says what happened
+            await self._flush()
+
+    async def _flush(self) -> None:
+        message = self._message()
+        self._reset()
+        if not message.resource_metrics:
+            return
+        try:
+            await self.next.consume(Payload.of(Signal.METRICS, message))
+        except (SextantError, ExceptionGroup) as error:
+            self._settings.logger.error("Failed ConsumeMetrics: %s", error)  # noqa: TRY400 - it says what happened
 
     def _message(self) -> MetricsData:
         now = int(self._settings.clock.now() * 1e9)
@@ -212,7 +228,7 @@ class SpanMetrics(Connector):
             point = data.data_points.add(time_unix_nano=now, start_time_unix_nano=series.started_at)
             point.attributes.extend(series.attributes)
             told.add(key)
-            if series.is_new and not is_delta:
+            if series.is_new and not is_delta and not self._is_over:
                 empty.write(point)
                 continue
             series.value.write(point)
@@ -251,10 +267,6 @@ class _Span:
         return [
             ("service.name", self.service),
             ("span.name", self.span.name),
-            ("span.kind", _name(Span.SpanKind, self.span.kind, "SPAN_KIND_UNSPECIFIED")),
-            ("status.code", _name(Status.StatusCode, self.span.status.code, "STATUS_CODE_UNSET")),
+            ("span.kind", _KINDS.get(self.span.kind, "SPAN_KIND_UNSPECIFIED")),
+            ("status.code", _CODES.get(self.span.status.code, "STATUS_CODE_UNSET")),
         ]
-
-
-def _name(enum: Any, number: int, default: str) -> str:
-    return str(enum.Name(number)) if number in enum.values() else default

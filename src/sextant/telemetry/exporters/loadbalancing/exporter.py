@@ -86,7 +86,8 @@ class LoadBalancer:
         changes: dict[str, Any] = {"endpoint": endpoint}
         config = msgspec.structs.replace(given.protocol.otlp, **changes)
         own = ComponentID(self._settings.id.type, f"{self._settings.id.name or 'backend'}/{endpoint}")
-        exporter = build_otlp(config, replace(self._settings, id=own))
+        meter = self._settings.meter.with_attributes(exporter=str(own), endpoint=endpoint)
+        exporter = build_otlp(config, replace(self._settings, id=own, meter=meter))
         await exporter.start(host)
         return exporter
 
