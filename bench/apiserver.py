@@ -1,111 +1,88 @@
-"""The API server as its clients meet it: start-up, creates, lists of 10,000 pods, events to 1,000 watchers.
+"""The API server beside kube-apiserver: start-up, creates, lists, events to watchers.
 
-The server is a process of its own with the embedded store on a real disk, and serves plain HTTP on loopback; the client shares
-the machine. CPU seconds are the server's.
+Each side is two processes with the same flags, a kube-apiserver on an etcd, with TLS and RBAC on loopback; the client shares the
+machine. CPU seconds and memory are those of both processes. ``SEXTANT_KUBE_APISERVER`` and ``SEXTANT_ETCD`` name the originals
+where they are not on the PATH; ``SEXTANT_BENCH_OBJECTS`` sets the size.
 """
 
 import asyncio
-import contextlib
-import subprocess
-import sys
-from collections.abc import AsyncIterator, Iterator
-from dataclasses import dataclass
+import os
+import shutil
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
-import orjson
-
 from bench import Result, Scenario
-from bench._machine import CLOCK, cpu_of, rate, scratch
-from sextant.apiserver.edges import EdgesConfig
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
-from sextant.apiserver.server import ApiServerConfig
-from sextant.foundation.lifecycle import running
-from sextant.store.local import local_engine
-from sextant.testing.ports import free_port
-from sextant.wire.http.client import HttpClient
+from bench._machine import CLOCK, cpu_of, scratch
+from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS
+from sextant.foundation.jsonio import JSONObject
+from sextant.testing.kube_apiserver import SEXTANT, Commands, Started, started
 from sextant.wire.http.messages import ClientStream
-from sextant.wire.http.server import TCPListener
-from sextant.wire.limits import ClientLimits, raise_open_files
 
 PODS = "/api/v1/namespaces/bench/pods"
-LISTED_PODS = 10_000
-WATCHERS = 1_000
-EVENTS = 50
+WIDGETS = "/apis/bench.example/v1/namespaces/bench/widgets"
+OBJECTS = int(os.environ.get("SEXTANT_BENCH_OBJECTS", "5000"))
+CLIENTS, WATCHERS, EVENTS, ROUNDS = 20, 200, 50, 10
+RULES = (
+    "self.min <= self.max",
+    "self.max <= 100",
+    "self.host.endsWith('.example')",
+    "self.host.matches('^[a-z.]+$')",
+    "!isIP(self.host)",
+    "self.host.split('.').size() > 1",
+    "self.ports.all(p, p > 0 && p < 65536)",
+    "self.ports.all(p, self.ports.exists_one(q, p == q))",
+    "self.ports.isSorted()",
+    "443 in self.ports || self.min == 0",
+)
+Measure = Callable[[Started], AsyncIterator[Result]]
 
 
 def scenarios() -> list[Scenario]:
     return [
-        Scenario("start", "process start to /readyz with an empty store", start),
-        Scenario("create", "pods created by 20 clients", create),
-        Scenario("list", f"lists of {LISTED_PODS:,} pods: whole objects, pages, tables", lists),
-        Scenario("watch", f"one change told to {WATCHERS:,} watchers", watch),
+        Scenario("start", "process start to /readyz with an empty store", partial(compared, start)),
+        Scenario("create", "pods, and custom resources with ten rules", partial(compared, create)),
+        Scenario("list", f"lists of {OBJECTS:,} pods: whole objects, pages, tables", partial(compared, lists)),
+        Scenario("watch", f"changes told to {WATCHERS} watchers", partial(compared, watch)),
     ]
 
 
-@dataclass(frozen=True, slots=True)
-class Server:
-    pid: int
-    client: HttpClient
-    ready_seconds: float
+def compared(measure: Measure) -> Iterator[Result]:
+    async def on(commands: Commands) -> list[Result]:
+        with scratch() as directory:
+            async with started(commands, directory) as server:
+                await server.client.call("POST", "/api/v1/namespaces", body={"metadata": {"name": "bench"}})
+                return [result async for result in measure(server)]
 
-    def cpu(self) -> float:
-        return cpu_of(self.pid)
-
-    def resident_bytes(self) -> int:
-        fields = Path(f"/proc/{self.pid}/status").read_text().splitlines()
-        return next(int(line.split()[1]) * 1024 for line in fields if line.startswith("VmRSS:"))
-
-    async def post(self, path: str, document: object) -> None:
-        headers = [("content-type", "application/json"), ("user-agent", "bench/1")]
-        reply = await self.client.request("POST", path, headers=headers, body=orjson.dumps(document))
-        assert reply.status == 201, reply.body
+    apiserver = os.environ.get("SEXTANT_KUBE_APISERVER") or shutil.which("kube-apiserver")
+    etcd = os.environ.get("SEXTANT_ETCD") or shutil.which("etcd")
+    ours = asyncio.run(on(SEXTANT))
+    if not (apiserver and etcd):
+        yield from ours
+        return
+    for one, other in zip(ours, asyncio.run(on(Commands([apiserver], [etcd]))), strict=True):
+        yield replace(one, peer=other.ours, cpu_seconds_peer=other.cpu_seconds_ours)
 
 
-@contextlib.asynccontextmanager
-async def server(directory: Path) -> AsyncIterator[Server]:
-    port = free_port()
-    command = [
-        sys.executable,
-        "-c",
-        "import bench.apiserver as b, sys; b.serve(*sys.argv[1:])",
-        str(directory),
-        str(port),
-    ]
-    began = CLOCK.monotonic()
-    process = subprocess.Popen(command, stdout=subprocess.DEVNULL)  # noqa: ASYNC220 - forked once, before the measurement
-    client = HttpClient(f"http://127.0.0.1:{port}", limits=ClientLimits(connections=WATCHERS + 64))
-    try:
-        await ready(client, process)
-        running_server = Server(process.pid, client, CLOCK.monotonic() - began)
-        yield running_server
-    finally:
-        await client.close()
-        process.kill()
-        process.wait()
+def cpu(server: Started) -> float:
+    return sum(map(cpu_of, server.pids))
 
 
-async def ready(client: HttpClient, process: "subprocess.Popen[bytes]") -> None:
-    async with asyncio.timeout(20):
-        while process.poll() is None:
-            with contextlib.suppress(Exception):
-                if (await client.request("GET", "/readyz")).status == 200:
-                    return
-            await CLOCK.sleep(0.01)
-    raise RuntimeError(f"the server ended with code {process.returncode} before it was ready")
+async def timed(server: Started, work: Awaitable[object]) -> tuple[float, float]:
+    """Return the seconds that ``work`` takes, and the server's CPU seconds."""
+    began, used = CLOCK.monotonic(), cpu(server)
+    await work
+    return CLOCK.monotonic() - began, cpu(server) - used
 
 
-def serve(directory: str, port: str) -> None:
-    """Run an API server without authorization in this process until it is killed."""
-    raise_open_files()
+async def fill(server: Started, path: str, make: Callable[[str], JSONObject], count: int) -> None:
+    async def client() -> None:
+        for number in numbers:
+            await server.client.call("POST", path, body=make(f"o{number:05}"))
 
-    async def forever() -> None:
-        engine = local_engine(Path(directory) / "store", CLOCK)
-        core = ApiServerConfig(listeners=[TCPListener("127.0.0.1", int(port))])
-        complete = CompleteApiServer(ServerConfig(core, EdgesConfig(authorization=False)), engine)
-        async with running({"store": engine, "apiserver": complete}, {"apiserver": ["store"]}):
-            await asyncio.Event().wait()
-
-    asyncio.run(forever())
+    numbers = iter(range(count))
+    await asyncio.gather(*(client() for _ in range(CLIENTS)))
 
 
 def pod(name: str) -> dict[str, object]:
@@ -124,93 +101,71 @@ def pod(name: str) -> dict[str, object]:
     }
 
 
-async def prepare(target: Server) -> None:
-    await target.post("/api/v1/namespaces", {"metadata": {"name": "bench"}})
-    await target.post("/api/v1/namespaces/bench/serviceaccounts", {"metadata": {"name": "default"}})
+def widget(name: str) -> JSONObject:
+    spec = {"min": 1, "max": 5, "host": "web.example", "ports": [80, 443, 8080]}
+    return {"apiVersion": "bench.example/v1", "kind": "Widget", "metadata": {"name": name}, "spec": spec}
 
 
-# ---------------------------------------------------------------------------------------------------------------- scenarios
-def start() -> Iterator[Result]:
-    async def measure() -> tuple[float, float, int]:
-        with scratch() as directory:
-            async with server(directory) as target:
-                return target.ready_seconds, target.cpu(), target.resident_bytes()
-
-    seconds, cpu, resident = asyncio.run(measure())
-    how = "process start to /readyz 200, default policy written durably"
-    yield Result("apiserver.start", seconds, "s", how, cpu_seconds_ours=cpu)
-    yield Result("apiserver.idle-memory", resident / 2**20, "MiB", "resident, right after the start")
-
-
-def create() -> Iterator[Result]:
-    async def measure() -> tuple[float, float]:
-        with scratch() as directory:
-            async with server(directory) as target:
-                await prepare(target)
-                cpu = target.cpu()
-                found = await rate(20, lambda n: target.post(PODS, pod(f"p{n}")))
-                return found, target.cpu() - cpu
-
-    found, cpu = asyncio.run(measure())
-    how = "20 clients; defaults, admission, validation, managedFields, fsync"
-    yield Result("apiserver.create", found, "pods/s", how, cpu_seconds_ours=cpu)
+def widget_definition() -> JSONObject:
+    number = {"type": "integer"}
+    ports = {"type": "array", "maxItems": 16, "items": number}
+    fields = {"min": number, "max": number, "host": {"type": "string", "maxLength": 253}, "ports": ports}
+    spec = {"type": "object", "properties": fields, "x-kubernetes-validations": [{"rule": rule} for rule in RULES]}
+    schema = {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}}
+    return {
+        "metadata": {"name": "widgets.bench.example"},
+        "spec": {
+            "group": "bench.example",
+            "scope": "Namespaced",
+            "names": {"kind": "Widget", "plural": "widgets"},
+            "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+        },
+    }
 
 
-def lists() -> Iterator[Result]:
-    async def measure() -> list[Result]:
-        with scratch() as directory:
-            async with server(directory) as target:
-                await prepare(target)
-                numbers = iter(range(LISTED_PODS))
-                await asyncio.gather(*[fill(target, numbers) for _ in range(20)])
-                return [
-                    await timed(target, "list", PODS, ""),
-                    await timed(target, "list-page", f"{PODS}?limit=500", ""),
-                    await timed(
-                        target, "list-table", f"{PODS}?limit=500", "application/json;as=Table;v=v1;g=meta.k8s.io"
-                    ),
-                ]
-
-    yield from asyncio.run(measure())
+async def start(server: Started) -> AsyncIterator[Result]:
+    how = "etcd, then the API server until /readyz answers 200"
+    yield Result("apiserver.start", server.ready_seconds, "s", how, cpu_seconds_ours=cpu(server))
+    yield Result(
+        "apiserver.idle-memory", sum(map(resident_bytes, server.pids)) / 2**20, "MiB", "resident, after the start"
+    )
 
 
-async def fill(target: Server, numbers: Iterator[int]) -> None:
-    for number in numbers:
-        await target.post(PODS, pod(f"p{number:05}"))
+def resident_bytes(pid: int) -> int:
+    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE")
 
 
-async def timed(target: Server, name: str, path: str, accept: str) -> Result:
-    rounds = 10
-    headers = [("accept", accept)] if accept else []
-    await target.client.request("GET", path, headers=headers)
-    began, cpu, size = CLOCK.monotonic(), target.cpu(), 0
-    for _ in range(rounds):
-        size = len((await target.client.request("GET", path, headers=headers)).body)
-    seconds = (CLOCK.monotonic() - began) / rounds
-    how = f"{size / 2**20:.1f} MiB per reply, uncompressed"
-    return Result(f"apiserver.{name}", seconds * 1000, "ms", how, cpu_seconds_ours=(target.cpu() - cpu) / rounds)
+async def create(server: Started) -> AsyncIterator[Result]:
+    await server.client.create(CUSTOMRESOURCEDEFINITIONS, widget_definition())
+    await CLOCK.sleep(6)  # kube-apiserver delays creates in the first five seconds of a definition
+    for name, path, make, unit in (("create", PODS, pod, "pods/s"), ("create-ten-rules", WIDGETS, widget, "objects/s")):
+        await server.client.call("POST", path, body=make("warm-up"))
+        seconds, used = await timed(server, fill(server, path, make, OBJECTS))
+        how = f"{OBJECTS:,} by {CLIENTS} clients; admission, validation, managedFields, fsync"
+        yield Result(f"apiserver.{name}", OBJECTS / seconds, unit, how, cpu_seconds_ours=used)
 
 
-def watch() -> Iterator[Result]:
-    async def measure() -> tuple[float, float]:
-        raise_open_files()
-        with scratch() as directory:
-            async with server(directory) as target:
-                await prepare(target)
-                streams = [await target.client.stream("GET", f"{PODS}?watch=1") for _ in range(WATCHERS)]
-                began, cpu = CLOCK.monotonic(), target.cpu()
-                readers = [asyncio.ensure_future(until(stream, EVENTS)) for stream in streams]
-                for number in range(EVENTS):
-                    await target.post(PODS, pod(f"p{number}"))
-                await asyncio.gather(*readers)
-                found = WATCHERS * EVENTS / (CLOCK.monotonic() - began), target.cpu() - cpu
-                for stream in streams:
-                    await stream.close()
-                return found
+async def lists(server: Started) -> AsyncIterator[Result]:
+    await fill(server, PODS, pod, OBJECTS)
+    table = "application/json;as=Table;v=v1;g=meta.k8s.io"
+    for name, limit, accept in (
+        ("list", 0, "application/json"),
+        ("list-page", 500, "application/json"),
+        ("list-table", 500, table),
+    ):
+        ask = partial(server.client.request, "GET", PODS, [("limit", str(limit))], accept=accept)
+        how = f"{len((await ask()).body) / 2**20:.1f} MiB of JSON per reply"
+        seconds, used = map(sum, zip(*[await timed(server, ask()) for _ in range(ROUNDS)], strict=True))
+        yield Result(f"apiserver.{name}", seconds * 1000 / ROUNDS, "ms", how, cpu_seconds_ours=used / ROUNDS)
 
-    found, cpu = asyncio.run(measure())
-    how = f"{EVENTS} creates told to {WATCHERS:,} HTTP/1.1 watchers, until the last one has the last event"
-    yield Result("apiserver.watch", found, "events/s", how, cpu_seconds_ours=cpu)
+
+async def watch(server: Started) -> AsyncIterator[Result]:
+    query = [("watch", "1"), ("resourceVersion", "0")]
+    streams = [await server.client.stream("GET", PODS, query) for _ in range(WATCHERS)]
+    work = asyncio.gather(fill(server, PODS, pod, EVENTS), *(until(stream, EVENTS) for stream in streams))
+    seconds, used = await timed(server, work)
+    how = f"{EVENTS} creates told to {WATCHERS} watchers, until the last one has the last event"
+    yield Result("apiserver.watch", WATCHERS * EVENTS / seconds, "events/s", how, cpu_seconds_ours=used)
 
 
 async def until(stream: ClientStream, events: int) -> None:
@@ -219,4 +174,4 @@ async def until(stream: ClientStream, events: int) -> None:
     while seen < events:
         piece = await stream.read()
         assert piece, "the watch ended early"
-        seen += piece.count(b'{"type":"')
+        seen += piece.count(b"\n")

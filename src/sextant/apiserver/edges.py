@@ -49,8 +49,10 @@ from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.pki.credentials import Credentials
 from sextant.apiserver.podsecurity.admission import PodSecurity
 from sextant.apiserver.policies.asking import Asking
+from sextant.apiserver.policies.checks import ExpressionChecks
 from sextant.apiserver.policies.mutating import MutatingPolicies
 from sextant.apiserver.policies.parameters import Parameters
+from sextant.apiserver.policies.typechecking import TypeChecking
 from sextant.apiserver.policies.validating import ValidatingPolicies
 from sextant.apiserver.proxy.kubelets import Kubelets
 from sextant.apiserver.request.authorization import Authorizer
@@ -127,6 +129,7 @@ class Edges:
         await custom.start()
         await RemoteServices(server, services, self._credentials.front_proxy).start()
         server.spawn(LocalServices(server, ServedResources(server.registry, server.routes)).run(), "local API services")
+        server.spawn(TypeChecking(server.registry, custom.openapi).run(), "type checks of policies")
         if self.config.seats:
             await FlowControl(server, self.config.seats).start()
         if self.config.audit is not None:
@@ -211,6 +214,7 @@ class Edges:
     ) -> None:
         admission = server.admission
         admission.add(CustomResourceAdmission(custom))
+        admission.add(ExpressionChecks())
         admission.plugins.insert(0, NodeRestriction(self.nodes))
         if self.config.authorization:
             admission.add(RBACEscalation(EscalationGuard(self.roles, authorizer)))

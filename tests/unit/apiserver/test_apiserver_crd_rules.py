@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 
 from sextant.apimachinery.field import Path, required
-from sextant.apiserver.crd.rules import check, check_definition, compile_rules
+from sextant.apiserver.crd.rulechecks import check_definition
+from sextant.apiserver.crd.rules import check, compile_rules
 
 Json = dict[str, Any]
 

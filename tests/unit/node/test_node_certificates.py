@@ -19,13 +19,13 @@ World = Any
 SIGNER = "signer.example/test"
 
 
-def issue(request: dict[str, Any]) -> str:
+def issue(request: dict[str, Any], seconds: float) -> str:
     """What a signer makes of a request: a certificate for the key that signed it."""
     proof = x509.load_der_x509_csr(base64.b64decode(request["spec"]["stubPKCS10Request"]))
     assert proof.is_signature_valid
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, request["spec"]["podName"])])
-    now = datetime.now(UTC)
+    now = datetime.fromtimestamp(seconds, UTC)
     builder = x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(proof.public_key())
     builder = builder.serial_number(1).not_valid_before(now).not_valid_after(now + timedelta(days=1))
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
@@ -45,7 +45,7 @@ async def answer(world: World, request: dict[str, Any], kind: str, **status: Any
 async def issued(world: World, request: dict[str, Any], seconds: float) -> None:
     now = world.clock.now()
     times = {"notBefore": rfc3339(now), "beginRefreshAt": rfc3339(now + seconds), "notAfter": rfc3339(now + 86400)}
-    await answer(world, request, "Issued", certificateChain=issue(request), **times)
+    await answer(world, request, "Issued", certificateChain=issue(request, now), **times)
 
 
 def pod_with_certificate(world: World, name: str) -> dict[str, Any]:
@@ -75,7 +75,7 @@ async def test_issued_and_renewed(world: World) -> None:
         found = [one for one in await requests(world) if one["metadata"]["uid"] != first["metadata"]["uid"]]
         return found[0] if found else None
 
-    await issued(world, await world.until(second), 86400)
+    await issued(world, await world.until(second), 80000)
     assert place.read_bytes() == before, "the old one serves meanwhile"
     await world.until(lambda: place.read_bytes() != before)
 

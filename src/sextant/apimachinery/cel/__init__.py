@@ -9,7 +9,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from sextant.apimachinery.cel.checking import Checker
-from sextant.apimachinery.cel.evaluation import Budget, CostLimitError, Maker, Run, Scope
+from sextant.apimachinery.cel.estimation import estimate
+from sextant.apimachinery.cel.evaluation import PER_CALL, Budget, CostLimitError, Maker, Run, Scope
 from sextant.apimachinery.cel.functions import Overload
 from sextant.apimachinery.cel.library import KUBERNETES
 from sextant.apimachinery.cel.schema import type_of_schema, unescape
@@ -27,27 +28,36 @@ __all__ = [
     "type_of_schema",
 ]
 
+_HOPELESS = 10 * PER_CALL
+
 
 class Program:
     """A checked expression. ``type`` is that of its value; ``variables`` are those that it looks at."""
 
-    __slots__ = ("_run", "source", "type", "variables")
+    __slots__ = ("_run", "source", "type", "variables", "worst_cost")
 
-    def __init__(self, source: str, found: Type, run: Run, variables: frozenset[str]) -> None:
+    def __init__(self, source: str, found: Type, run: Run, variables: frozenset[str], worst_cost: int) -> None:
         self.source = source
         self.type = found
         self._run = run
         self.variables = variables
+        self.worst_cost = worst_cost
 
     def evaluate(self, variables: Mapping[str, Any], budget: Budget | None = None) -> Any:
         """Return the value for these variables, which are JSON documents or values of the language.
 
         Raises:
             EvaluationError: there is none.
-            CostLimitError: finding it costs more than ``budget`` has left.
+            CostLimitError: finding it costs more than ``budget`` has left, or than one call may.
 
         """
-        return self._run(Scope(dict(variables), budget or Budget()))
+        budget = budget or Budget()
+        held_back = max(budget.left - PER_CALL, 0)
+        budget.left -= held_back
+        try:
+            return self._run(Scope(dict(variables), budget))
+        finally:
+            budget.left += held_back
 
 
 def compile_expression(
@@ -61,6 +71,15 @@ def compile_expression(
     """
     tree = parse(source)
     checker = Checker(source, variables, functions)
-    found = checker.check(tree)
-    run = Maker(checker.chosen, unescape).make(tree)
-    return Program(source, found, run, frozenset(checker.used & variables.keys()))
+    try:
+        found = checker.check(tree)
+        run, cost = Maker(checker.chosen, unescape).make(tree), estimate(tree).cost
+    except RecursionError:
+        raise CompileError(source, [(0, "expression recursion limit exceeded")]) from None
+    if cost > _HOPELESS and "self" not in variables:  # without a schema the estimate comes from literals alone
+        run = _exhaust
+    return Program(source, found, run, frozenset(checker.used & variables.keys()), cost)
+
+
+def _exhaust(scope: Scope) -> None:
+    scope.budget.spend(PER_CALL + 1)

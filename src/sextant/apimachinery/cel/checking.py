@@ -28,6 +28,7 @@ _LITERALS: Final = {bool: BOOL, int: INT, UInt: UINT, float: DOUBLE, str: STRING
 TYPE_NAMES: Final = frozenset(
     ("bool", "int", "uint", "double", "string", "bytes", "list", "map", "null_type", "type", "optional_type")
 )
+_DOTTED_TYPE_NAMES: Final = frozenset(("google.protobuf.Duration", "google.protobuf.Timestamp", "net.IP", "net.CIDR"))
 MIXING: Final = frozenset({"format"})
 """Functions whose arguments may be literals with elements of several types."""
 _CHOICE: Final = "_?_:_"
@@ -99,6 +100,9 @@ class Checker:
             node.variable = dotted
             self.used.add(dotted)
             return self._variables[dotted]
+        if (dotted := _dotted(node)) in _DOTTED_TYPE_NAMES and dotted.partition(".")[0] not in self._variables:
+            node.variable = dotted
+            return TYPE
         operand = self._type(node.operand)
         if operand.name == "optional_type":
             found = self._field(node, operand.params[0])
@@ -243,7 +247,7 @@ class Checker:
     def _looped(self, node: Loop, over: Type, key: Type, types: Sequence[Type], result: Type | None) -> Type:
         if node.kind in ("all", "exists", "exists_one"):
             return BOOL
-        if node.kind == "filter":
+        if node.kind in ("filter", "sortBy"):
             return list_of(types[0]) if over.name != "dyn" else DYN
         assert result is not None, "every other macro has a result"
         if node.kind == "map":
@@ -269,3 +273,9 @@ class Checker:
         result = self._type(node.result)
         self._variables = outer
         return optional_of(result) if node.kind == "optMap" else result
+
+
+def _dotted(node: Node) -> str:
+    if isinstance(node, Select):
+        return f"{_dotted(node.operand)}.{node.field_name}"
+    return node.name if isinstance(node, Name) else ""

@@ -12,7 +12,7 @@ from typing import Any, Final
 from sextant.apimachinery.cel.functions import Cost, Overload, dispatcher, no_overload
 from sextant.apimachinery.cel.library.standard import key_in
 from sextant.apimachinery.cel.syntax import Call, Let, ListOf, Literal, Loop, MapOf, Name, Node, Select
-from sextant.apimachinery.cel.types import BYTES, DOUBLE, DURATION, TIMESTAMP, Type
+from sextant.apimachinery.cel.types import BYTES, DOUBLE, DURATION, TIMESTAMP, Type, has_unordered_lists
 from sextant.apimachinery.cel.values import (
     NONE,
     EvaluationError,
@@ -161,7 +161,27 @@ class Maker:
                 return self._index(node)
         call, cost = dispatcher(self._chosen[node])
         given = [*([node.target] if node.target is not None else []), *node.arguments]
-        return _applied(node.function, call, cost, [self.make(one) for one in given])
+        arguments = [self.make(one) for one in given]
+        if node.function in ("_==_", "_!=_") and has_unordered_lists(given[0].type):
+            arguments = [partial(self._in_order, one, given[0].type) for one in arguments]
+        return _applied(node.function, call, cost, arguments)
+
+    def _in_order(self, run: Run, held: Type, scope: Scope) -> Any:
+        return self._ordered(run(scope), held)
+
+    def _ordered(self, value: Any, held: Type | None) -> Any:
+        """Return a value with its sets and keyed lists in one fixed order."""
+        if held is None:
+            return value
+        if isinstance(value, list):
+            items = [self._ordered(one, _value_type(held)) for one in value]
+            return sorted(items, key=repr) if held.is_unordered else items
+        if isinstance(value, dict):
+            fields = {self._unescape(name): one for name, one in (held.fields or {}).items()}
+            return {
+                key: self._ordered(value[key], fields.get(key, _value_type(held))) for key in sorted(value, key=str)
+            }
+        return value
 
     def _list(self, node: ListOf) -> Run:
         items, optional = [self.make(one) for one in node.items], node.optional
@@ -301,6 +321,15 @@ def _mapped(turns: _Turns, condition: Run | None, result: Run | None) -> list[An
     return [result(turns.scope) for _turn in turns if condition is None or _truth(condition(turns.scope))]
 
 
+def _sorted_by(turns: _Turns, _: Run | None, result: Run | None) -> list[Any]:
+    assert result is not None, "the parser demands it"
+    keyed = [(result(turns.scope), element) for _, element in turns]
+    try:
+        return [element for _, element in sorted(keyed, key=lambda pair: pair[0])]
+    except TypeError:
+        raise EvaluationError("list elements must be comparable") from None
+
+
 def _map_transformed(turns: _Turns, condition: Run | None, result: Run | None) -> dict[Any, Any]:
     assert result is not None, "the parser demands it"
     return {key: result(turns.scope) for key, _ in turns if condition is None or _truth(condition(turns.scope))}
@@ -321,6 +350,7 @@ _MACROS: Final[dict[str, Callable[[_Turns, Run | None, Run | None], Any]]] = {
     "exists_one": _exists_one,
     "filter": _filtered,
     "map": _mapped,
+    "sortBy": _sorted_by,
     "transformMap": _map_transformed,
     "transformMapEntry": _entries_transformed,
 }

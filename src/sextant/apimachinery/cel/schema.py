@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import lru_cache
 from typing import Any, Final
 
@@ -21,6 +22,8 @@ from sextant.apimachinery.cel.types import (
     object_of,
 )
 
+REQUEST_BYTES: Final = 3 * 1024 * 1024
+_LEAST_BYTES: Final = {"boolean": 4, "string": 2, "array": 2, "duration": 3, "date": 12, "date-time": 21}
 _SCALARS: Final = {"boolean": BOOL, "integer": INT, "number": DOUBLE}
 _FORMATS: Final = {"byte": BYTES, "duration": DURATION, "date": TIMESTAMP, "date-time": TIMESTAMP}
 _KEYWORDS: Final = RESERVED | {"true", "false", "null", "in"}
@@ -51,25 +54,43 @@ def type_of_schema(schema: Mapping[str, Any], *, is_root: bool = False) -> Type:
     Of the root and of embedded resources ``apiVersion``, ``kind`` and ``metadata`` with its names are always known.
     """
     if schema.get("x-kubernetes-int-or-string"):
-        return DYN
+        return replace(DYN, max_size=_most_characters(schema))
     kind = schema.get("type")
     if kind == "array":
-        return list_of(type_of_schema(schema.get("items") or {}))
+        items, is_unordered = schema.get("items") or {}, schema.get("x-kubernetes-list-type") in {"set", "map"}
+        most = schema.get("maxItems", (REQUEST_BYTES - 2) // (least_bytes(items) + 1))
+        return replace(list_of(type_of_schema(items)), max_size=most, is_unordered=is_unordered)
     if kind == "object":
         return _object(schema, is_root=is_root or bool(schema.get("x-kubernetes-embedded-resource")))
     if kind == "string":
-        return _FORMATS.get(schema.get("format", ""), STRING)
+        return _FORMATS.get(schema.get("format", "")) or replace(STRING, max_size=_most_characters(schema))
     return _SCALARS.get(kind or "", DYN)
+
+
+def least_bytes(schema: Mapping[str, Any]) -> int:
+    """Return the length of the shortest valid JSON, which bounds how many values fit into a request."""
+    if schema.get("type") != "object":
+        return _LEAST_BYTES.get(schema.get("format", "")) or _LEAST_BYTES.get(schema.get("type", ""), 1)
+    required = ((name, (schema.get("properties") or {}).get(name)) for name in schema.get("required") or ())
+    return 2 + sum(len(name) + least_bytes(one) + 4 for name, one in required if one and "default" not in one)
+
+
+def _most_characters(schema: Mapping[str, Any]) -> int:
+    if "maxLength" in schema:
+        return 4 * int(schema["maxLength"])
+    return max((len(str(one)) for one in schema.get("enum") or ()), default=REQUEST_BYTES - 2)
 
 
 def _object(schema: Mapping[str, Any], *, is_root: bool) -> Type:
     more = schema.get("additionalProperties")
     if isinstance(more, Mapping):
-        return map_of(STRING, type_of_schema(more))
+        most = schema.get("maxProperties", (REQUEST_BYTES - 2) // (least_bytes(more) + 6))
+        return replace(map_of(STRING, type_of_schema(more)), max_size=most)
     properties = schema.get("properties") or {}
     if not properties and schema.get("x-kubernetes-preserve-unknown-fields") and not is_root:
         return DYN
     fields = {escaped: type_of_schema(one) for name, one in properties.items() if (escaped := escape(name)) is not None}
+    fields |= {name: fields[f"__{name}__"] for name in RESERVED & properties.keys()}
     if is_root:
         known = object_of("metadata", {"name": STRING, "generateName": STRING})
         fields |= {"apiVersion": STRING, "kind": STRING, "metadata": known}

@@ -459,6 +459,7 @@ _LOOPS: Final = {
     ("existsOne", 2): (1, True),
     ("filter", 2): (1, True),
     ("map", 2): (1, False),
+    ("sortBy", 2): (1, False),
     ("map", 3): (1, True),
     ("all", 3): (2, True),
     ("exists", 3): (2, True),

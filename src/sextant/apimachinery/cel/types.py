@@ -18,6 +18,10 @@ class Type:
     fields: "Mapping[str, Type] | None" = field(default=None, compare=False)
     is_union: bool = field(default=False, compare=False)
     """Values may be text or numbers: only ``type`` and conversions look closer."""
+    max_size: int = field(default=0, compare=False)
+    """The most characters or elements that a schema allows; 0 where none tells."""
+    is_unordered: bool = field(default=False, compare=False)
+    """Of a list that is a set or has keys: its order does not count when it is compared."""
 
     def __str__(self) -> str:
         return f"{self.name}({', '.join(map(str, self.params))})" if self.params else self.name
@@ -35,6 +39,10 @@ DURATION: Final = Type("google.protobuf.Duration")
 TIMESTAMP: Final = Type("google.protobuf.Timestamp")
 TYPE: Final = Type("type")
 _SHORT: Final = {"duration": DURATION, "timestamp": TIMESTAMP, "null": NULL}
+
+
+def has_unordered_lists(held: Type) -> bool:
+    return held.is_unordered or any(map(has_unordered_lists, (*held.params, *(held.fields or {}).values())))
 
 
 def list_of(element: Type) -> Type:

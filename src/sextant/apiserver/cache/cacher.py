@@ -130,6 +130,10 @@ class WatchCache:
         last = bisect_left(self._keys, prefix_end(key_prefix))
         return [self._objects[key] for key in self._keys[first:last]]
 
+    def held(self) -> set[Stored]:
+        """The present objects and those of the remembered changes."""
+        return {*self._objects.values(), *(one for change in self._ring for one in (change.new, change.old) if one)}
+
     def changes_after(self, revision: int) -> list[Change]:
         """The changes after a revision.
 

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any
 
+from sextant.apimachinery.status import StatusError
 from sextant.apiserver.cache.cacher import WatchCache
 from sextant.apiserver.cache.watchers import WatchHub, WatchTimers
 from sextant.apiserver.persistence.backend import Backend
@@ -35,6 +36,7 @@ class KindStorage:
         self.objects = ObjectStorage(engine, prefix, leases)
         self.storage_version = storage_version
         self.views: list[VersionView] = []
+        self._followed: set[VersionView] = set()
         self.cache = WatchCache(engine, prefix, clock, spawn, self._prepare)
         self.hub = WatchHub(self.cache, clock, timers, spawn)
 
@@ -47,6 +49,24 @@ class KindStorage:
         self.hub.on_reset()
         self.cache.close()
 
+    async def follow(self, view: "VersionView") -> None:
+        """Have all that the cache holds, now and later, ready in a version that takes a conversion.
+
+        Versions that nobody watches are not converted, so a webhook that is down does not stop the stored version.
+        """
+        while view.is_converted and (
+            missing := [one for one in self.cache.held() if view.api_version not in one.views]
+        ):
+            await view.prepare(missing)
+        self._followed.add(view)
+
     async def _prepare(self, items: list[Stored]) -> None:
-        for view in self.views:
-            await view.prepare(items)
+        done: set[VersionView] = set()
+        while due := {one for one in self.views if one in self._followed or not one.is_converted} - done:
+            view = due.pop()
+            try:
+                await view.prepare(items)
+            except StatusError:
+                self._followed.discard(view)  # the cache starts again, and ends its watches
+                raise
+            done.add(view)

@@ -19,19 +19,14 @@ from sextant.apimachinery.cel import (
 from sextant.apimachinery.cel.types import Type, optional_of
 from sextant.apimachinery.cel.values import NONE, Optional
 from sextant.apimachinery.field import FieldError, Path
+from sextant.apiserver.crd.ratcheting import ABSENT, predecessors
 
 RULES: Final = "x-kubernetes-validations"
-CALL_BUDGET: Final = 1_000_000
 OBJECT_BUDGET: Final = 10_000_000
 _LONGEST_MESSAGE: Final = 5 * 1024
-_ABSENT: Final = object()
-_BLOCKING: Final = frozenset({field.REQUIRED, field.TOO_LONG, field.TOO_MANY, field.TYPE_INVALID})
+_BLOCKING: Final = frozenset({field.NOT_SUPPORTED, field.REQUIRED, field.TOO_LONG, field.TOO_MANY, field.TYPE_INVALID})
 _NOT_CHECKED: Final = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation"
-_ERRORS: Final = {
-    "FieldValueForbidden": field.FORBIDDEN,
-    "FieldValueRequired": field.REQUIRED,
-    "FieldValueDuplicate": field.DUPLICATE,
-}
+REASONS: Final = (field.DUPLICATE, field.FORBIDDEN, field.INVALID, field.REQUIRED)
 _PART: Final = re.compile(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\.)*)'\]")
 
 Schema = Mapping[str, Any]
@@ -56,7 +51,7 @@ class Rule(NamedTuple):
 
     @property
     def shown(self) -> str:
-        return str(self.raw["rule"]).strip()
+        return str(self.raw.get("message") or self.raw["rule"]).strip()
 
 
 def compile_rule(raw: Schema, held: Type) -> Rule:
@@ -131,7 +126,7 @@ def check(root: Node, new: Any, old: Any, errors: list[FieldError]) -> list[Fiel
     """
     if any(one.type in _BLOCKING for one in errors):
         return [field.invalid("<nil>", None, _NOT_CHECKED)]
-    return list(_Check(Budget(OBJECT_BUDGET)).run(root, new, _ABSENT if old is None else old, Path(), is_same=False))
+    return list(_Check(Budget(OBJECT_BUDGET)).run(root, new, ABSENT if old is None else old, Path(), is_same=False))
 
 
 class _Exhausted(Exception):  # noqa: N818 - it ends a check, and is no error
@@ -151,125 +146,75 @@ class _Check:
     def _node(self, node: Node, value: Any, old: Any, path: Path, *, is_same: bool) -> Iterator[FieldError]:
         if value is None:
             return
-        if old is not _ABSENT:
+        if old is None:
+            old = ABSENT
+        elif old is not ABSENT:
             is_same = bool(value == old)
         for rule in node.rules:
             yield from self._rule(rule, value, old, path, node.schema, is_same=is_same)
         for other in node.others:
             yield from self._node(other, value, old, path, is_same=is_same)
         if isinstance(value, dict):
-            before = old if isinstance(old, dict) and node.schema.get("x-kubernetes-map-type") != "atomic" else {}
+            before = old if isinstance(old, dict) else {}
             for name, one in value.items():
                 below = node.properties.get(name) or node.each
                 if below is not None and (name in node.properties or name not in (node.schema.get("properties") or {})):
                     place = path.child(name) if name in node.properties else path.key(name)
-                    yield from self._node(below, one, before.get(name, _ABSENT), place, is_same=is_same)
+                    yield from self._node(below, one, before.get(name, ABSENT), place, is_same=is_same)
         elif isinstance(value, list) and node.each is not None:
-            keys = node.schema.get("x-kubernetes-list-map-keys") or ()
-            known = {_key(one, keys): one for one in old} if keys and isinstance(old, list) else {}
-            for position, one in enumerate(value):
-                match = known.get(_key(one, keys), _ABSENT) if known else _ABSENT
-                yield from self._node(node.each, one, match, path.index(position), is_same=is_same)
+            for position, match in enumerate(predecessors(value, old, node.schema)):
+                yield from self._node(node.each, value[position], match, path.index(position), is_same=is_same)
 
     def _rule(
         self, rule: Rule, value: Any, old: Any, path: Path, schema: Schema, *, is_same: bool
     ) -> Iterator[FieldError]:
         is_optional = bool(rule.raw.get("optionalOldSelf"))
-        if rule.is_transition and old is _ABSENT and not is_optional:
+        if rule.is_transition and old is ABSENT and not is_optional:
             return
-        before = Optional(old, has_value=True) if is_optional and old is not _ABSENT else NONE if is_optional else old
+        before = Optional(old, has_value=True) if is_optional and old is not ABSENT else NONE if is_optional else old
         variables = {"self": value, "oldSelf": before}
         kind = str(schema.get("type") or "")
         try:
-            holds = self._evaluate(rule.program, variables)
+            holds = rule.program.evaluate(variables, self._budget)
         except CostLimitError as error:
             text = f"'{error}': no further validation rules will be run due to call cost exceeds limit for rule: {rule.shown}"
             yield field.invalid(path, kind, text)
             raise _Exhausted from error
         except EvaluationError as error:
-            yield field.invalid(path, kind, f"{error} evaluating rule: {rule.shown}")
+            mismatch = f"'{error}': call arguments did not match a supported operator, function or macro signature for"
+            text = mismatch if str(error).startswith("no such overload") else f"{error} evaluating"
+            yield field.invalid(path, kind, f"{text} rule: {rule.shown}")
             return
         if holds is True or (is_same and not rule.is_transition):
             return
         text = self._message(rule, variables)
         shown = field.OMITTED if kind in ("object", "array") else value
-        type_ = _ERRORS.get(str(rule.raw.get("reason") or ""), field.INVALID)
-        place = str(Path(path.prefix + field_path(str(rule.raw.get("fieldPath") or "")))).removeprefix(".")
+        type_ = rule.raw.get("reason") or field.INVALID
+        place = (path.prefix + field_path(str(rule.raw.get("fieldPath") or ""), schema)).removeprefix(".") or "<nil>"
         detail = "" if type_ == field.DUPLICATE else text
         yield FieldError(type_, place, shown if type_ in (field.INVALID, field.DUPLICATE) else "", detail)
-
-    def _evaluate(self, program: Program, variables: Mapping[str, Any]) -> Any:
-        """Return a value, at the cost of the object's budget and below the limit of one call."""
-        budget = Budget(min(CALL_BUDGET, self._budget.left))
-        before = budget.left
-        try:
-            return program.evaluate(variables, budget)
-        finally:
-            self._budget.left -= before - budget.left
 
     def _message(self, rule: Rule, variables: Mapping[str, Any]) -> str:
         if rule.message is None:
             return rule.text
         try:
-            found = self._evaluate(rule.message, variables)
+            found = rule.message.evaluate(variables, self._budget)
         except EvaluationError:
             return rule.text
         text = found.strip() if isinstance(found, str) else ""
         return text if text and "\n" not in text and len(text.encode()) <= _LONGEST_MESSAGE else rule.text
 
 
-def field_path(text: str) -> str:
-    """Return a rule's ``fieldPath`` as errors write it; "" for one that is none."""
+def field_path(text: str, schema: Any) -> str:
+    """Return a rule's ``fieldPath`` as errors write it; "" for one that leads nowhere in ``schema``."""
     found, place = "", 0
     while place < len(text):
         part = _PART.match(text, place)
         if part is None:
             return ""
-        found += f".{part[1]}" if part[1] else f"[{part[2]}]"
-        place = part.end()
+        name, properties = part[1] or part[2], schema.get("properties") or {}
+        found += f".{name}" if name in properties else f"[{name}]"
+        schema, place = properties.get(name) or schema.get("additionalProperties"), part.end()
+        if not isinstance(schema, Mapping):
+            return ""
     return found
-
-
-def _key(item: Any, names: Any) -> tuple[Any, ...]:
-    return tuple(repr(item.get(name)) for name in names) if isinstance(item, Mapping) else ()
-
-
-def check_definition(schema: Schema, path: Path) -> Iterator[FieldError]:
-    """Say what is wrong with the rules of a definition's schema."""
-    yield from _check_definition(schema, path, is_root=True)
-
-
-def _check_definition(schema: Schema, path: Path, *, is_root: bool) -> Iterator[FieldError]:
-    is_root = is_root or bool(schema.get("x-kubernetes-embedded-resource"))
-    for place, raw in enumerate(schema.get(RULES) or []):
-        yield from _check_rule(raw, schema, path.child(RULES).index(place), is_root=is_root)
-    for name, one in (schema.get("properties") or {}).items():
-        yield from _check_definition(one, path.child("properties").key(name), is_root=False)
-    for key in ("items", "additionalProperties"):
-        if isinstance(schema.get(key), Mapping):
-            yield from _check_definition(schema[key], path.child(key), is_root=False)
-
-
-def _check_rule(raw: Schema, schema: Schema, path: Path, *, is_root: bool) -> Iterator[FieldError]:
-    rule, message = str(raw.get("rule") or "").strip(), str(raw.get("message") or "")
-    if not rule:
-        yield field.required(path.child("rule"), "rule is not specified")
-        return
-    if message and not message.strip():
-        yield field.invalid(path.child("message"), message, "must be non-empty if specified")
-    elif "\n" in message.strip():
-        yield field.invalid(path.child("message"), message, "must not contain line breaks")
-    elif "\n" in rule and not message.strip():
-        yield field.required(path.child("message"), "message must be specified if rule contains line breaks")
-    if raw.get("reason") and raw["reason"] not in {*_ERRORS, field.INVALID}:
-        yield field.not_supported(path.child("reason"), raw["reason"], sorted({*_ERRORS, field.INVALID}))
-    if raw.get("fieldPath") and not field_path(str(raw["fieldPath"])):
-        yield field.invalid(path.child("fieldPath"), raw["fieldPath"], "must be a valid path")
-    try:
-        compiled = compile_rule(raw, type_of_schema(schema, is_root=is_root))
-    except CompileError as error:
-        yield field.invalid(path.child("rule"), dict(raw), f"compilation failed: {error}")
-        return
-    if raw.get("optionalOldSelf") is not None and not compiled.is_transition:
-        text = "may not be set if oldSelf is not used in rule"
-        yield field.invalid(path.child("optionalOldSelf"), raw["optionalOldSelf"], text)

@@ -16,6 +16,7 @@ from sextant.apimachinery.schema import Schema, compile_schema, resource_schema
 from sextant.apiserver.crd import definition
 from sextant.apiserver.crd.columns import CustomColumns
 from sextant.apiserver.crd.conversion import WebhookConverter
+from sextant.apiserver.crd.ratcheting import ratcheted
 from sextant.apiserver.crd.rules import Node, check, compile_rules
 from sextant.apiserver.objects.builder import ResourceBuilder
 from sextant.apiserver.objects.resources import RegisteredResource
@@ -68,11 +69,13 @@ class CompiledVersion:
         return self._compiled
 
     def broken_rules(self, new: JSONObject, old: JSONObject | None, errors: list[FieldError]) -> list[FieldError]:
-        """Return what the schema's expressions say against a write."""
+        """Return those of the schema's ``errors`` that count, and what its expressions say against a write."""
+        if errors and old is not None:
+            errors = ratcheted(errors, self.raw, new, old)
         if self._has_rules and self._rules is None:
             self._rules = compile_rules(self.raw)
             self._has_rules = self._rules is not None
-        return [] if self._rules is None else check(self._rules, new, old, errors)
+        return errors if self._rules is None else errors + check(self._rules, new, old, errors)
 
     def read(self, obj: JSONObject) -> bool:
         """Bring a stored object into this version's shape: what the schema no longer knows goes, defaults come."""

@@ -11,7 +11,7 @@ from sextant.apimachinery.field import FieldError, Path
 from sextant.apimachinery.schema import check_structural, compile_schema
 from sextant.apimachinery.validation import dns1035_label, dns1123_subdomain
 from sextant.apiserver.crd import definition
-from sextant.apiserver.crd.rules import check_definition
+from sextant.apiserver.crd.rulechecks import check_definition
 from sextant.foundation.jsonio import JSONObject
 
 APPROVAL_ANNOTATION = "api-approved.kubernetes.io"
@@ -23,8 +23,8 @@ _MAX_SELECTABLE_FIELDS = 8
 _SPEC = Path("spec")
 
 
-def validate(crd: JSONObject) -> list[FieldError]:
-    """Everything that is wrong with a definition by itself."""
+def validate(crd: JSONObject, old: JSONObject | None = None) -> list[FieldError]:
+    """Everything that is wrong with a definition by itself. Schemas that ``old`` has already are not looked at again."""
     spec = definition.spec(crd)
     errors: list[FieldError] = []
     expected = f"{definition.plural(crd)}.{definition.group(crd)}"
@@ -37,14 +37,14 @@ def validate(crd: JSONObject) -> list[FieldError]:
         text = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead"
         errors.append(field.invalid(_SPEC.child("preserveUnknownFields"), True, text))
     errors += _check_names(definition.names(crd), _SPEC.child("names"))
-    errors += _check_versions(crd)
+    errors += _check_versions(crd, [definition.schema_of(one) for one in definition.versions(old or {})])
     errors += _check_conversion(spec)
     return errors
 
 
 def validate_update(new: JSONObject, old: JSONObject) -> list[FieldError]:
     """What is wrong with a definition, and what of it may not change."""
-    errors = validate(new)
+    errors = validate(new, old)
     pairs = [(("group",), _SPEC.child("group")), (("names", "plural"), _SPEC.child("names").child("plural"))]
     if definition.has_condition(old, definition.ESTABLISHED):
         pairs += [(("scope",), _SPEC.child("scope")), (("names", "kind"), _SPEC.child("names").child("kind"))]
@@ -108,7 +108,7 @@ def _check_names(names: JSONObject, path: Path) -> Iterator[FieldError]:
         yield field.invalid(path.child("listKind"), names["listKind"], "kind and listKind may not be the same")
 
 
-def _check_versions(crd: JSONObject) -> Iterator[FieldError]:
+def _check_versions(crd: JSONObject, checked: list[JSONObject]) -> Iterator[FieldError]:
     versions, path = definition.versions(crd), _SPEC.child("versions")
     if not versions:
         yield field.required(path, "must have at least one version")
@@ -121,7 +121,8 @@ def _check_versions(crd: JSONObject) -> Iterator[FieldError]:
         seen.add(name)
         for problem in dns1035_label(name):
             yield field.invalid(path.index(position).child("name"), name, problem)
-        yield from _check_version(version, path.index(position))
+        yield from _check_version(version, path.index(position), checked)
+        checked.append(definition.schema_of(version))
     if sum(bool(version.get("storage")) for version in versions) != 1:
         yield field.invalid(path, _brief(versions), "must have exactly one version marked as storage version")
 
@@ -130,12 +131,12 @@ def _brief(versions: list[JSONObject]) -> str:
     return ", ".join(str(version.get("name")) for version in versions)
 
 
-def _check_version(version: JSONObject, path: Path) -> Iterator[FieldError]:
+def _check_version(version: JSONObject, path: Path, checked: list[JSONObject]) -> Iterator[FieldError]:
     place = path.child("schema").child("openAPIV3Schema")
     schema = (version.get("schema") or {}).get("openAPIV3Schema")
     if not isinstance(schema, dict) or not schema:
         yield field.required(place, "schemas are required")
-    else:
+    elif schema not in checked:
         structural = check_structural(schema, place)
         yield from structural
         if not structural:

@@ -41,6 +41,7 @@ async def watch(ctx: RequestContext, registered: RegisteredResource) -> Streamin
         await cache.ready()
     else:
         await cache.fresh()
+    await store.kind.follow(store.view)
     since = None if wants_state else (revision or cache.revision)
     timeout = options.timeout_seconds or MINIMUM_TIMEOUT_SECONDS * (1 + store.rng.random())
 

@@ -72,7 +72,7 @@ Expressions = Callable[[JSONObject, JSONObject | None, list[FieldError]], list[F
 class KindRules:
     """What a store must know of its kind. ``validate_schema``: the schema is a custom resource's and is enforced on writes.
 
-    ``expressions`` are the rules that the schema has beyond types: they get the errors found so far, and return more.
+    ``expressions`` are the rules that the schema has beyond types: they get the errors found so far, and return all that count.
     """
 
     resource: "Resource"
@@ -140,6 +140,7 @@ class GenericStore:
     async def observe(self, callback: Observer, *, with_old: bool = True) -> Subscription:
         await self.kind.cache.fresh()
         await self.view.prepare(self.kind.cache.snapshot())
+        await self.kind.follow(self.view)
         return _Observation(self, callback, with_old=with_old)
 
     # -------------------------------------------------------------------------------------------------------- creating
@@ -412,7 +413,7 @@ def _violations(rules: KindRules, new: JSONObject, old: JSONObject | None, subre
     schema = rules.schema() if rules.validate_schema else None
     errors = schema.validate(new) if schema is not None else []
     if rules.expressions is not None:
-        errors += rules.expressions(new, old, errors)
+        errors = rules.expressions(new, old, errors)
     if old is None:
         return errors + rules.strategy.validate(new)
     if subresource == "approval":

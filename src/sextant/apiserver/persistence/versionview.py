@@ -41,6 +41,10 @@ class VersionView:
         """Whether stored bytes need no work besides the stamp and the revision."""
         return self._converter is None and self._read_defaults is None
 
+    @property
+    def is_converted(self) -> bool:
+        return self._converter is not None
+
     async def prepare(self, items: Iterable[Stored]) -> None:
         """Make ``Stored.json`` of this version possible for ``items``."""
         if self.is_plain:
@@ -48,7 +52,7 @@ class VersionView:
         missing = [item for item in items if self.api_version not in item.views]
         documents = await self._converted([orjson.loads(item.value) for item in missing])
         for item, document in zip(missing, documents, strict=True):
-            item.views[self.api_version] = orjson.dumps(document)
+            item.views[self.api_version] = encode(document)
 
     async def load(self, stored: Stored) -> JSONObject:
         """The object in this version, the caller's own."""

@@ -31,13 +31,13 @@ class Compiled:
         for one in policy["spec"].get("variables") or []:
             self._variables["variables"] = object_of("variables", dict(fields))
             try:
-                program = self.program(str(one["expression"]))
+                program = self.program(str(one.get("expression", "")))
             except CompileError as error:
-                self.named.append((str(one["name"]), error))
-                fields[str(one["name"])] = DYN
+                self.named.append((str(one.get("name", "")), error))
+                fields[str(one.get("name", ""))] = DYN
             else:
-                self.named.append((str(one["name"]), program))
-                fields[str(one["name"])] = program.type
+                self.named.append((str(one.get("name", "")), program))
+                fields[str(one.get("name", ""))] = program.type
             self._programs.clear()
         self._variables["variables"] = object_of("variables", fields)
 

@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
+import orjson
+
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.cel import Budget, CompileError, EvaluationError
 from sextant.apimachinery.status import StatusError
@@ -11,6 +13,8 @@ from sextant.apiserver.admission.matching import is_exempt
 from sextant.apiserver.policies.asking import Asked, Asking, applies
 from sextant.apiserver.policies.compiled import BUDGET, Compiled, Policies, worded
 
+_FAILURE: Final = "validation.policy.admission.k8s.io/validation_failure"
+_LONGEST_ANNOTATION: Final = 10 * 1024
 _CODES: Final = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge": 413, "Invalid": 422}
 
 
@@ -19,6 +23,7 @@ class Finding(NamedTuple):
 
     message: str
     reason: str = "Invalid"
+    position: int = 0
 
 
 class ValidatingPolicies(PassivePlugin):
@@ -34,14 +39,27 @@ class ValidatingPolicies(PassivePlugin):
         if is_exempt(request):
             return
         refusal: StatusError | None = None
+        audited: list[dict[str, Any]] = []
         async for asked in self._asking.about(request, "validating", self._policies):
             for finding in await self._findings(asked, request):
                 actions = asked.binding["spec"].get("validationActions") or [] if asked.binding else ["Deny"]
                 if "Warn" in actions and asked.binding:
                     place = f"'{asked.policy.name}' with binding '{meta.name(asked.binding)}'"
                     request.warn(f"Validation failed for ValidatingAdmissionPolicy {place}: {finding.message}")
+                if "Audit" in actions and asked.binding:
+                    names = {"policy": asked.policy.name, "binding": meta.name(asked.binding)}
+                    audited.append(
+                        {
+                            "message": finding.message,
+                            **names,
+                            "expressionIndex": finding.position,
+                            "validationActions": actions,
+                        }
+                    )
                 if refusal is None and ("Deny" in actions or asked.problem):
                     refusal = _refusal(asked, finding, request)
+        if audited:
+            request.audit_annotations[_FAILURE] = orjson.dumps(audited).decode()
         if refusal is not None:
             raise refusal
 
@@ -57,11 +75,26 @@ class ValidatingPolicies(PassivePlugin):
                 return []
         except (EvaluationError, CompileError) as error:
             return [Finding(str(error))] if policy.is_needed else []
-        return list(_broken(policy, values, budget))
+        return [*_broken(policy, values, budget), *_annotate(policy, values, budget, request.audit_annotations)]
+
+
+def _annotate(policy: Compiled, values: dict[str, Any], budget: Budget, notes: dict[str, str]) -> Iterator[Finding]:
+    """Add the policy's audit annotations to ``notes``; yield those that fail."""
+    for one in policy.spec.get("auditAnnotations") or []:
+        source, key = one.get("valueExpression", ""), f"{policy.name}/{one.get('key')}"
+        try:
+            value = policy.program(source).evaluate(values, budget)
+        except (EvaluationError, CompileError) as error:
+            if policy.is_needed:
+                yield Finding(f"expression '{source}' resulted in error: {error}")
+            continue
+        text = value.strip()[:_LONGEST_ANNOTATION] if isinstance(value, str) else ""
+        if text and f", {text}, " not in f", {notes.get(key, '')}, ":
+            notes[key] = f"{notes[key]}, {text}" if key in notes else text
 
 
 def _broken(policy: Compiled, values: dict[str, Any], budget: Budget) -> Iterator[Finding]:
-    for rule in policy.spec.get("validations") or []:
+    for position, rule in enumerate(policy.spec.get("validations") or []):
         source = str(rule["expression"])
         try:
             if policy.program(source).evaluate(values, budget) is True:
@@ -70,10 +103,10 @@ def _broken(policy: Compiled, values: dict[str, Any], budget: Budget) -> Iterato
             text = worded(policy.program(str(wording)), values, budget) if wording else ""
         except (EvaluationError, CompileError) as error:
             if policy.is_needed:
-                yield Finding(f"expression '{source}' resulted in error: {error}")
+                yield Finding(f"expression '{source}' resulted in error: {error}", position=position)
             continue
         text = text or str(rule.get("message") or "").strip() or f"failed expression: {source.strip()}"
-        yield Finding(text, str(rule.get("reason") or "Invalid"))
+        yield Finding(text, str(rule.get("reason") or "Invalid"), position)
 
 
 def _refusal(asked: Asked, finding: Finding, request: AdmissionRequest) -> StatusError:

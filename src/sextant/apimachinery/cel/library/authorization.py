@@ -102,6 +102,12 @@ def name(one: Question, value: str) -> Question:
     return one.narrowed(RESOURCE, name=value)
 
 
+@define(f"({RESOURCE}).fieldSelector(string) {RESOURCE}", f"({RESOURCE}).labelSelector(string) {RESOURCE}")
+def selector(one: Question, _value: str) -> Question:
+    """No authorizer here grants more for a selection than for the whole."""
+    return one
+
+
 @define(f"({PATH}).check(string) {DECISION}", f"({RESOURCE}).check(string) {DECISION}", cost=lambda *_: CHECK_COST)
 def check(one: Question, verb: str) -> Decision:
     return Decision(one.authorizer.decide({**one.attributes, "verb": verb}))

@@ -3,7 +3,15 @@
 from typing import Any, Final
 
 from sextant.apimachinery.cel.functions import Library
-from sextant.apimachinery.cel.values import NONE, EvaluationError, Optional, type_name
+from sextant.apimachinery.cel.values import (
+    FIRST_TIMESTAMP,
+    NONE,
+    Duration,
+    EvaluationError,
+    Optional,
+    Timestamp,
+    type_name,
+)
 
 OPTIONALS: Final = Library()
 define = OPTIONALS.define
@@ -24,7 +32,7 @@ def none() -> Optional:
 def of_non_zero(value: Any) -> Optional:
     kind = type_name(value)
     is_zero = value == _EMPTY[kind] if kind in _EMPTY else (hasattr(value, "__len__") and not len(value))
-    return NONE if is_zero else Optional(value, has_value=True)
+    return NONE if is_zero or value in (Duration(0), Timestamp(FIRST_TIMESTAMP)) else Optional(value, has_value=True)
 
 
 @define("(optional<A>).hasValue() bool")

@@ -33,6 +33,7 @@ def char_at(text: str, index: int) -> str:
 
 @define("(string).indexOf(string) int", "(string).indexOf(string,int) int", cost=text_cost)
 def index_of(text: str, part: str, start: int = 0) -> int:
+    start = min(start, len(text))
     _check_index(text, start)
     return text.find(part, start)
 
@@ -42,6 +43,8 @@ def last_index_of(text: str, part: str, end: int | None = None) -> int:
     """Return the last place at most ``end`` where ``part`` begins."""
     if end is None:
         return text.rfind(part)
+    if end >= len(text):
+        return -1 if part else len(text)
     _check_index(text, end)
     return text.rfind(part, 0, end + len(part))
 

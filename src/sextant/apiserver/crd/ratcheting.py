@@ -1,0 +1,49 @@
+"""Ratcheting: an update may leave invalid what it does not change, so that a stricter schema locks no object."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from sextant.apimachinery.field import FieldError
+from sextant.apimachinery.patch.merge import differs
+
+ABSENT: Final = object()
+
+
+def predecessors(items: list[Any], old: Any, schema: Mapping[str, Any]) -> list[Any]:
+    """Return what each item was before, or ABSENT. Only the items of a list with keys can be followed."""
+    names = schema.get("x-kubernetes-list-map-keys")
+    if not names or not isinstance(old, list):
+        return [ABSENT] * len(items)
+
+    def key(item: Any) -> tuple[str, ...]:
+        return tuple(repr(item.get(name)) for name in names) if isinstance(item, Mapping) else ()
+
+    known = {key(one): one for one in old}
+    return [known.get(key(one), ABSENT) for one in items]
+
+
+def ratcheted(errors: list[FieldError], schema: Mapping[str, Any], new: Any, old: Any) -> list[FieldError]:
+    """Return the errors that lie in what has changed."""
+    changed: dict[str, bool] = {}
+    for path, is_changed in _changes(schema, new, old, ""):
+        changed[path] = is_changed or changed.get(path, False)  # keys with dots may spell the same path
+    return [error for error in errors if changed[_nearest(error.field, changed)]]
+
+
+def _changes(schema: Mapping[str, Any], new: Any, old: Any, path: str) -> Iterator[tuple[str, bool]]:
+    is_changed = old is ABSENT or differs(new, old)
+    yield path, is_changed
+    if is_changed and isinstance(new, dict) and isinstance(old, dict):
+        for name, value in new.items():
+            below = (schema.get("properties") or {}).get(name) or schema.get("additionalProperties")
+            if isinstance(below, dict):
+                yield from _changes(below, value, old.get(name, ABSENT), f"{path}.{name}" if path else name)
+    elif is_changed and isinstance(new, list):
+        for position, before in enumerate(predecessors(new, old, schema)):
+            yield from _changes(schema.get("items") or {}, new[position], before, f"{path}[{position}]")
+
+
+def _nearest(path: str, known: Mapping[str, bool]) -> str:
+    while path not in known:
+        path = path[: max(path.rfind("."), path.rfind("["), 0)]
+    return path

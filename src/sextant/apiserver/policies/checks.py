@@ -1,0 +1,59 @@
+"""Policies and webhook configurations whose expressions do not compile are refused when they are written."""
+
+from collections.abc import Callable, Iterator
+
+from sextant.apimachinery import field, status
+from sextant.apimachinery.cel import CompileError, Program
+from sextant.apimachinery.gvk import GroupKind
+from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.expressions import condition
+from sextant.apiserver.admission.matching import GROUP
+from sextant.apiserver.policies.compiled import MUTATION, Compiled
+from sextant.foundation.jsonio import JSONObject
+
+# The lists that hold expressions, the expression's path in an item, and its type ("" for any).
+_PLACES = (
+    ("matchConditions", "expression", "bool"),
+    ("variables", "expression", ""),
+    ("validations", "expression", "bool"),
+    ("validations", "messageExpression", "string"),
+    ("auditAnnotations", "valueExpression", ""),
+    ("mutations", "applyConfiguration.expression", ""),
+    ("mutations", "jsonPatch.expression", ""),
+)
+
+
+class ExpressionChecks(PassivePlugin):
+    """What is stored already may stay, so that its object can still be changed and deleted."""
+
+    name = "ExpressionChecks"
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        resource = request.registered.resource
+        if resource.group != GROUP or request.subresource or request.new is None:
+            return
+        stored = {error.bad_value for error in _errors(request.old or {})}
+        if errors := [error for error in _errors(request.new) if error.bad_value not in stored]:
+            raise status.invalid(GroupKind(GROUP, resource.kind), request.name, errors)
+
+
+def _errors(obj: JSONObject) -> Iterator[field.FieldError]:
+    for position, hook in enumerate(obj.get("webhooks") or ()):
+        yield from _check(hook, f"webhooks[{position}]", condition)
+    if obj.get("kind", "").endswith("Policy") and obj.get("spec"):
+        policy = Compiled(obj, MUTATION if obj["kind"].startswith("Mutating") else {})
+        yield from _check(policy.spec, "spec", policy.program)
+
+
+def _check(holder: JSONObject, path: str, compiled: Callable[[str], Program]) -> Iterator[field.FieldError]:
+    for key, place, wanted in _PLACES:
+        outer, _, inner = place.rpartition(".")
+        for position, item in enumerate(holder.get(key) or ()):
+            source, at = ((item.get(outer) or {}) if outer else item).get(inner), f"{path}.{key}[{position}].{place}"
+            try:
+                if source and (found := compiled(source).type).name not in {wanted, "dyn"} and wanted:
+                    yield field.invalid(at, source, f"must evaluate to {wanted} but got {found}")
+            except CompileError as error:
+                yield field.invalid(at, source, f"compilation failed: {error}")
+            if not source and place == "expression":
+                yield field.required(at, "expression is not specified")

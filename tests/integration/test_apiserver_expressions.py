@@ -1,0 +1,149 @@
+"""What is refused of expressions before they run, what updates may keep, and a conversion webhook that fails."""
+
+import orjson
+import pytest
+
+from apiservers import bare_cluster, eventually, https_server
+from sextant.apimachinery.cel import CostLimitError, compile_expression
+from sextant.apimachinery.field import Path
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.crd.rulechecks import check_definition
+from sextant.apiserver.crd.serving import CompiledVersion
+from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
+from sextant.wire.http.messages import Response
+
+TEXT, SHORT = {"type": "string"}, {"type": "string", "maxLength": 2}
+ADMISSION = "/apis/admissionregistration.k8s.io/v1"
+
+
+def ruled(schema, rule):
+    return {**schema, "x-kubernetes-validations": [{"rule": rule}]}
+
+
+def array(items, **more):
+    return {"type": "array", "items": items, **more}
+
+
+@pytest.mark.parametrize(
+    ("schema", "message"),
+    [
+        (ruled(array(TEXT), "self.all(a, self.all(b, a != b))"), "exceeds budget by factor of more than 100x"),
+        (ruled(array(SHORT, maxItems=100), "self.all(a, self.all(b, a != b))"), ""),
+        (array(ruled(TEXT, "self.contains('a')")), "estimated rule cost exceeds budget"),
+        (array(ruled(SHORT, "self == oldSelf"), maxItems=9), "uncorrelatable portion"),
+        (ruled({"type": "object", "properties": {"namespace": TEXT}}, "self.namespace == self.__namespace__"), ""),
+    ],
+)
+def test_rules_are_checked_with_their_definition(schema, message):
+    errors = list(check_definition(schema, Path("schema")))
+    assert message in errors[0].detail if message else not errors
+
+
+def test_a_bomb_of_literals_does_not_run():
+    with pytest.raises(CostLimitError):
+        compile_expression(
+            "1 / 0 == 1 ? true : " + "[0,1,2,3,4,5,6,7,8,9].all(x, " * 9 + "true" + ")" * 9, {}
+        ).evaluate({})
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "['bb', 'a'].sortBy(x, x.size()) == ['a', 'bb']",
+        "type(ip('192.0.2.1')) == net.IP",
+        "type(duration('1s')) == google.protobuf.Duration",
+        "'ab'.indexOf('a', 9) == -1 && 'ab'.lastIndexOf('', 9) == 2",
+        "!optional.ofNonZeroValue(duration('0s')).hasValue()",
+    ],
+)
+def test_what_holds(source):
+    assert compile_expression(source, {}).evaluate({}) is True
+
+
+@pytest.mark.parametrize(
+    ("change", "refused"),
+    [
+        ({"set": ["b", "a"], "map": {"a": "long", "b": "ok"}}, []),
+        ({"map": {"a": "long", "a.b": "long"}}, ["map.a.b", "<nil>"]),
+        ({"list": ["long", "ok"]}, ["list[0]", "<nil>"]),
+        ({"set": ["a"]}, ["set"]),
+        ({"atomic": {"a": "y"}}, ["atomic.a"]),
+    ],
+)
+def test_an_update_answers_for_what_it_changes(change, refused):
+    properties = {
+        "map": {"type": "object", "additionalProperties": SHORT},
+        "list": array(SHORT),
+        "set": ruled(array(SHORT) | {"x-kubernetes-list-type": "set"}, "self == oldSelf"),
+        "atomic": {
+            "type": "object",
+            "x-kubernetes-map-type": "atomic",
+            "properties": {"a": ruled(SHORT, "self == oldSelf")},
+        },
+    }
+    version = CompiledVersion({"schema": {"openAPIV3Schema": {"type": "object", "properties": properties}}})
+    old = {"map": {"a": "long"}, "list": ["long"], "set": ["a", "b"], "atomic": {"a": "x"}}
+    new = old | change
+    assert [error.field for error in version.broken_rules(new, old, version.schema().validate(new))] == refused
+
+
+async def test_policies_are_compiled_and_checked_against_the_types_they_match():
+    def policy(source):
+        rule = {"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["*"], "resources": ["deployments"]}
+        spec = {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": source}]}
+        return call("POST", f"{ADMISSION}/validatingadmissionpolicies", body={"metadata": {"name": "p"}, "spec": spec})
+
+    async def warnings():
+        status = (await call("GET", f"{ADMISSION}/validatingadmissionpolicies/p")).get("status")
+        assert status
+        return status["typeChecking"]["expressionWarnings"]
+
+    async with bare_cluster() as cluster:
+        call = cluster.client().call
+        for source, message in (("a b", "compilation failed"), ("1", "must evaluate to bool")):
+            with pytest.raises(StatusError, match=message):
+                await policy(source)
+        await policy("object.metadata.labels.a == 'b' && object.spec.replicas > '1'")
+        (warning,) = await eventually(warnings)
+        assert warning["fieldRef"] == "spec.validations[0].expression"
+        assert warning["warning"].startswith(
+            "apps/v1, Kind=Deployment: ERROR: <input>:1:57: found no matching overload"
+        )
+
+
+async def test_a_failing_conversion_webhook_costs_only_its_kind_and_only_while_it_fails(tmp_path):
+    async def convert(request):
+        review = orjson.loads(await request.body(1 << 20))
+        asked = review.pop("request")
+        objects = [{**one, "apiVersion": asked["desiredAPIVersion"]} for one in asked["objects"]]
+        review["response"] = {"uid": asked["uid"], "result": {"status": "Success"}, "convertedObjects": objects}
+        return Response(code, body=orjson.dumps(review))
+
+    code, (first, second) = 500, (ResourceType("a.example", one, "ws", "W", namespaced=False) for one in ("v1", "v2"))
+    async with https_server(tmp_path, convert) as hook, bare_cluster() as cluster:
+        client, schema = cluster.client(), {"openAPIV3Schema": {"type": "object"}}
+        webhook = {"conversionReviewVersions": ["v1"], "clientConfig": {"url": hook.url, "caBundle": hook.bundle}}
+        spec = {
+            "group": "a.example",
+            "scope": "Cluster",
+            "names": {"kind": "W", "plural": "ws"},
+            "versions": [
+                {"name": one, "served": True, "storage": one == "v1", "schema": schema} for one in ("v1", "v2")
+            ],
+            "conversion": {"strategy": "Webhook", "webhook": webhook},
+        }
+        await client.create(CUSTOMRESOURCEDEFINITIONS, {"metadata": {"name": "ws.a.example"}, "spec": spec})
+        await eventually(
+            client.create, first, {"apiVersion": first.api_version, "kind": "W", "metadata": {"name": "w"}}
+        )
+        assert len((await client.list(first))["items"]) == 1
+        with pytest.raises(StatusError, match="conversion webhook"):
+            await client.list(second)
+        await client.list(PODS)
+        code = 200
+        assert (await eventually(client.list, second))["items"][0]["apiVersion"] == second.api_version
+        watch = await client.watch(second)
+        code = 500
+        await client.patch(first, "w", {"metadata": {"labels": {"a": "b"}}})
+        assert [event.type async for batch in watch.batches() for event in batch] == ["ADDED"]
+        await eventually(client.list, first)
