@@ -95,7 +95,7 @@ class Plane:
             asked, cpu = CLOCK.monotonic(), cpu_of(self.pid)
             await self.client.get(r.NAMESPACES, "default")
             slowest, busiest = max(slowest, CLOCK.monotonic() - asked), max(busiest, cpu_of(self.pid) - cpu)
-            await asyncio.wait([working], timeout=0.1)
+            await asyncio.wait([working], timeout=0.25)
         working.result()
         spent = cpu_of(self.pid) - began
         how = f"slowest GET {slowest:.2f} s ({busiest:.2f} s of CPU), then {self.megabytes():.0f} MB"
@@ -105,7 +105,7 @@ class Plane:
         kind = r.CUSTOMRESOURCEDEFINITIONS
         made = await self.client.create(kind, definition(number))
         while not any(one["type"] == "Established" for one in made.get("status", {}).get("conditions") or ()):
-            await CLOCK.sleep(0.2)
+            await CLOCK.sleep(0.5)
             made = await self.client.get(kind, made["metadata"]["name"])
 
     async def add_node(self, number: int) -> None:
@@ -125,7 +125,7 @@ class Plane:
         )
         await self.client.create(r.REPLICASETS, {"metadata": metadata, "spec": spec})
         while (await self.client.get(r.REPLICASETS, name, NAMESPACE))["status"].get("replicas") != REPLICAS:
-            await CLOCK.sleep(0.2)
+            await CLOCK.sleep(0.5)
 
     async def remove_namespace(self) -> None:
         await self.client.delete(r.NAMESPACES, NAMESPACE)

@@ -110,6 +110,8 @@ def _check_extensions(node: JSONObject, path: Path) -> Iterator[FieldError]:
 
 def _check_list(node: JSONObject, path: Path) -> Iterator[FieldError]:
     list_type, keys = node.get("x-kubernetes-list-type"), node.get("x-kubernetes-list-map-keys") or []
+    if list_type is None and not keys:
+        return
     if list_type is not None and node.get("type") != "array":
         text = "must be array if x-kubernetes-list-type is specified"
         yield field.invalid(path.child("type"), node.get("type", ""), text)

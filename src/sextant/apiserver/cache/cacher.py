@@ -106,6 +106,7 @@ class WatchCache:
         self._ring_bytes = 0
         self._oldest = 0  # every change after this revision is in the ring
         self.revision = 0
+        self.first_revision = 1  # no history before this is asked for
         self._listeners: dict[Listener, None] = {}
         self._watch: Watch | None = None
         self._history = HISTORY_REVISIONS
@@ -273,7 +274,7 @@ class WatchCache:
     async def _load(self) -> tuple[int, int]:
         """Read the state some way back in history; returns its revision and the store's present one."""
         present = await latest_revision(self._engine)
-        base = max(present - self._history, 1)
+        base = max(present - self._history, min(self.first_revision, present))
         try:
             response = await self._read(base)
         except CompactedError as error:

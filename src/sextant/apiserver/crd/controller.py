@@ -171,6 +171,8 @@ class CustomResources:
             keys.append(registered.key)
             self._registry.add(registered)
         self._keys[name] = keys
+        if not former:
+            self._builder.begin_history(definition.group(crd), definition.plural(crd), int(meta.resource_version(crd)))
         for key in former:
             if key not in keys:
                 self._remove(key)

@@ -48,12 +48,13 @@ def _accept(crd: JSONObject, others: Iterable[JSONObject]) -> tuple[JSONObject, 
     """The accepted names, and reason and text of the first conflict."""
     taken_names: dict[str, str] = {}
     taken_kinds: dict[str, str] = {}
+    group = definition.group(crd)
     for resource in catalog().resources():
-        if resource.group == definition.group(crd):
+        if resource.group == group:
             taken_names |= dict.fromkeys((resource.plural, resource.singular, *resource.short_names), resource.plural)
             taken_kinds |= dict.fromkeys((resource.kind, resource.list_kind), resource.plural)
     for other in others:
-        if definition.group(other) != definition.group(crd) or meta.name(other) == meta.name(crd):
+        if definition.group(other) != group or meta.name(other) == meta.name(crd):
             continue
         accepted = (other.get("status") or {}).get("acceptedNames") or {}
         for name in (accepted.get("plural"), accepted.get("singular"), *(accepted.get("shortNames") or [])):

@@ -121,6 +121,11 @@ class ResourceBuilder:
             typed=False,
         )
 
+    def begin_history(self, group: str, plural: str, revision: int) -> None:
+        """Spare a new custom resource's cache the replay of the store's log from before its definition."""
+        if kind := self.kinds.get(resource_prefix(group, plural, built_in=False)):
+            kind.cache.first_revision = revision
+
     def drop(self, group: str, plural: str) -> None:
         """Forget a custom resource's cached state and end its watches; its next registration starts anew."""
         kind = self.kinds.pop(resource_prefix(group, plural, built_in=False), None)

@@ -21,6 +21,7 @@ from sextant.wire.http.messages import TransportError
 
 JSONObject = dict[str, Any]
 
+KINDS_PER_SECOND = 300
 RESYNC_SECONDS = 30.0
 
 
@@ -68,8 +69,8 @@ class GarbageCollector:
                     await self._kinds_changed.wait()
             except TimeoutError:
                 continue
-            # A new kind is served a moment after its definition says so.
-            await self._clock.sleep(0.2)
+            # A new kind is served a moment after its definition says so. Discovery reads all kinds: with many, changes are batched.
+            await self._clock.sleep(max(0.2, len(self._monitors) / KINDS_PER_SECOND))
 
     async def _discover(self) -> None:
         self._discovery.invalidate()

@@ -48,6 +48,9 @@ class Monitors:
         self._logger = logging.getLogger("sextant.controller.garbage")
         self._running: dict[ResourceType, TaskSet] = {}
 
+    def __len__(self) -> int:
+        return len(self._running)
+
     async def sync(self, wanted: set[ResourceType], *, may_stop: bool) -> None:
         """Start what is missing and stop what is gone."""
         for resource in self._running.keys() - wanted if may_stop else ():

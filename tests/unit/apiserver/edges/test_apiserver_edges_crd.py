@@ -79,6 +79,14 @@ def served(eventually):
     return wait
 
 
+async def test_the_cache_of_a_new_kind_replays_nothing_from_before_its_definition(api, served):
+    created = await api.post(CRDS, crd())
+    await served(api)
+    before = int(created.body["metadata"]["resourceVersion"]) - 1
+    reply = await api.get(f"{WIDGETS}?watch=true&timeoutSeconds=1&resourceVersion={before}")
+    assert reply.body["object"]["code"] == 410
+
+
 async def test_a_definition_is_established_and_served(api, served):
     created = await api.post(CRDS, crd("widgets", shortNames=["wd"], categories=["all"]))
     assert created.code == 201
