@@ -12,8 +12,8 @@ class PortInUseError(SextantError):
     """Somebody else listens on the port."""
 
 
-def require_free(address: str, port: int, another: str) -> None:
-    """Return if the port can be listened on; ``another`` is what chooses another one.
+def require_free(address: str, port: int, flag: str) -> None:
+    """Return if the port can be listened on; ``flag`` is what chooses another one.
 
     Raises:
         PortInUseError: it cannot; the text says why, and who has it where that can be told.
@@ -26,14 +26,14 @@ def require_free(address: str, port: int, another: str) -> None:
         except PermissionError as error:
             raise PortInUseError(
                 f"port {port} on {address} cannot be used: ports below {_first_unprivileged()} belong to root; "
-                f"choose another port with {another}"
+                f"choose another port with {flag}"
             ) from error
         except OSError as error:
             holder = _holder(port)
             by = f" by {holder}" if holder else ""
             raise PortInUseError(
                 f"port {port} on {address} cannot be used: {(error.strerror or str(error)).lower()}{by}; "
-                f"stop that program or choose another port with {another}"
+                f"stop that program or choose another port with {flag}"
             ) from error
 
 

@@ -44,7 +44,7 @@ def install_programs() -> None:
 def can_run_node() -> bool:
     """Whether this machine can run containers; says what is missing when it cannot, and when they are less isolated."""
     if os.geteuid() != 0:
-        return _can_run_rootless()
+        return can_run_rootless()
     missing = [package for program, package in NODE_PROGRAMS.items() if not find_program(program)]
     if missing:
         click.echo(f"no node: missing {', '.join(missing)} (apt-get install {' '.join(missing)})", err=True)
@@ -52,7 +52,7 @@ def can_run_node() -> bool:
     return True
 
 
-def _can_run_rootless() -> bool:
+def can_run_rootless() -> bool:
     from sextant.cli.rootless.support import missing, why_isolated
 
     if lacking := missing():
@@ -78,7 +78,7 @@ def require_room(layout: Layout) -> None:
         )
 
 
-def require_ports(layout: Layout, settings: ClusterSettings) -> None:
+def require_ports(settings: ClusterSettings, layout: Layout | None = None) -> None:
     """Say at once that a port is taken: a part that cannot listen would only be started again and again."""
     names = [system.name for system in chosen(settings)]
     if CONTROL_PLANE in names:
@@ -87,7 +87,7 @@ def require_ports(layout: Layout, settings: ClusterSettings) -> None:
         _require(layout, "--kubelet-port", settings.kubelet_port, "; or run without containers: --no-node")
 
 
-def _require(layout: Layout, flag: str, port: int, otherwise: str = "") -> None:
+def _require(layout: Layout | None, flag: str, port: int, otherwise: str = "") -> None:
     another = to_type("up", flag, str(port + 1000 if port < 64000 else port - 1000), layout=layout)
     require_free(LOOPBACK, port, f"'{another}'{otherwise}")
 

@@ -30,14 +30,14 @@ STOP_SECONDS = 20.0
 class Part:
     """One child process.
 
-    ``asked``, given the Unix time of the start, returns once it serves, however long that takes; without it the process
+    ``ready``, given the Unix time of the start, returns once it serves, however long that takes; without it the process
     says so itself.
     """
 
     name: str
     arguments: Sequence[str]
     log_file: Path
-    asked: Callable[[float], Awaitable[None]] | None = None
+    ready: Callable[[float], Awaitable[None]] | None = None
     process: asyncio.subprocess.Process | None = field(default=None)
     log_offset: int = 0
     default_environment: dict[str, str] = field(default_factory=dict)
@@ -45,7 +45,7 @@ class Part:
 
     async def spawn(self) -> asyncio.subprocess.Process:
         environment = self.default_environment | dict(os.environ)
-        if self.asked is None:
+        if self.ready is None:
             self._close_channel()
             self._channel = ReadySocket()
             environment["NOTIFY_SOCKET"] = self._channel.address
@@ -63,10 +63,10 @@ class Part:
             )
         return self.process
 
-    async def ready(self, since: float) -> None:
+    async def wait_ready(self, since: float) -> None:
         """Return when the process serves that was spawned last."""
-        if self.asked is not None:
-            await self.asked(since)
+        if self.ready is not None:
+            await self.ready(since)
         elif self._channel is not None:
             await self._channel.ready()
 
@@ -160,7 +160,7 @@ class Supervisor:
             await self._clock.sleep(pause)
 
     async def _note_readiness(self, part: Part) -> None:
-        await part.ready(self._clock.now())
+        await part.wait_ready(self._clock.now())
         self._note(part, phase=Phase.READY, failures=0, reason="")
         self._served[part.name].set()
 

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 from typing import Final
 
+from sextant.foundation.clock import SystemClock
 from sextant.store.commit import Entry, GroupCommit, Settle
 from sextant.store.engine import Alarm, PutRequest, PutResponse
 from sextant.store.lease import Lessor
@@ -26,9 +27,9 @@ class Puts:
         quota_bytes: int,
         max_request_bytes: int,
         check: Callable[[PutRequest], None],
-        measures: Measures,
+        measures: Measures | None = None,
     ) -> None:
-        self._measures = measures
+        self._measures = measures or Measures(SystemClock())
         self._pending = pending
         self._writer = writer
         self._can_attach = lessor.can_attach

@@ -261,3 +261,10 @@ def _host_port(text: str) -> tuple[str, int]:
     if not host or not port.isdigit() or int(port) > 65535:
         raise click.BadParameter(f"{text!r} is not HOST:PORT", param_hint="--listen")
     return host.strip("[]"), int(port)
+
+
+def __getattr__(name: str) -> click.Command | None:
+    """An earlier release defined ``etcd`` here; it is a registered program."""
+    if name != "etcd":
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return run.get_command(click.Context(run), name)

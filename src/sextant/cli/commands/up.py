@@ -1,6 +1,7 @@
 """``sextant up``: the whole cluster on this machine."""
 
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -11,6 +12,16 @@ from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.nodeaddress import checked_address
 
 _PORT = click.IntRange(1, 65535)
+_MOVED = {
+    "require_ports": "requirements:require_ports",
+    "can_run_node": "requirements:can_run_node",
+    "can_run_rootless": "requirements:can_run_rootless",
+    "install_programs": "requirements:install_programs",
+    "start_detached": "starting:start_detached",
+    "join_running": "starting:join_running",
+    "run_in_foreground": "starting:supervise",
+    "cluster_parts": "starting:parts_of",
+}
 
 
 if TYPE_CHECKING:
@@ -72,7 +83,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: 
         click.echo(f"{part.name} had lost its supervisor (process {part.pid}): it is started again", err=True)
     requirements.require_room(layout)
     settings = settings_for(load_settings(layout) or ClusterSettings(), **choices)
-    requirements.require_ports(layout, settings)
+    requirements.require_ports(settings, layout)
     settings = msgspec.structs.replace(settings, displaced=tuple(requirements.without_taken_ports(settings)))
     save_settings(layout, settings)
     return (starting.start_detached if detach else starting.supervise)(layout, settings)
@@ -105,3 +116,10 @@ def settings_for(
         left_out = left_out - {NODE} if with_node else left_out | {NODE}
     is_node = NODE not in left_out and can_run_node()
     return msgspec.structs.replace(last, **changes, without=tuple(sorted(left_out)), displaced=(), node=is_node)
+
+
+def __getattr__(name: str) -> Any:
+    """Load on demand what an earlier release defined here."""
+    if name not in _MOVED:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return resolve_name(f"sextant.cli.{_MOVED[name]}")

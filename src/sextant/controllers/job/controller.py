@@ -137,7 +137,7 @@ class JobController:
 
     async def _write_status(self, key: str, look: _Look) -> JSONObject:
         job = look.job
-        status = planning.next_status(job, look.owned, look.ledger, look.done, look.failures.failed, look.now)
+        status = planning.next_status(job, look.owned, look.ledger, look.done, look.now, look.failures.failed)
         status = planning.with_suspension(job, status, look.now)
         if look.ending is not None:
             # The last word waits until nothing runs and everything is counted.

@@ -126,7 +126,7 @@ def _give_index(pod: JSONObject, job_name: str, index: int) -> None:
 
 
 def next_status(
-    job: JSONObject, owned: Pods, ledger: Ledger, done: set[int], failed: set[int], now: float
+    job: JSONObject, owned: Pods, ledger: Ledger, done: set[int], now: float, failed: set[int] | None = None
 ) -> JSONObject:
     """Return the status with its counts; conditions stay as they were."""
     old = job.get("status") or {}
@@ -141,7 +141,7 @@ def next_status(
     if is_indexed(job) and done:
         status["completedIndexes"] = indexes.render(done)
     if is_per_index(job):
-        status["failedIndexes"] = indexes.render(failed)
+        status["failedIndexes"] = indexes.render(failed or set())
     if job["spec"].get("suspend"):
         status.pop("startTime", None)
     elif "startTime" not in status:
@@ -174,6 +174,11 @@ def with_ending(status: JSONObject, ending: Ending, *, is_over: bool, now: float
         found = conditions.with_condition(found, _probed(conditions.make(last, "True", reason, message, now)))
         status = {**status, **({"completionTime": rfc3339(now)} if ending.is_success else {})}
     return {**status, "conditions": found}
+
+
+def has_succeeded(job: JSONObject) -> bool:
+    """Return whether success was decided at an earlier look; what fails after that changes nothing."""
+    return conditions.is_true((job.get("status") or {}).get("conditions"), "SuccessCriteriaMet")
 
 
 def noted_ending(job: JSONObject) -> Ending | None:

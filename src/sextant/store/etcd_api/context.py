@@ -28,10 +28,10 @@ class Api:
     headers: Headers
     name: str = "sextant"
     client_urls: list[str] = field(default_factory=list)
-    peer_urls: list[str] = field(default_factory=list)
     changing_access: asyncio.Lock = field(default_factory=asyncio.Lock)
     exposition: list[Callable[[], Iterable[str]]] = field(default_factory=list)
     """Further lines of /metrics."""
+    peer_urls: list[str] = field(default_factory=list)
 
     @classmethod
     def over(cls, engine: EmbeddedEngine, host: Host, token_seconds: float = TOKEN_SECONDS) -> "Api":
