@@ -18,7 +18,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 from sextant.wire.http.messages import TransportError
 
-POLL_SECONDS = 0.05
+POLL_SECONDS, LONGEST_POLL_SECONDS = 0.05, 3.0
 LEASE_NAMESPACE = "kube-node-lease"
 
 
@@ -96,7 +96,8 @@ async def wait_until(
 
     """
     clock = SystemClock()
-    deadline = clock.monotonic() + seconds
+    began = clock.monotonic()
+    deadline = began + seconds
     while True:
         try:
             await check()
@@ -107,7 +108,8 @@ async def wait_until(
                 raise NotReadyError(f"after {seconds:.0f} s: {error}") from error
             if on_wait is not None:
                 on_wait(str(error))
-            await clock.sleep(POLL_SECONDS)
+            # Each look costs TLS handshakes: on a slow machine they would take the processor from what is starting.
+            await clock.sleep(min(max(POLL_SECONDS, (clock.monotonic() - began) / 8), LONGEST_POLL_SECONDS))
         else:
             return
 
