@@ -7,6 +7,7 @@ BUILTIN_FACTORIES: dict[tuple[str, str], str] = {
     ("system", "controllers"): "sextant.controllers.factory:FACTORY",
     ("system", "scheduler"): "sextant.scheduler.factory:FACTORY",
     ("system", "runtime"): "sextant.runtime.factory:FACTORY",
+    ("program", "containerd"): "sextant.runtime.program:PROGRAM",
     ("system", "node"): "sextant.node.factory:FACTORY",
     ("system", "metrics"): "sextant.metrics.factory:FACTORY",
     ("program", "prometheus"): "sextant.metrics.factory:PROGRAM",

@@ -58,6 +58,20 @@ def load(
     return Loaded(_build(struct_type, values, origins, default), origins)
 
 
+def with_values(default: S, document: Mapping[str, Any], origin: str) -> S:
+    """Return ``default`` with what ``document`` says, a section of some file that ``origin`` names.
+
+    Raises:
+        ConfigError: a key is unknown, or a value does not fit.
+
+    """
+    known = dict(fields_of(type(default)))
+    values = dict(_flat(known, document, ""))
+    if strange := sorted(values.keys() - known.keys()):
+        raise ConfigError(f"{origin}: unknown key {strange[0]!r} (valid values: {sorted(known)})")
+    return _build(type(default), values, dict.fromkeys(values, origin), default)
+
+
 def is_configuration(kind: Any) -> bool:
     """Whether the fields of this type can be read one by one."""
     return isinstance(kind, type) and (issubclass(kind, msgspec.Struct) or dataclasses.is_dataclass(kind))

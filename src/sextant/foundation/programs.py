@@ -3,6 +3,7 @@
 import asyncio
 import os
 import shutil
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from sextant.foundation.errors import SextantError
@@ -38,8 +39,15 @@ class Outcome:
     err: bytes
 
 
-async def run_program(*argv: str, stdin: bytes | None = None, timeout_seconds: float = TIMEOUT_SECONDS) -> Outcome:
+async def run_program(
+    *argv: str,
+    stdin: bytes | None = None,
+    timeout_seconds: float = TIMEOUT_SECONDS,
+    env: Mapping[str, str] | None = None,
+) -> Outcome:
     """Run a program to its end, whatever its exit code. It is killed when this is cancelled or takes too long.
+
+    ``env`` is added to the environment of this process.
 
     Raises:
         OSError: it cannot be run; TimeoutError when it took too long.
@@ -51,6 +59,7 @@ async def run_program(*argv: str, stdin: bytes | None = None, timeout_seconds: f
         stdin=asyncio.subprocess.DEVNULL if stdin is None else asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
+        env={**os.environ, **env} if env else None,
     )
     try:
         async with asyncio.timeout(timeout_seconds):

@@ -64,7 +64,10 @@ class ContentStore:
 
     def ingest(self, digest: str) -> "Ingest":
         """Open the ingest file for ``digest``; what an earlier attempt wrote is kept and hashed again."""
-        return Ingest(self.ingests / digest.replace(":", "-"), self)
+        return Ingest(self.ingest_path(digest), self)
+
+    def ingest_path(self, digest: str) -> Path:
+        return self.ingests / digest.replace(":", "-")
 
     def delete(self, digest: str) -> None:
         self.path(digest).unlink(missing_ok=True)

@@ -7,8 +7,6 @@ import logging
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-import orjson
-
 from sextant.client.cache.factory import InformerFactory
 from sextant.client.cache.informer import Deleted, EventHandler, SharedInformer, last_state
 from sextant.client.events import EventRecorder
@@ -21,7 +19,7 @@ from sextant.foundation.tasks import guard
 from sextant.node.cleanup.localstorage import LocalStorageWatch
 from sextant.node.cleanup.sweep import Sweeper, orphan_pods
 from sextant.node.config import NodeConfig
-from sextant.node.cri import CRIClient, CRIError
+from sextant.node.cri import POD_UID, CRIClient, CRIError, channel_to
 from sextant.node.kubeletapi.server import KubeletServer
 from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.images import ImageManager
@@ -40,15 +38,13 @@ from sextant.node.volumes.claims import persistent_directory
 from sextant.node.volumes.manager import VolumeManager
 from sextant.node.volumes.objects import ObjectStore
 from sextant.node.volumes.reclaim import VolumeReclaimer
-from sextant.wire.http.client import HttpClient
-from sextant.wire.limits import ClientLimits
 
 JSONObject = dict[str, Any]
 
 __all__ = ["NodeAgent", "NodeConfig"]
 
 RECONNECT_SECONDS = 1.0
-MAX_CRI_CALLS = 1024
+RELIST_SECONDS = 1.0
 
 logger = logging.getLogger("sextant.node")
 
@@ -62,9 +58,9 @@ class NodeAgent:
         self._facts = NodeFacts(
             config.name, config.internal_ip, config.kubelet_port, config.pod_cidr, config.data_dir, config.address
         )
-        limits = ClientLimits(connections=MAX_CRI_CALLS)
+        self._channel = channel_to(config.cri_socket)
         self._counts = OperationCounts(client.clock)
-        self._cri = CRIClient(HttpClient(f"unix://{config.cri_socket}", limits=limits), self._counts)
+        self._cri = CRIClient(self._channel, self._counts)
         self._registration = NodeRegistration(client, client.clock, self._facts)
         self._workers: dict[str, PodWorker] = {}
         self._informers = InformerFactory(client)
@@ -122,6 +118,7 @@ class NodeAgent:
             await self._network.stop()
         if self._host is not None:
             await self._services.images.stop()
+        await self._channel.close()
 
     async def _serve(self, host: Host) -> None:
         if self._config.tls is not None:
@@ -250,24 +247,24 @@ class NodeAgent:
     # ------------------------------------------------------------------------------------------------------ its own life
     async def _follow_runtime(self) -> None:
         """Wake the worker of every pod that the runtime reports a change of; all of them once at the start."""
-        stream = await self._cri.events()
         try:
-            for worker in self._workers.values():
-                worker.wake()
-            buffer = b""
-            while piece := await stream.read():
-                *lines, buffer = (buffer + piece).split(b"\n")
-                for line in lines:
-                    self._wake_by_event(line)
-        finally:
-            await stream.close()
+            await self._cri.follow(lambda: self._wake(*self._workers), self._wake)
+        except CRIError as error:
+            if error.code != "UNIMPLEMENTED":
+                raise
+            await self._relist()
         raise CRIError("UNAVAILABLE", "the runtime ended the stream of container events")
 
-    def _wake_by_event(self, line: bytes) -> None:
-        if not line.strip():
-            return
-        event = orjson.loads(line)
-        sandbox = (event.get("podSandboxStatus") or {}).get("metadata") or {}
-        worker = self._workers.get(sandbox.get("uid") or "")
-        if worker is not None:
-            worker.wake()
+    async def _relist(self) -> None:
+        """Find changes by comparing lists, for a runtime that has no events."""
+        before: set[tuple[str, str, str]] = set()
+        while True:
+            items = [*await self._cri.sandboxes(), *await self._cri.containers()]
+            now = {(item["labels"].get(POD_UID, ""), item["id"], item["state"]) for item in items}
+            self._wake(*(uid for uid, _, _ in now ^ before))
+            before = now
+            await self._client.clock.sleep(RELIST_SECONDS)
+
+    def _wake(self, *uids: str) -> None:
+        for uid in self._workers.keys() & uids:
+            self._workers[uid].wake()

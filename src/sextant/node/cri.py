@@ -4,23 +4,25 @@ Messages are those of CRI v1 in proto3's JSON form. Upstream counterpart: k8s.io
 """
 
 import base64
-import re
-from collections.abc import Awaitable, Mapping
-from contextlib import nullcontext
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import aclosing, nullcontext
+from pathlib import Path
 from typing import Any, TypeVar
 
 import orjson
 
+from sextant.cri.api import IMAGES, MESSAGE_BYTES, RUNTIME, SCHEMA, code_name
 from sextant.foundation.errors import SextantError
 from sextant.node.operations import OperationCounts
 from sextant.node.pod.observed import Container, Observed, Sandbox, State
-from sextant.wire.http.messages import ClientStream, Transport, TransportError
+from sextant.wire.grpc import GrpcChannel, GrpcError, Status
+from sextant.wire.grpc.stubs import Stub
+from sextant.wire.http.messages import Transport, TransportError
 
 JSONObject = dict[str, Any]
-T = TypeVar("T")
+__all__ = ["IMAGES", "RUNTIME", "CRIClient", "CRIError", "channel_to"]
 
-RUNTIME = "runtime.v1.RuntimeService"
-IMAGES = "runtime.v1.ImageService"
+T = TypeVar("T")
 
 POD_NAME = "io.kubernetes.pod.name"
 POD_NAMESPACE = "io.kubernetes.pod.namespace"
@@ -53,10 +55,18 @@ class CRIError(SextantError):
         self.code = code
 
 
-class CRIClient:
-    """Calls on one runtime endpoint; every call has a deadline."""
+def channel_to(socket: Path) -> GrpcChannel:
+    """A channel to any CRI runtime."""
+    return GrpcChannel(f"unix://{socket}", message_bytes=4 * MESSAGE_BYTES)
 
-    def __init__(self, transport: Transport, counts: OperationCounts | None = None) -> None:
+
+class CRIClient:
+    """Calls on one runtime endpoint; every call has a deadline.
+
+    A gRPC channel reaches any runtime; an HTTP transport reaches Sextant's only, with its methods beyond the CRI.
+    """
+
+    def __init__(self, transport: GrpcChannel | Transport, counts: OperationCounts | None = None) -> None:
         self._transport = transport
         self._counts = counts
 
@@ -71,6 +81,11 @@ class CRIClient:
             return await self._call(service, method, body, seconds)
 
     async def _call(self, service: str, method: str, body: JSONObject, seconds: float) -> JSONObject:
+        if isinstance(self._transport, GrpcChannel):
+            try:
+                return await Stub(self._transport, SCHEMA, service).call(method, body, seconds)
+            except GrpcError as error:
+                raise CRIError(Status(error.code).name, error.message) from error
         try:
             response = await self._transport.request(
                 "POST",
@@ -142,14 +157,16 @@ class CRIClient:
     async def images(self) -> list[JSONObject]:
         return list((await self.call(IMAGES, "ListImages", {})).get("images") or [])
 
-    async def events(self) -> ClientStream:
-        """The stream of container events, one JSON document a line."""
-        return await self._transport.stream(
-            "POST",
-            f"/{RUNTIME}/GetContainerEvents",
-            headers=[("content-type", "application/json")],
-            body=b"{}",
-        )
+    async def follow(self, on_begun: Callable[[], None], on_change: Callable[[str], None]) -> None:
+        """Call ``on_change`` with the pod UID of every container event, until the runtime ends the stream."""
+        assert isinstance(self._transport, GrpcChannel), "events are followed over gRPC"
+        stream = Stub(self._transport, SCHEMA, RUNTIME).stream("GetContainerEvents", {}, on_begun)
+        try:
+            async with aclosing(stream) as events:
+                async for event in events:
+                    on_change(event.get("podSandboxStatus", {}).get("metadata", {}).get("uid", ""))
+        except GrpcError as error:
+            raise CRIError(Status(error.code).name, error.message) from error
 
     async def sandboxes(self, uid: str = "") -> list[JSONObject]:
         body: JSONObject = {"filter": {"labelSelector": {POD_UID: uid}}} if uid else {}
@@ -208,11 +225,6 @@ class CRIClient:
     async def _container(self, item: JSONObject) -> Container:
         reply = await self.call(RUNTIME, "ContainerStatus", {"containerId": item["id"]}, seconds=30)
         return container_of(item, reply.get("status") or {})
-
-
-def code_name(code: str) -> str:
-    """A gRPC code's name as the specification writes it, ``NOT_FOUND``, out of Go's form ``NotFound`` too."""
-    return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", code).upper() or "UNKNOWN"
 
 
 async def _present(question: Awaitable[T]) -> T | None:

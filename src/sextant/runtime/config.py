@@ -1,10 +1,22 @@
 """Settings of the runtime."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from sextant.foundation.cgroups import DEFAULT_ROOT
+from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.net.bridge import BridgeConfig
+
+STATE_DIR = Path("/run/sextant")
+
+
+@dataclass(frozen=True, slots=True)
+class HandlerConfig:
+    """What runs the pods of a runtime class: a ``shim`` by type or path, else a ``binary`` with runc's command line."""
+
+    binary: str = "runc"
+    shim: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -13,8 +25,10 @@ class RuntimeConfig:
 
     ``registry_directories`` hold, per registry, mirrors and certificates as containerd's ``certs.d`` does; those below the
     data directory come first.
-    ``snapshotter`` is "auto" (overlayfs where it works), "overlayfs" or "native"; ``insecure_registries`` are hosts
+    ``snapshotter`` is "auto" (overlayfs where it works), "overlayfs", "native" or a plug-in; ``insecure_registries`` are hosts
     spoken to without TLS besides loopback ones.
+    With ``cni_conf_dir`` CNI plug-ins connect pods instead of the built-in bridge. ``plugins`` holds their settings by URI.
+    ``state_dir`` must be open to all users: pods with a user namespace find their mounts there.
     """
 
     data_dir: Path
@@ -27,6 +41,17 @@ class RuntimeConfig:
     insecure_registries: tuple[str, ...] = ()
     default_cgroup_parent: str = "/sextant"
     registry_directories: tuple[Path, ...] = (Path("/etc/containerd/certs.d"), Path("/etc/docker/certs.d"))
+    stream_port: int = 0
+    state_dir: Path = STATE_DIR
+    default_handler: str = "runc"
+    handlers: Mapping[str, HandlerConfig] = field(default_factory=dict)
+    cni_conf_dir: Path | None = None
+    cni_bin_dirs: tuple[Path, ...] = (Path("/opt/cni/bin"), Path("/usr/lib/cni"))
+    cdi_dirs: tuple[Path, ...] = (Path("/etc/cdi"), Path("/var/run/cdi"))
+    with_apparmor: bool = True
+    plugins: Mapping[str, JSONObject] = field(default_factory=dict)
+    disabled_plugins: tuple[str, ...] = ()
+    required_plugins: tuple[str, ...] = ()
 
     @property
     def root(self) -> Path:

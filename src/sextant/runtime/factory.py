@@ -8,12 +8,11 @@ from sextant.runtime.server import RuntimeServer
 
 
 def create(config: RuntimeConfig, deps: Deps) -> RuntimeServer:
-    del deps
-    return RuntimeServer(config, SystemClock())
+    return RuntimeServer(config, SystemClock(), deps.get("registry"))
 
 
 def no_default() -> RuntimeConfig:
     raise SextantError("the runtime has no default directory: it must be given")
 
 
-FACTORY: Factory[RuntimeConfig, RuntimeServer] = Factory("system", "runtime", no_default, create)
+FACTORY: Factory[RuntimeConfig, RuntimeServer] = Factory("system", "runtime", no_default, create, ("registry",))

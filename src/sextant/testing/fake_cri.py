@@ -12,16 +12,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import orjson
-
+from sextant.cri.api import code_name
+from sextant.cri.server import cri_server, handle_json
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Host
-from sextant.wire.http.messages import BodyStream, Reply, Request, Response, SharedChunk, StreamingResponse
-from sextant.wire.http.server import HttpServer, UnixListener
+from sextant.wire.grpc import GrpcError, Status
+from sextant.wire.http.messages import Reply, Request
+from sextant.wire.http.server import HttpServer
 
 JSONObject = dict[str, Any]
-
-MAX_BODY = 1 << 20
 
 
 class CallError(Exception):
@@ -86,11 +85,11 @@ class FakeRuntime:
     sandboxes: dict[str, FakeSandbox] = field(default_factory=dict)
     containers: dict[str, FakeContainer] = field(default_factory=dict)
     _ids: Any = field(default_factory=itertools.count)
-    _streams: list[BodyStream] = field(default_factory=list)
+    _listeners: list[Callable[[JSONObject], None]] = field(default_factory=list)
     _server: HttpServer | None = None
 
     async def start(self, host: Host) -> None:
-        self._server = HttpServer(self.handle, [UnixListener(str(self.socket))])
+        self._server = cri_server(self, self.socket)
         await self._server.start(host)
 
     async def stop(self) -> None:
@@ -119,23 +118,27 @@ class FakeRuntime:
 
     # ---------------------------------------------------------------------------------------------------- the endpoint
     async def handle(self, request: Request) -> Reply:
-        method = request.path.rpartition("/")[2]
-        if method == "GetContainerEvents":
-            return StreamingResponse(self._streams.append, 200, [("content-type", "application/json")])
-        body = orjson.loads(await request.body(MAX_BODY) or b"{}")
+        return await handle_json(self, request)
+
+    def subscribe(self, write: Callable[[JSONObject], None]) -> Callable[[], None]:
+        self._listeners.append(write)
+        return lambda: self._listeners.remove(write)
+
+    async def call(self, service: str, method: str, request: JSONObject) -> JSONObject:
+        del service
         self.calls.append(method)
-        pod = self._pod_of(body)
+        pod = self._pod_of(request)
         while self.hang & {method, f"{method} {pod}"}:
             await self.clock.sleep(0.01)
         try:
             if self.failures.get(method):
                 raise self.failures[method].pop(0)
-            answer = await self._dispatch(method, body)
+            answer = await self._dispatch(method, request)
         except CallError as error:
-            return _json(500, {"code": error.code, "message": str(error)})
+            raise GrpcError(Status.__members__.get(code_name(error.code), Status.UNKNOWN), str(error)) from error
         if self.after is not None:
             await self.after(method)
-        return _json(200, answer)
+        return answer
 
     def _pod_of(self, body: JSONObject) -> str:
         """The name of the pod that a call is about, "" if it is about none."""
@@ -182,11 +185,8 @@ class FakeRuntime:
     def _tell(self, container: FakeContainer) -> None:
         metadata = {"uid": _uid(container.config)}
         event = {"containerId": container.id, "podSandboxStatus": {"metadata": metadata}}
-        line = orjson.dumps({**event, "containersStatuses": [_container_item(container)]})
-        chunk = SharedChunk.of(line + b"\n")
-        self._streams = [stream for stream in self._streams if not stream.is_closed]
-        for stream in self._streams:
-            stream.write_shared(chunk)
+        for write in list(self._listeners):
+            write({**event, "containersStatuses": [_container_item(container)]})
 
     async def _version(self, _body: JSONObject) -> JSONObject:
         return {"version": "0.1.0", "runtimeName": "fake", "runtimeVersion": "1", "runtimeApiVersion": "v1"}
@@ -341,10 +341,6 @@ def _selected(body: JSONObject, config: JSONObject) -> bool:
 
 def _uid(config: JSONObject) -> str:
     return str((config.get("labels") or {}).get("io.kubernetes.pod.uid", ""))
-
-
-def _json(status: int, document: JSONObject) -> Response:
-    return Response(status, [("content-type", "application/json")], orjson.dumps(document))
 
 
 async def settle(condition: Callable[[], bool], clock: Clock, seconds: float = 10.0) -> None:

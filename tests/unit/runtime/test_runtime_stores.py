@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 
 from sextant.images.content import ContentStore
 from sextant.images.oci.manifest import digest_of
-from sextant.runtime.cri.streaming import exit_status
 from sextant.runtime.errors import ImageError, NotFoundError, UnavailableError
 from sextant.runtime.monitor.log import STDERR, STDOUT, Log
 from sextant.runtime.net.ipam import AddressPool
+from sextant.runtime.streaming.server import exit_status
 from sextant.runtime.system.records import RecordStore
 
 

@@ -4,31 +4,27 @@ Upstream counterpart: kubelet's ``server``.
 """
 
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Any
 from urllib.parse import unquote
 
 import orjson
 
+from sextant.cri.carriers import FORWARD_PROTOCOL, TUNNEL_PROTOCOL, is_spdy
 from sextant.foundation.component import Host
 from sextant.foundation.flows import local_addresses
 from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, V4, Dialect
 from sextant.node.kubeletapi.podlogs import PodLogs, is_true
-from sextant.node.kubeletapi.portforward import PORT_FORWARD_PROTOCOLS, RawCarrier, SpdyForwarder, WebSocketCarrier
 from sextant.node.kubeletapi.requesterror import RequestError
-from sextant.node.kubeletapi.spdycommand import COMMAND_PROTOCOL, SpdyCommand
-from sextant.node.kubeletapi.streaming import open_stream, pump
+from sextant.node.kubeletapi.streaming import open_websocket, pump, relay_spdy
 from sextant.node.pod.observed import Container
 from sextant.node.usage.measures import METRICS, TEXT_FORMAT, NodeMeasures
 from sextant.wire.http.messages import (
-    RawStream,
     Reply,
     Request,
     Response,
-    UpgradeResponse,
-    WebSocket,
     WebSocketResponse,
 )
 from sextant.wire.http.server import HttpServer, TCPListener
@@ -38,7 +34,7 @@ JSONObject = dict[str, Any]
 
 ALLOWED_NAMES = frozenset({"kube-apiserver-kubelet-client", "system:kube-apiserver"})
 ALLOWED_GROUP = "system:masters"
-_VERSIONS = "x-stream-protocol-version"
+PORT_FORWARD_PROTOCOLS = (TUNNEL_PROTOCOL, V4, FORWARD_PROTOCOL)
 
 logger = logging.getLogger("sextant.node.server")
 
@@ -141,26 +137,17 @@ class KubeletServer:
         }
         if verb == "exec":
             body["cmd"] = query.get("command", [])
-        if "spdy/3.1" in request.headers.get("upgrade").lower():
-            offered = [word.strip() for line in request.headers.get_all(_VERSIONS) for word in line.split(",")]
-            if COMMAND_PROTOCOL not in offered:
-                raise RequestError(
-                    403, f"unable to negotiate protocol: client supports {offered}, server accepts {COMMAND_PROTOCOL}"
-                )
-            url = await self._cri.streaming_url("Exec" if verb == "exec" else "Attach", body)
-            return _spdy_command(body, url)
+        if is_spdy(request):
+            return await relay_spdy(request, await self._cri.streaming_url(verb.title(), body))
         if not request.is_websocket:
             raise RequestError(400, f"{verb} needs SPDY/3.1 or a WebSocket with one of {', '.join(CHANNEL_PROTOCOLS)}")
         offered = request.websocket_protocols
         protocol = next((one for one in offered if one in CHANNEL_PROTOCOLS), "" if not offered else None)
         if protocol is None:
             raise RequestError(400, f"no known subprotocol in {offered} (known: {', '.join(CHANNEL_PROTOCOLS)})")
-        url = await self._cri.streaming_url("Exec" if verb == "exec" else "Attach", body)
-        return WebSocketResponse(lambda socket: self._converse(socket, url, Dialect(protocol)), subprotocol=protocol)
-
-    async def _converse(self, socket: WebSocket, url: str, dialect: Dialect) -> None:
-        async with open_stream(url, dialect.runtime_protocol) as far:
-            await pump(socket, far, dialect.to_runtime, dialect.to_client)
+        dialect = Dialect(protocol)
+        far = await open_websocket(await self._cri.streaming_url(verb.title(), body), dialect.runtime_protocol)
+        return WebSocketResponse(lambda near: pump(near, far, dialect.to_runtime, dialect.to_client), protocol)
 
     # ----------------------------------------------------------------------------------------------------- port-forward
     async def _port_forward(self, request: Request, pod: JSONObject) -> Reply:
@@ -168,43 +155,15 @@ class KubeletServer:
         sandbox = observed.sandbox
         if sandbox is None or not sandbox.is_ready:
             raise RequestError(400, f'pod "{pod["metadata"]["name"]}" has no running sandbox')
-        forwarder = SpdyForwarder(self._cri, sandbox.id)
-        if request.is_websocket:
-            offered = request.websocket_protocols
-            protocol = next((one for one in offered if one in PORT_FORWARD_PROTOCOLS), None if offered else "")
-            if protocol is None:
-                raise RequestError(400, f"no known subprotocol in {offered}")
-            if protocol.startswith("SPDY/"):
-                return WebSocketResponse(lambda socket: forwarder.run(WebSocketCarrier(socket)), subprotocol=protocol)
-            ports = [int(port) for port in ",".join(request.query().get("port", [])).split(",") if port.isdigit()]
-            url = await self._cri.streaming_url("PortForward", {"podSandboxId": sandbox.id, "port": ports})
-            dialect = Dialect(protocol or V4)
-            return WebSocketResponse(lambda socket: self._converse(socket, url, dialect), subprotocol=protocol)
-        if "spdy/3.1" in request.headers.get("upgrade").lower():
-            return _raw_port_forward(forwarder)
-        raise RequestError(400, "port-forward needs an upgrade to WebSocket or SPDY/3.1")
-
-
-def _raw_port_forward(forwarder: SpdyForwarder) -> Reply:
-    async def serve(stream: RawStream) -> None:
-        await forwarder.run(RawCarrier(stream))
-
-    return _spdy_upgrade(serve, "portforward.k8s.io")
-
-
-def _spdy_command(body: JSONObject, url: str) -> Reply:
-    wanted = {name for name in ("stdin", "stdout", "stderr") if body[name]} | ({"resize"} if body["tty"] else set())
-
-    async def serve(stream: RawStream) -> None:
-        # version 5 knows how to close the standard input, which a SPDY stream does by ending
-        await SpdyCommand(wanted, lambda: open_stream(url, CHANNEL_PROTOCOLS[0])).run(RawCarrier(stream))
-
-    return _spdy_upgrade(serve, COMMAND_PROTOCOL)
-
-
-def _spdy_upgrade(serve: Callable[[RawStream], Awaitable[None]], protocol: str) -> Reply:
-    headers = [("connection", "Upgrade"), ("upgrade", "SPDY/3.1"), (_VERSIONS, protocol)]
-    return UpgradeResponse(serve, headers)
+        protocol = next((one for one in request.websocket_protocols if one in PORT_FORWARD_PROTOCOLS), "")
+        if not protocol and not is_spdy(request):
+            raise RequestError(400, f"port-forward needs SPDY/3.1 or a WebSocket with one of {PORT_FORWARD_PROTOCOLS}")
+        ports = [int(port) for port in request.query().get("port", []) if port.isdigit()]
+        url = await self._cri.streaming_url("PortForward", {"podSandboxId": sandbox.id, "port": ports})
+        if is_spdy(request) or protocol == TUNNEL_PROTOCOL:
+            return await relay_spdy(request, url)
+        far = await open_websocket(url, V4)
+        return WebSocketResponse(lambda near: pump(near, far), protocol)
 
 
 def _authorize(request: Request) -> None:

@@ -1,27 +1,73 @@
-"""WebSockets to the runtime's streaming server, and joining two of them message by message."""
+"""Joining a client's upgraded connection to a one-time URL of the runtime's streaming server.
+
+The runtime is asked first, so that a client whose protocol it lacks is refused and can fall back to another.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from urllib.parse import urlsplit
 
+from sextant.cri import carriers
+from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import WebSocket
+from sextant.wire.http.messages import (
+    Reply,
+    Request,
+    TransportError,
+    UpgradeRefusedError,
+    UpgradeResponse,
+    WebSocket,
+    WebSocketResponse,
+)
 
 Message = bytes | str
 Translation = Callable[[Message], Message | None]
 
 
 @asynccontextmanager
-async def open_stream(url: str, protocol: str) -> AsyncIterator[WebSocket]:
-    """Connect to a one-time URL of the runtime."""
+async def _dialing(url: str) -> AsyncIterator[tuple[HttpClient, str]]:
+    """A client and the target to upgrade; an upgraded connection outlives its client."""
     parts = urlsplit(url)
     client = HttpClient(f"{parts.scheme}://{parts.netloc}")
     try:
-        target = f"{parts.path}?{parts.query}" if parts.query else parts.path
-        yield await client.websocket(target, subprotocols=[protocol])
+        yield client, f"{parts.path}?{parts.query}" if parts.query else parts.path
+    except UpgradeRefusedError as error:
+        raise RequestError(403, f"the container runtime refused the stream: {error}") from error
+    except TransportError as error:
+        raise RequestError(502, f"the container runtime's streaming server: {error}") from error
     finally:
         await client.close()
+
+
+async def open_websocket(url: str, protocol: str) -> WebSocket:
+    async with _dialing(url) as (client, target):
+        return await client.websocket(target, subprotocols=[protocol])
+
+
+async def relay_spdy(request: Request, url: str) -> Reply:
+    """Pass SPDY through untouched, out of its WebSocket if it comes in one."""
+    offered = [carriers.FORWARD_PROTOCOL] if request.is_websocket else carriers.offered_protocols(request)
+    async with _dialing(url) as (client, target):
+        headers, stream = await client.upgrade("POST", target, headers=carriers.upgrade_headers(*offered))
+    far = carriers.RawCarrier(stream)
+    if request.is_websocket:
+        return WebSocketResponse(lambda near: _splice(carriers.WebSocketCarrier(near), far), carriers.TUNNEL_PROTOCOL)
+    chosen = carriers.upgrade_headers(headers.get(carriers.VERSION_HEADER))
+    return UpgradeResponse(lambda near: _splice(carriers.RawCarrier(near), far), chosen)
+
+
+async def _splice(near: carriers.Carrier, far: carriers.Carrier) -> None:
+    async def copy(source: carriers.Carrier, target: carriers.Carrier) -> None:
+        try:
+            while data := await source.receive():
+                await target.send(data)
+        finally:
+            await target.close()
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(copy(near, far))
+        group.create_task(copy(far, near))
 
 
 def _as_it_is(message: Message) -> Message:
@@ -38,8 +84,10 @@ async def pump(
 
 
 async def _one_way(source: WebSocket, target: WebSocket, translate: Translation) -> None:
-    while (message := await source.receive()) is not None:
-        translated = translate(message)
-        if translated is not None:
-            await target.send(translated)
-    await target.close()
+    try:
+        while (message := await source.receive()) is not None:
+            translated = translate(message)
+            if translated is not None:
+                await target.send(translated)
+    finally:
+        await target.close()

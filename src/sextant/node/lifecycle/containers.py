@@ -128,7 +128,7 @@ class ContainerStarter:
         except (EnvironmentSourceError, VolumeSourceError) as error:
             raise StartError("CreateContainerConfigError", str(error)) from error
         target = observed.latest(container.get("targetContainerName") or "")
-        return container_config(
+        config = container_config(
             pod,
             container,
             start,
@@ -139,6 +139,8 @@ class ContainerStarter:
             target_id=target.id if target is not None and target.is_running else "",
             is_unified=services.cgroups.is_unified,
         )
+        _default_user(config["linux"]["securityContext"], image.image)
+        return config
 
     def _mounts(
         self,
@@ -176,6 +178,13 @@ class ContainerStarter:
         except CRIError as error:
             raise StartError("RunContainerError", str(error)) from error
         services.event(pod, "Normal", "Started", f"Container started: {container['name']}", container)
+
+
+def _default_user(security: JSONObject, image: Mapping[str, Any]) -> None:
+    """The CRI takes no group without a user: that is the image's then."""
+    if "runAsGroup" in security and "runAsUser" not in security:
+        name = image.get("username")
+        security |= {"runAsUsername": name} if name else {"runAsUser": image.get("uid") or {"value": 0}}
 
 
 def root_problem(pod: Mapping[str, Any], container: Mapping[str, Any], image: Mapping[str, Any]) -> str:

@@ -1,97 +1,66 @@
-"""The HTTP door of the CRI services."""
+"""Dispatches CRI calls to the two services."""
 
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from typing import Any
 
-import orjson
-
+from sextant.cri.api import IMAGES, RUNTIME, code_name
 from sextant.foundation.component import Host
+from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.cri.image_service import ImageService
 from sextant.runtime.cri.runtime_service import RuntimeService
-from sextant.runtime.errors import CRIError, InternalError, InvalidArgumentError, UnimplementedError
-from sextant.wire.http.messages import BodyStream, BodyTooLargeError, Reply, Request, Response, StreamingResponse
+from sextant.runtime.errors import CRIError
+from sextant.wire.grpc import GrpcError, Status
 
 logger = logging.getLogger("sextant.runtime.cri")
-_MAX_BODY = 16 << 20
-_STREAMS = ("GetContainerEvents",)
-_JSON = [("content-type", "application/json")]
-
-Method = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
+# Half a start or stop is worse than one that nobody waits for.
+_NEVER_CANCELLED = ("Run", "Create", "Start", "Stop", "Remove", "Update", "Import", "Release")
 
 
 class Endpoint:
-    """Dispatches ``POST /runtime.v1.<Service>/<Method>``."""
+    """The ``Backend`` of this runtime."""
 
     def __init__(self, runtime: RuntimeService, images: ImageService) -> None:
-        self._services: dict[str, object] = {"runtime.v1.RuntimeService": runtime, "runtime.v1.ImageService": images}
+        self._runtime = runtime
+        self._services: dict[str, object] = {RUNTIME: runtime, IMAGES: images}
         self._host: Host | None = None
 
     def run_in(self, host: Host) -> None:
         self._host = host
 
-    async def handle(self, request: Request) -> Reply:
+    def subscribe(self, write: Callable[[JSONObject], None]) -> Callable[[], None]:
+        return self._runtime.GetContainerEvents(write)
+
+    async def call(self, service: str, method: str, request: JSONObject) -> JSONObject:
+        found = getattr(self._services.get(service), method, None) if method[:1].isupper() else None
+        if found is None:
+            raise GrpcError(Status.UNIMPLEMENTED, f"method {method!r} of service {service!r} is not implemented")
         try:
-            service, _, name = request.path.strip("/").partition("/")
-            if request.method != "POST":
-                return _failure(UnimplementedError(f"{request.method} is not supported, use POST"))
-            method = self._method(service, name)
-            message = await _message(request)
-            if name in _STREAMS:
-                return StreamingResponse(lambda stream: _stream(method, stream), headers=_JSON)
-            return Response(headers=_JSON, body=orjson.dumps(await self._complete(method, message, name)))
+            work: Awaitable[JSONObject] = found(request)
+            return await (self._complete(work, method) if method.startswith(_NEVER_CANCELLED) else work)
         except CRIError as problem:
-            logger.info("%s: %s: %s", request.path, problem.code, problem)
-            return _failure(problem)
+            logger.info("%s: %s: %s", method, problem.code, problem)
+            raise GrpcError(Status[code_name(problem.code)], str(problem)) from problem
         except OSError as problem:
-            logger.exception("%s failed", request.path)
-            return _failure(InternalError(f"{request.path}: {problem}"))
+            logger.exception("%s failed", method)
+            raise GrpcError(Status.INTERNAL, f"{method}: {problem}") from problem
 
-    def _method(self, service: str, name: str) -> Any:
-        method = getattr(self._services.get(service), name, None) if name[:1].isupper() else None
-        if method is None:
-            raise UnimplementedError(f"unknown method {name!r} of service {service!r}")
-        return method
-
-    async def _complete(self, method: Method, message: dict[str, Any], name: str) -> dict[str, Any]:
-        """Run the method to its end though the client goes away: half a start is worse than one nobody waits for."""
+    async def _complete(self, work: Awaitable[JSONObject], name: str) -> JSONObject:
+        """Run to the end even if the client goes away."""
         assert self._host is not None, "run_in comes first"
-        result: asyncio.Future[dict[str, Any]] = asyncio.get_running_loop().create_future()
+        result: asyncio.Future[JSONObject] = asyncio.get_running_loop().create_future()
 
-        async def work() -> None:
+        async def run() -> None:
             try:
-                value = await method(message)
-            except Exception as problem:  # noqa: BLE001 - raised again in the handler that waits
-                if not result.done():
+                value = await work
+            except Exception as problem:
+                if result.done():
+                    logger.exception("%s failed after its client had gone", name)
+                else:
                     result.set_exception(problem)
             else:
                 if not result.done():
                     result.set_result(value)
 
-        self._host.spawn(work(), name=name)
+        self._host.spawn(run(), name=name)
         return await result
-
-
-async def _message(request: Request) -> dict[str, Any]:
-    try:
-        body = await request.body(_MAX_BODY)
-    except BodyTooLargeError as problem:
-        raise InvalidArgumentError(str(problem)) from problem
-    try:
-        message = orjson.loads(body or b"{}")
-    except orjson.JSONDecodeError as problem:
-        raise InvalidArgumentError(f"the request is not JSON: {problem}") from problem
-    if not isinstance(message, dict):
-        raise InvalidArgumentError("the request must be a JSON object")
-    return message
-
-
-def _stream(subscribe: Callable[[Callable[[dict[str, Any]], None]], Callable[[], None]], stream: BodyStream) -> None:
-    """Write each message as a line; a client that does not read is dropped by the stream's own limit."""
-    stream.on_closed(subscribe(lambda message: stream.write(orjson.dumps(message) + b"\n")))
-
-
-def _failure(problem: CRIError) -> Response:
-    body = orjson.dumps({"code": problem.code, "message": str(problem)})
-    return Response(problem.http_status, _JSON, body)

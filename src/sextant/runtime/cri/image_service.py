@@ -7,6 +7,8 @@ import os
 from pathlib import Path
 from typing import Any
 
+import orjson
+
 from sextant.foundation.clock import Clock
 from sextant.images.content import ContentStore
 from sextant.images.oci.platform import Platform
@@ -51,7 +53,13 @@ class ImageService:
 
     async def ImageStatus(self, request: Message) -> Message:
         image = self._images.find(_reference(request))
-        return {"image": image.to_cri()} if image else {}
+        if image is None:
+            return {}
+        document: Message = {"image": image.to_cri()}
+        if request.get("verbose"):
+            info = {"chainID": image.chain_id, "imageSpec": orjson.loads(self._content.read(image.id))}
+            document["info"] = {"info": orjson.dumps(info).decode()}
+        return document
 
     async def PullImage(self, request: Message) -> Message:
         image = await self._transfer.pull(_reference(request), request.get("auth") or {})

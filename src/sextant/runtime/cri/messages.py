@@ -51,6 +51,8 @@ def container_status(container: Container, images: ImageStore) -> dict[str, Any]
     return {
         **document,
         "imageRef": reference,
+        "image": {**document["image"], **({"image": image.tags[0]} if image and image.tags else {})},
+        "stopSignal": container.config.get("stopSignal"),
         "startedAt": container.started_at,
         "finishedAt": container.finished_at,
         "exitCode": container.exit_code,

@@ -10,16 +10,16 @@ from typing import Any
 import orjson
 
 from sextant import __version__
-from sextant.runtime.cri import messages
+from sextant.runtime.cri import messages, metrics
 from sextant.runtime.cri.stats import StatsService
-from sextant.runtime.cri.streaming import StreamingServer
 from sextant.runtime.errors import FailedPreconditionError, InvalidArgumentError, UnavailableError
 from sextant.runtime.image.store import ImageStore
-from sextant.runtime.net.bridge import BridgeNetwork
+from sextant.runtime.net.network import PodNetwork
 from sextant.runtime.pods.containers import ContainerService
 from sextant.runtime.pods.execs import ExecService
 from sextant.runtime.pods.sandboxes import SandboxService
-from sextant.runtime.pods.state import RUNNING, Container, Sandbox, State
+from sextant.runtime.pods.state import READY, RUNNING, Container, Sandbox, State
+from sextant.runtime.streaming.server import StreamingServer
 from sextant.runtime.system.probe import Findings
 
 RUNTIME_NAME = "sextant"
@@ -39,8 +39,9 @@ class RuntimeService:
         images: ImageStore,
         stats: StatsService,
         streaming: StreamingServer,
-        network: BridgeNetwork,
+        network: PodNetwork,
         findings: Findings,
+        plugins: Callable[[], list[Message]] = list,
     ) -> None:
         self._state = state
         self._sandboxes = sandboxes
@@ -51,6 +52,7 @@ class RuntimeService:
         self._streaming = streaming
         self._network = network
         self._findings = findings
+        self._plugins = plugins
         self._is_shutting_down = False
 
     async def Version(self, _: Message) -> Message:
@@ -68,8 +70,18 @@ class RuntimeService:
             _condition("RuntimeReady", problem, "ContainerRuntimeUnavailable"),
             _condition("NetworkReady", network, "NetworkPluginNotReady"),
         ]
-        handlers = [{"name": name, "features": {"recursiveReadOnlyMounts": False}} for name in ("", "runc")]
-        document: Message = {"status": {"conditions": conditions}, "runtimeHandlers": handlers}
+        able = {
+            "recursiveReadOnlyMounts": self._findings.has_recursive_read_only,
+            "userNamespaces": self._findings.has_user_namespaces,
+        }
+        handlers = {"": self._containers.default_handler, **self._containers.handlers}
+        document: Message = {
+            "status": {"conditions": conditions},
+            "runtimeHandlers": [
+                {"name": name, "features": able if one.is_native else {}} for name, one in handlers.items()
+            ],
+            "features": {"supplementalGroupsPolicy": True, "mountOptions": True},
+        }
         if request.get("verbose"):
             found = {**self._findings.to_json(), "masqueradeProblem": self._network.masquerade_problem}
             document["info"] = {"sextant": orjson.dumps(found).decode()}
@@ -108,11 +120,21 @@ class RuntimeService:
 
     async def PodSandboxStatus(self, request: Message) -> Message:
         sandbox = self._state.sandbox(_required(request, "podSandboxId"))
-        document: Message = {"status": messages.sandbox_status(sandbox)}
+        document: Message = {"status": messages.sandbox_status(sandbox), "timestamp": self._stats.now()}
+        document["containersStatuses"] = self._statuses(sandbox)
         if request.get("verbose"):
             info = {"pid": sandbox.monitor_pid, "namespaces": sandbox.namespaces, "config": sandbox.config}
             document["info"] = {"info": orjson.dumps(info).decode()}
         return document
+
+    async def UpdatePodSandboxResources(self, request: Message) -> Message:
+        """Take note: the pod's group belongs to the kubelet, which has changed it."""
+        sandbox = self._state.sandbox(_required(request, "podSandboxId"))
+        sandbox.config.setdefault("linux", {}).update(
+            {key: request[key] for key in ("overhead", "resources") if key in request}
+        )
+        self._state.save(sandbox)
+        return {}
 
     async def ListPodSandbox(self, request: Message) -> Message:
         given = request.get("filter") or {}
@@ -216,6 +238,13 @@ class RuntimeService:
         chosen = [s for s in self._state.sandboxes.values() if messages.matches(messages.sandbox_item(s), given)]
         return {"stats": await asyncio.to_thread(lambda: [self._stats.sandbox(item) for item in chosen])}
 
+    async def ListMetricDescriptors(self, _: Message) -> Message:
+        return {"descriptors": metrics.descriptors()}
+
+    async def ListPodSandboxMetrics(self, _: Message) -> Message:
+        ready = [sandbox for sandbox in self._state.sandboxes.values() if sandbox.state == READY]
+        return {"podMetrics": await asyncio.to_thread(lambda: [self._stats.metrics(one) for one in ready])}
+
     def GetContainerEvents(self, write: Callable[[Message], None]) -> Callable[[], None]:
         """Write every event from now on; returns what ends it."""
 
@@ -225,13 +254,18 @@ class RuntimeService:
         return self._state.events.subscribe(listener)
 
     def _event_details(self, item: Sandbox | Container) -> Message:
-        sandbox = self._state.find_sandbox(item.sandbox_id if isinstance(item, Container) else item.id)
+        sandbox = self._state.find_sandbox(item.sandbox_id) if isinstance(item, Container) else item
         if sandbox is None:
             return {}
-        statuses = [messages.container_status(c, self._images) for c in self._state.containers_of(sandbox.id)]
-        return {"podSandboxStatus": messages.sandbox_status(sandbox), "containersStatuses": statuses}
+        return {"podSandboxStatus": messages.sandbox_status(sandbox), "containersStatuses": self._statuses(sandbox)}
+
+    def _statuses(self, sandbox: Sandbox) -> list[Message]:
+        return [messages.container_status(one, self._images) for one in self._state.containers_of(sandbox.id)]
 
     # --- beyond CRI -----------------------------------------------------------------------------------------------
+
+    async def ListPlugins(self, _: Message) -> Message:
+        return {"plugins": self._plugins()}
 
     async def StopAll(self, _: Message) -> Message:
         """Stop and remove every sandbox and take the pod network away; what ``sextant down`` asks for."""

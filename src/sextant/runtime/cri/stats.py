@@ -1,17 +1,19 @@
 """Resource usage of containers and pods, from their cgroups and network links."""
 
+import contextlib
 from pathlib import Path
 from typing import Any
 
 from sextant.foundation.cgroups import CgroupTree, Usage
 from sextant.foundation.clock import Clock
+from sextant.runtime.cri import metrics
 from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.net.bridge import veth_name
+from sextant.runtime.net.netns import link_counters
 from sextant.runtime.pods.state import RUNNING, Container, Sandbox, State
 
 _LAYER_SECONDS = 60.0
-# Columns of /proc/net/dev: what the host's end of the pair sends, the pod receives.
-_INTERFACE_COUNTERS = (("rxBytes", 8), ("rxErrors", 10), ("txBytes", 0), ("txErrors", 2))
+# Columns of /proc/net/dev.
+_INTERFACE_COUNTERS = (("rxBytes", 0), ("rxErrors", 2), ("txBytes", 8), ("txErrors", 10))
 
 
 class StatsService:
@@ -39,7 +41,7 @@ class StatsService:
         if sandbox.cgroup_parent and self._cgroups.exists(sandbox.cgroup_parent):
             linux |= self._usage(sandbox.id, sandbox.cgroup_parent)
             pids = len(self._cgroups.pids(sandbox.cgroup_parent))
-            linux["process"] = {"timestamp": self._now(), "processCount": {"value": pids}}
+            linux["process"] = {"timestamp": self.now(), "processCount": {"value": pids}}
         if sandbox.address:
             linux["network"] = self._network(sandbox)
         return {"attributes": _attributes(sandbox.id, sandbox.metadata, sandbox.config), "linux": linux}
@@ -49,7 +51,7 @@ class StatsService:
             usage = self._cgroups.usage(path)
         except OSError:
             return {}  # it has just ended
-        now = self._now()
+        now = self.now()
         memory: dict[str, Any] = {
             "timestamp": now,
             "workingSetBytes": {"value": usage.working_set_bytes},
@@ -84,20 +86,34 @@ class StatsService:
             size, inodes = self._snapshotter.usage(container.id)
             self._layers[container.id] = (now, size, inodes)
         return {
-            "timestamp": self._now(),
+            "timestamp": self.now(),
             "fsId": {"mountpoint": str(self._snapshotter.directory)},
             "usedBytes": {"value": size},
             "inodesUsed": {"value": inodes},
         }
 
     def _network(self, sandbox: Sandbox) -> dict[str, Any]:
-        interface: dict[str, Any] = {"name": "eth0"}
-        own = f"{veth_name(sandbox.id)}:"
-        for line in Path("/proc/net/dev").read_text().splitlines():
-            if line.lstrip().startswith(own):
-                counters = line.partition(":")[2].split()
-                interface |= {name: {"value": int(counters[column])} for name, column in _INTERFACE_COUNTERS}
-        return {"timestamp": self._now(), "defaultInterface": interface}
+        interfaces = [
+            {"name": link, **{name: {"value": counters[column]} for name, column in _INTERFACE_COUNTERS}}
+            for link, counters in _links(sandbox).items()
+        ]
+        default = next((one for one in interfaces if one["name"] == "eth0"), {"name": "eth0"})
+        return {"timestamp": self.now(), "defaultInterface": default, "interfaces": interfaces}
+
+    def metrics(self, sandbox: Sandbox) -> dict[str, Any]:
+        """Render a ``PodSandboxMetrics``."""
+        containers = []
+        for container in (one for one in self._state.containers_of(sandbox.id) if one.state == RUNNING):
+            with contextlib.suppress(OSError):  # it has just ended
+                samples = [
+                    ("last_seen", self.now() // 10**9),
+                    ("start_time_seconds", container.started_at // 10**9),
+                    *metrics.of_disk(self._snapshotter.directory, self._layer(container)["usedBytes"]["value"]),
+                    *(metrics.of_group(self._cgroups, container.cgroups_path) if self._cgroups.version else ()),
+                ]
+                containers.append({"containerId": container.id, "metrics": metrics.render(samples, sandbox, container)})
+        own = metrics.render(metrics.of_links(_links(sandbox)), sandbox, None)
+        return {"podSandboxId": sandbox.id, "metrics": own, "containerMetrics": containers}
 
     def forget_missing(self) -> None:
         """Drop samples of what no longer exists."""
@@ -106,8 +122,15 @@ class StatsService:
             for key in [key for key in list(table) if key not in known]:
                 table.pop(key, None)
 
-    def _now(self) -> int:
+    def now(self) -> int:
         return int(self._clock.now() * 1e9)
+
+
+def _links(sandbox: Sandbox) -> dict[str, list[int]]:
+    try:
+        return link_counters(Path(sandbox.namespaces["net"])) if "net" in sandbox.namespaces else {}
+    except OSError:
+        return {}  # it has been stopped
 
 
 def _attributes(key: str, metadata: dict[str, Any], config: dict[str, Any]) -> dict[str, Any]:

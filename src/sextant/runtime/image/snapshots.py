@@ -6,6 +6,7 @@ Does not: unpack (``unpack`` does) or decide what is unused.
 Upstream counterpart: containerd's overlayfs and native snapshotters.
 """
 
+import itertools
 import logging
 import os
 import shutil
@@ -17,7 +18,7 @@ from typing import Any
 import orjson
 
 from sextant.runtime.errors import FailedPreconditionError, NotFoundError
-from sextant.runtime.system.mounts import mount_overlay, unmount
+from sextant.runtime.system.mounts import bind, mount_overlay, unmount
 from sextant.runtime.unpack.merge import adopt_directories, merge_layers
 
 logger = logging.getLogger("sextant.runtime.snapshots")
@@ -42,8 +43,8 @@ class Snapshotter:
         self.use_overlay = use_overlay
         directory.mkdir(parents=True, exist_ok=True, mode=0o711)
         self._snapshots: dict[str, Snapshot] = {}
-        self._next = 1
         self._load()
+        self._numbers = itertools.count(max((one.number for one in self.all()), default=0) + 1)
 
     def _load(self) -> None:
         for child in self.directory.iterdir():
@@ -54,7 +55,6 @@ class Snapshotter:
             document = orjson.loads((child / "meta.json").read_bytes())
             snapshot = Snapshot(**document)
             self._snapshots[snapshot.key] = snapshot
-            self._next = max(self._next, snapshot.number + 1)
 
     def get(self, key: str) -> Snapshot | None:
         return self._snapshots.get(key)
@@ -63,8 +63,7 @@ class Snapshotter:
         return list(self._snapshots.values())
 
     def number(self) -> int:
-        self._next += 1
-        return self._next - 1
+        return next(self._numbers)
 
     def new_layer(self) -> Path:
         """Make an empty directory to unpack a layer into; ``commit_layer`` or ``abandon`` ends it."""
@@ -119,10 +118,29 @@ class Snapshotter:
             raise NotFoundError(f"snapshot {key} does not exist")
         target = self.directory / str(snapshot.number) / "rootfs"
         if self.use_overlay and not target.is_mount():
-            lowers = [f"{layer.number}/fs" for layer in self._chain(snapshot.parent)] or [self._empty()]
             own = str(snapshot.number)
-            mount_overlay(self.directory, lowers, f"{own}/fs", f"{own}/work", target)
+            mount_overlay(self.directory, self._lowers(snapshot), f"{own}/fs", f"{own}/work", target)
         return target
+
+    def mount_mapped(self, key: str, user_namespace: Path, owner: tuple[int, int], target: Path) -> None:
+        """Move an unused writable snapshot to ``target``, its files owned as the user namespace counts."""
+        snapshot = self._snapshots[key]
+        own = self.directory / str(snapshot.number)
+        if not self.use_overlay:
+            bind(own / "rootfs", target, user_namespace)
+            return
+        unmount(own / "rootfs")
+        os.chown(own / "fs", *owner)
+        layers = target.with_name("layers")
+        layers.mkdir()
+        bind(self.directory, layers, user_namespace, recursive=False)
+        try:
+            mount_overlay(layers, self._lowers(snapshot), str(own / "fs"), str(own / "work"), target)
+        finally:
+            unmount(layers)
+
+    def _lowers(self, snapshot: Snapshot) -> list[str]:
+        return [f"{layer.number}/fs" for layer in self._chain(snapshot.parent)] or [self._empty()]
 
     def unmount_all(self) -> None:
         """Unmount every writable snapshot; ``mount`` brings one back."""
@@ -158,7 +176,7 @@ class Snapshotter:
         return size, inodes
 
     def is_parent(self, chain_id: str) -> bool:
-        return any(snapshot.parent == chain_id for snapshot in self._snapshots.values())
+        return any(snapshot.parent == chain_id for snapshot in self.all())
 
     def _chain(self, key: str) -> Sequence[Snapshot]:
         """List the layers of a stack, topmost first."""

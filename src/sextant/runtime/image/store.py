@@ -5,21 +5,17 @@ Promises: an image is listed only when all its content is verified and durable; 
 
 import asyncio
 import logging
-import os
-import sys
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
-
-import orjson
 
 from sextant.images.content import ContentStore
 from sextant.images.oci.manifest import ImageConfig, Manifest, chain_ids, parse_config, parse_manifest
 from sextant.images.oci.platform import Platform, check_config
 from sextant.images.oci.reference import is_digest, parse_reference
-from sextant.runtime.errors import ImageError, InternalError, InvalidArgumentError, NotFoundError
+from sextant.runtime.errors import ImageError, InvalidArgumentError, NotFoundError
+from sextant.runtime.image.differ import Differ, Download
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.system.keyed import KeyedLocks
 from sextant.runtime.system.records import RecordStore
@@ -62,16 +58,25 @@ class Image:
 
 
 class ImageStore:
-    """Images by id, found by any reference."""
+    """Images by id, found by any reference. ``foreign`` are platforms that some runtime handler can run."""
 
-    def __init__(self, records: RecordStore, content: ContentStore, snapshotter: Snapshotter, host: Platform) -> None:
+    def __init__(
+        self,
+        records: RecordStore,
+        content: ContentStore,
+        snapshotter: Snapshotter,
+        host: Platform,
+        differ: Differ | None = None,
+        foreign: Sequence[Platform] = (),
+    ) -> None:
         self._records = records
         self._content = content
         self._snapshotter = snapshotter
         self._host = host
         self._locks = KeyedLocks()
-        self._leases = 0
-        self._workers = asyncio.Semaphore(max(2, os.cpu_count() or 1))
+        self.foreign = foreign
+        self._leases: list[frozenset[str] | None] = []
+        self._differ = differ or Differ()
         self._images: dict[str, Image] = {key: Image(**document) for key, document in records.load()}
 
     def all(self) -> list[Image]:
@@ -124,7 +129,7 @@ class ImageStore:
 
         """
         manifest, config = self.read(manifest_digest)
-        check_config(config.os, config.architecture, config.variant, self._host)
+        self.check_platform(config)
         for blob in (manifest.config, *manifest.layers):
             if not self._content.has(blob.digest, blob.size):
                 raise ImageError(f"image {manifest_digest}: content {blob.digest} is missing")
@@ -135,6 +140,10 @@ class ImageStore:
             user=str(config.process.get("User") or ""),
             chain_id=(chain_ids(config.diff_ids) or [""])[-1],
         )
+
+    def check_platform(self, config: ImageConfig) -> None:
+        if all((one.os, one.architecture) != (config.os, config.architecture) for one in self.foreign):
+            check_config(config.os, config.architecture, config.variant, self._host)
 
     def add(self, manifest_digest: str, references: Iterable[str]) -> Image:
         """List an image that has been unpacked; a tag that named another image moves to this one."""
@@ -163,23 +172,25 @@ class ImageStore:
         del self._images[image.id]
 
     @asynccontextmanager
-    async def lease(self) -> AsyncIterator[None]:
-        """Keep ``collect`` from content that is on its way in and belongs to no image yet."""
-        self._leases += 1
+    async def lease(self, keys: Iterable[str] | None = None) -> AsyncIterator[None]:
+        """Keep ``collect`` from digests and chain ids that belong to no image yet; from everything, if none are named."""
+        held = None if keys is None else frozenset(keys)
+        self._leases.append(held)
         try:
             yield
         finally:
-            self._leases -= 1
+            self._leases.remove(held)
 
     def collect(self) -> None:
-        """Delete content and committed snapshots that no image and no container uses; nothing while a lease is held."""
-        if self._leases:
+        """Delete content and committed snapshots that no image, container or lease uses."""
+        if None in self._leases:
             return
-        used: set[str] = set()
-        chains: set[str] = set()
+        used = {key for held in self._leases for key in held or ()}
+        chains = set(used)
         for image in self.all():
             manifest, config = self.read(image.manifest)
             used |= {image.manifest, manifest.config.digest, *(layer.digest for layer in manifest.layers)}
+            used |= {name.rpartition("@")[2] for name in image.digests}
             chains |= set(chain_ids(config.diff_ids))
         for digest in list(self._content.digests()):
             if digest not in used:
@@ -201,31 +212,42 @@ class ImageStore:
 
     async def unpack(self, image: Image) -> str:
         """Unpack the layers that are not yet, side by side; returns the chain id to prepare root file systems on."""
-        manifest, config = self.read(image.manifest)
+        await self.unpack_layers(*self.read(image.manifest))
+        return image.chain_id
+
+    async def unpack_layers(self, manifest: Manifest, config: ImageConfig, *, is_arriving: bool = False) -> None:
+        """With ``is_arriving`` the blobs are read while they are downloaded; only verified layers are committed."""
         chains = chain_ids(config.diff_ids)
         if not chains or self._snapshotter.get(chains[-1]):
-            return image.chain_id
+            return
         try:
             async with asyncio.TaskGroup() as group:
                 previous: asyncio.Task[None] | None = None
                 for number, layer in enumerate(manifest.layers):
                     parent = chains[number - 1] if number else ""
-                    work = self._unpack_layer(layer.digest, config.diff_ids[number], chains[number], parent, previous)
+                    download = Download(self._content.ingest_path(layer.digest), layer.size) if is_arriving else None
+                    work = self._unpack_layer(
+                        layer.digest, config.diff_ids[number], chains[number], parent, previous, download
+                    )
                     previous = group.create_task(work, name=f"unpack {layer.digest}")
         except BaseExceptionGroup as problems:
             raise problems.exceptions[0] from None
-        return image.chain_id
 
     async def _unpack_layer(
-        self, blob: str, diff_id: str, chain_id: str, parent: str, below: "asyncio.Task[None] | None"
+        self,
+        blob: str,
+        diff_id: str,
+        chain_id: str,
+        parent: str,
+        below: "asyncio.Task[None] | None",
+        download: Download | None,
     ) -> None:
         async with self._locks.hold(chain_id):
             if self._snapshotter.get(chain_id):
                 return
             path = self._snapshotter.new_layer()
             try:
-                async with self._workers:
-                    applied = await run_unpack_worker(self._content.path(blob), path / "fs", diff_id)
+                applied = await self._differ.apply(self._content.path(blob), path / "fs", diff_id, download)
                 if below:
                     await below
                 self._snapshotter.commit_layer(path, chain_id, parent, applied)
@@ -233,29 +255,3 @@ class ImageStore:
                 if path.exists():
                     self._snapshotter.abandon(path)
                 raise
-
-
-async def run_unpack_worker(blob: Path, target: Path, diff_id: str) -> dict[str, Any]:
-    """Unpack one layer in a process of its own."""
-    request = {"blob": str(blob), "target": str(target), "diffID": diff_id}
-    process = await asyncio.create_subprocess_exec(
-        sys.executable,
-        "-m",
-        "sextant.runtime.unpack.worker",
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
-    )
-    try:
-        out, err = await process.communicate(orjson.dumps(request))
-    except BaseException:
-        process.kill()
-        await process.wait()
-        raise
-    if process.returncode or not out:
-        raise InternalError(f"unpacking {blob.name} failed: {err.decode(errors='replace').strip()[-400:]}")
-    result: dict[str, Any] = orjson.loads(out)
-    if "error" in result:
-        kind = ImageError if result["kind"] == "image" else InternalError
-        raise kind(f"{result['error']} (layer {diff_id})")
-    return result

@@ -2,25 +2,33 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from sextant.foundation.clock import Clock
 from sextant.images.content import ContentStore
-from sextant.images.oci.manifest import Descriptor, Index, Manifest, parse_manifest
+from sextant.images.oci.manifest import (
+    Descriptor,
+    ImageConfig,
+    Index,
+    Manifest,
+    chain_ids,
+    parse_config,
+    parse_manifest,
+)
 from sextant.images.oci.platform import Platform, select
 from sextant.images.oci.reference import Reference, parse_reference
 from sextant.images.remote.client import Credentials, Registry, is_loopback
 from sextant.images.remote.hosts import PULL, RESOLVE, hosts_of
-from sextant.runtime.errors import CRIError, UnavailableError
+from sextant.runtime.errors import CRIError, ImageError, UnavailableError
+from sextant.runtime.image.fetcher import Fetcher
 from sextant.runtime.image.store import Image, ImageStore
+from sextant.runtime.image.verification import Verifiers
 from sextant.runtime.system.keyed import KeyedLocks
-from sextant.wire.http.messages import TransportError
 
 _PARALLEL_BLOBS = 3
-T = TypeVar("T")
 
 logger = logging.getLogger("sextant.runtime.transfer")
 
@@ -39,6 +47,7 @@ class Transfer:
         clock: Clock,
         insecure_registries: tuple[str, ...],
         directories: Sequence[Path] = (),
+        verifiers: Verifiers | None = None,
     ) -> None:
         self._images = images
         self._content = content
@@ -46,6 +55,7 @@ class Transfer:
         self._clock = clock
         self._insecure = insecure_registries
         self._directories = directories
+        self._verifiers = verifiers
         self._blobs = KeyedLocks()
         self._references = KeyedLocks()
 
@@ -56,8 +66,8 @@ class Transfer:
             for one in registries:
                 stack.push_async_callback(one.close)
             try:
-                async with self._references.hold(str(reference)), self._images.lease():
-                    return await self._pull(registries, reference)
+                async with self._references.hold(str(reference)):
+                    return await self._pull(Fetcher(registries, reference), reference)
             except BaseExceptionGroup as problems:
                 raise problems.exceptions[0] from None
 
@@ -78,61 +88,62 @@ class Transfer:
             for server in servers
         ]
 
-    async def _pull(self, registries: list[Registry], reference: Reference) -> Image:
+    async def _pull(self, fetcher: Fetcher, reference: Reference) -> Image:
+        """A tag is resolved once: all that follows goes by digest."""
         needed = {PULL} if reference.digest else {PULL, RESOLVE}
-        top = await self._first(registries, needed, reference, lambda one: one.resolve(reference))
-        known = self._images.find(str(reference.with_digest(top))) if top else None
-        if known is not None and self._images.is_whole(known):
-            # what the registry has under this name is here already
-            await self._images.unpack(known)
-            return self._images.add(known.manifest, [str(reference)])
-        target = top or reference.target
-        needed = {PULL} if top else needed
-        return await self._fetch(registries, needed, reference, target)
-
-    async def _first(
-        self,
-        registries: list[Registry],
-        needed: set[str],
-        reference: Reference,
-        ask: Callable[[Registry], Awaitable[T]],
-    ) -> T:
-        """The answer of the first server that has one; else the failure of the last, which is nearest to the source."""
-        able = [one for one in registries if needed <= one.server.capabilities]
-        for one in able:
-            try:
-                return await ask(one)
-            except (CRIError, TransportError) as problem:
-                if one is not able[-1]:
-                    logger.info("registry %s is passed over for %s: %s", one.server.host, reference, problem)
-                elif isinstance(problem, TransportError):
-                    raise UnavailableError(f'failed to pull image "{reference}": {problem}') from problem
-                else:
-                    raise
-        raise UnavailableError(f'failed to pull image "{reference}": no host is configured that may {sorted(needed)}')
-
-    async def _fetch(self, registries: list[Registry], needed: set[str], reference: Reference, target: str) -> Image:
-        top, data, kind = await self._first(registries, needed, reference, lambda one: one.manifest(reference, target))
-        digest = top
-        document = parse_manifest(data, kind)
+        claimed = await fetcher.ask(lambda one: one.resolve(reference), needed)
+        target = reference.digest or claimed
+        if target and not self._verifiers and (known := await self._known(reference, target)):
+            return known
+        top, data, kind = await fetcher.manifest(reference, target or reference.target)
+        if self._verifiers:
+            await self._verifiers.verify(reference, Descriptor(kind.partition(";")[0], top, len(data)), fetcher)
+        digest, document = top, parse_manifest(data, kind)
         if isinstance(document, Index):
-            chosen = select(document.manifests, self._host)
-            digest, data, _ = await self._first(
-                registries, {PULL}, reference, lambda one: one.manifest(reference, chosen.digest)
-            )
+            chosen = self._select(document)
+            digest, data, _ = await fetcher.manifest(reference, chosen.digest)
             document = parse_manifest(data, chosen.media_type)
         if not isinstance(document, Manifest):
             raise UnavailableError(f'failed to pull image "{reference}": its index points at another index')
-        limit = asyncio.Semaphore(_PARALLEL_BLOBS)
-        async with asyncio.TaskGroup() as group:
-            for blob in {item.digest: item for item in (document.config, *document.layers)}.values():
-                group.create_task(self._blob(registries, reference, blob, limit), name=f"fetch {blob.digest}")
-        self._content.put(data, digest)
-        await self._images.unpack(self._images.describe(digest))
-        return self._images.add(digest, [str(reference), str(reference.with_digest(top))])
+        async with self._images.lease([digest, document.config.digest, *(one.digest for one in document.layers)]):
+            limit = asyncio.Semaphore(_PARALLEL_BLOBS)
+            await self._blob(fetcher, reference, document.config, limit)
+            config = parse_config(self._content.read(document.config.digest), len(document.layers))
+            self._images.check_platform(config)
+            async with self._images.lease(chain_ids(config.diff_ids)):
+                async with asyncio.TaskGroup() as group:
+                    for blob in {one.digest: one for one in document.layers}.values():
+                        group.create_task(self._blob(fetcher, reference, blob, limit), name=f"fetch {blob.digest}")
+                    group.create_task(self._unpack_early(document, config), name="unpack")
+                await self._images.unpack_layers(document, config)
+                self._content.put(data, digest)
+                return self._images.add(digest, [str(reference), str(reference.with_digest(top))])
 
-    async def _blob(
-        self, registries: list[Registry], reference: Reference, blob: Descriptor, limit: asyncio.Semaphore
-    ) -> None:
+    async def _known(self, reference: Reference, digest: str) -> Image | None:
+        """The image, if what the registry has under this name is here already."""
+        known = self._images.find(str(reference.with_digest(digest)))
+        if known is None or not self._images.is_whole(known):
+            return None
+        async with self._images.lease():
+            await self._images.unpack(known)
+            return self._images.add(known.manifest, [str(reference)])
+
+    def _select(self, index: Index) -> Descriptor:
+        try:
+            return select(index.manifests, self._host)
+        except CRIError:
+            foreign = {(one.os, one.architecture) for one in self._images.foreign}
+            for entry in index.manifests:
+                if (entry.platform.get("os"), entry.platform.get("architecture")) in foreign:
+                    return entry
+            raise
+
+    async def _unpack_early(self, manifest: Manifest, config: ImageConfig) -> None:
+        try:
+            await self._images.unpack_layers(manifest, config, is_arriving=True)
+        except ImageError as problem:  # a mirror may have sent wrong bytes, and the next server send the right ones
+            logger.info("layers are unpacked again once they are verified: %s", problem)
+
+    async def _blob(self, fetcher: Fetcher, reference: Reference, blob: Descriptor, limit: asyncio.Semaphore) -> None:
         async with limit, self._blobs.hold(blob.digest):
-            await self._first(registries, {PULL}, reference, lambda one: one.blob(reference, blob, self._content))
+            await fetcher.ask(lambda one: one.blob(reference, blob, self._content))

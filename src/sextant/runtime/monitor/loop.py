@@ -178,6 +178,8 @@ class Monitor:
         out, err = os.pipe2(os.O_CLOEXEC), os.pipe2(os.O_CLOEXEC)
         container.outputs = {out[0]: STDOUT, err[0]: STDERR}
         keep = [out[0], err[0]]
+        for fd in keep if request.get("owner") else ():  # or root in a user namespace could not open /dev/stdout
+            os.fchown(fd, *request["owner"])
         theirs = null
         if request.get("stdin"):
             theirs, container.stdin = os.pipe2(os.O_CLOEXEC)

@@ -1,18 +1,20 @@
-"""Start a pod monitor: ``python3 -I -E -S main.py DIRECTORY``."""
+"""Start pod monitors: ``python3 -I -E -S main.py DIRECTORY`` one, ``main.py --launcher PARENT`` as many as are asked for."""
 
-import ctypes
+import gc
 import json
 import os
+import signal
+import socket
 import sys
 
 if __name__ == "__main__":  # isolated mode knows no package path: the package lies four levels up
     sys.path.insert(0, os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", "..")))  # noqa: PTH100, PTH118, PTH120
 
 from sextant.runtime.monitor.loop import Monitor
-from sextant.runtime.monitor.namespaces import check, make_namespaces
+from sextant.runtime.monitor.namespaces import LIBC, check, make_namespaces
 from sextant.runtime.monitor.process import write_whole
 
-PR_SET_CHILD_SUBREAPER = 36
+PR_SET_NAME, PR_SET_CHILD_SUBREAPER = 15, 36
 
 
 def detach(directory: str) -> None:
@@ -28,8 +30,8 @@ def detach(directory: str) -> None:
 def serve(directory: str, ready: int) -> None:
     with open(os.path.join(directory, "monitor.json"), encoding="utf-8") as file:  # noqa: PTH118, PTH123
         config = json.load(file)
-    libc = ctypes.CDLL(None, use_errno=True)
-    check(libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0), "prctl")
+    check(LIBC.prctl(PR_SET_NAME, f"pod{config['sandbox'][:12]}".encode(), 0, 0, 0), "prctl")
+    check(LIBC.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0), "prctl")
     pause_pid = make_namespaces(config) if config.get("namespaces") else 0
     monitor = Monitor(directory, pause_pid)
     monitor.listen()
@@ -40,6 +42,39 @@ def serve(directory: str, ready: int) -> None:
     monitor.run()
 
 
+def become_monitor(directory: str, ready: int) -> None:
+    """Never returns; writes its pid to ``ready``, or why it does not serve."""
+    try:
+        serve(directory, ready)
+    except BaseException as problem:  # noqa: BLE001 - reported to the starter, or to monitor.log once detached
+        try:
+            os.write(ready, f"error {type(problem).__name__}: {problem}".encode())
+        except OSError:
+            sys.stderr.write(f"monitor died: {type(problem).__name__}: {problem}\n")
+        os._exit(1)
+    os._exit(0)
+
+
+def launch() -> int:
+    """Fork a monitor for every directory that arrives on standard input with a descriptor to answer on.
+
+    A fork takes a fraction of the time of a new interpreter, and shares its memory.
+    """
+    os.closerange(3, os.sysconf("SC_OPEN_MAX"))
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    requests = socket.socket(fileno=0)
+    requests.setblocking(True)
+    gc.freeze()
+    while True:
+        directory, fds, _, _ = socket.recv_fds(requests, 4096, 1)
+        if not directory:
+            return 0
+        if not os.fork():
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+            become_monitor(os.fsdecode(directory), fds[0])
+        os.close(fds[0])
+
+
 def main(directory: str) -> int:
     """Fork the monitor and wait until it serves; print its pid, or why it does not."""
     # A starter's event loop may leak descriptors into its children (uvloop's stdio sockets, for one); kept open here for
@@ -48,15 +83,7 @@ def main(directory: str) -> int:
     reader, writer = os.pipe()
     if not os.fork():
         os.close(reader)
-        try:
-            serve(directory, writer)
-        except BaseException as problem:  # noqa: BLE001 - reported to the starter, or to monitor.log once detached
-            try:
-                os.write(writer, f"error {type(problem).__name__}: {problem}".encode())
-            except OSError:
-                sys.stderr.write(f"monitor died: {type(problem).__name__}: {problem}\n")
-            os._exit(1)
-        os._exit(0)
+        become_monitor(directory, writer)
     os.close(writer)
     with os.fdopen(reader, "rb") as answer:
         text = answer.read().decode()
@@ -68,4 +95,4 @@ def main(directory: str) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]))
+    sys.exit(launch() if sys.argv[1] == "--launcher" else main(sys.argv[1]))

@@ -6,6 +6,7 @@ import signal
 import socket
 
 READ_BYTES = 65536
+_IGNORED = (signal.SIGPIPE, signal.SIGXFSZ, signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 def exit_code(status: int) -> int:
@@ -14,9 +15,9 @@ def exit_code(status: int) -> int:
 
 
 def spawn(argv: list[str], stdio: list[int]) -> int:
-    # Python ignores SIGPIPE, and an ignored signal would be inherited by the container
+    # what this process ignores, the container would too
     actions = [(os.POSIX_SPAWN_DUP2, fd, number) for number, fd in enumerate(stdio)]
-    return os.posix_spawn(argv[0], argv, dict(os.environ), file_actions=actions, setsigdef=[signal.SIGPIPE])
+    return os.posix_spawn(argv[0], argv, dict(os.environ), file_actions=actions, setsigdef=_IGNORED)
 
 
 def read_pid(path: str) -> int:

@@ -10,6 +10,8 @@ from ipaddress import AddressValueError, IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import Any
 
+from sextant.foundation.clock import Clock
+from sextant.foundation.files import write_atomic
 from sextant.foundation.flows import Flow, forget_flows, local_addresses
 from sextant.foundation.programs import run_program
 from sextant.runtime.errors import InvalidArgumentError, UnavailableError
@@ -20,17 +22,19 @@ from sextant.runtime.net.netns import open_socket
 
 logger = logging.getLogger("sextant.runtime.net")
 _POD_INTERFACE = "eth0"
+_FIREWALL_SECONDS = 60.0
 _PROTOCOLS = ("tcp", "udp", "sctp")
 
 
 @dataclass(frozen=True, slots=True)
 class BridgeConfig:
-    """Settings of the pod network."""
+    """Settings of the pod network. What leaves by the link ``tunnel`` goes to other nodes, and keeps its source address."""
 
     name: str = "cni0"
     pod_cidr: str = "10.88.0.0/16"
     mtu: int = 1500
     nft: str = "nft"
+    tunnel: str = "sextant-vx"
 
 
 class BridgeNetwork:
@@ -39,7 +43,9 @@ class BridgeNetwork:
     def __init__(self, config: BridgeConfig, directory: Path) -> None:
         self.config = config
         self._directory = directory
-        self.pool = self._pool(config.pod_cidr)
+        self._told = directory / "pod-cidr"
+        self._writing = asyncio.Lock()
+        self.pool = self._pool(self._told.read_text() if self._told.exists() else config.pod_cidr)
         self.table = f"sextant-pods-{config.name}"
         self.problem = "not started"
         self.masquerade_problem = ""
@@ -65,6 +71,16 @@ class BridgeNetwork:
             # Only behind the rule that keeps pods from this machine's loopback, and only for the ports that rules map.
             self._set_sysctl(f"ipv4/conf/{self.config.name}/route_localnet")
 
+    def pods(self) -> set[str]:
+        return set(self.pool.owners().values())
+
+    async def keep_open(self, clock: Clock) -> None:
+        """Docker may be installed or started after this process."""
+        while True:
+            await clock.sleep(_FIREWALL_SECONDS)
+            if not self.problem:
+                await self.pass_firewall()
+
     async def pass_firewall(self) -> None:
         """See to it that the machine's firewall lets pods through; another program may have closed it since."""
         try:
@@ -77,8 +93,13 @@ class BridgeNetwork:
 
     async def set_pod_cidr(self, cidr: str) -> None:
         """Change the range for new pods, as a control plane may tell after the start."""
-        if IPv4Network(cidr) != self.pool.network:
-            self.pool = self._pool(cidr)
+        try:
+            network = IPv4Network(next((one for one in cidr.split(",") if ":" not in one), cidr))
+        except ValueError as problem:
+            raise InvalidArgumentError(f"pod CIDR {cidr!r}: the built-in bridge needs an IPv4 range") from problem
+        if network != self.pool.network:
+            self.pool = self._pool(str(network))
+            write_atomic(self._told, str(network))  # a kubelet tells it only once
             await self.start()
 
     def _make_bridge(self) -> None:
@@ -101,6 +122,10 @@ class BridgeNetwork:
             logger.warning("sysctl net/%s cannot be set to 1: %s", name, problem.strerror)
 
     async def _apply_rules(self) -> None:
+        async with self._writing:  # or an older rule set could be the last to arrive
+            await self._write_rules()
+
+    async def _write_rules(self) -> None:
         network, bridge = self.pool.network, self.config.name
         ports = "\n".join(rule for rules in self._host_ports.values() for rule in rules)
         ruleset = f"""
@@ -109,7 +134,7 @@ delete table ip {self.table}
 table ip {self.table} {{
  chain postrouting {{
   type nat hook postrouting priority 100
-  ip saddr {network} ip daddr != {network} oifname != "{bridge}" ip daddr != 224.0.0.0/4 masquerade
+  ip saddr {network} ip daddr != {network} oifname != "{bridge}" oifname != "{self.config.tunnel}" ip daddr != 224.0.0.0/4 masquerade
   ip saddr 127.0.0.0/8 oifname "{bridge}" masquerade
  }}
  chain hostports {{
@@ -137,8 +162,11 @@ table ip {self.table} {{
         if self.masquerade_problem:
             logger.warning("pods cannot reach other networks: %s", self.masquerade_problem)
 
-    async def attach(self, pod: str, netns: Path, ports: list[dict[str, Any]]) -> str:
+    async def attach(
+        self, pod: str, netns: Path, ports: list[dict[str, Any]], config: dict[str, Any] | None = None
+    ) -> str:
         """Connect a pod's namespace; returns its address."""
+        del config
         if self.problem:
             raise UnavailableError(self.problem)
         address = self.pool.allocate(pod)

@@ -59,6 +59,8 @@ class RouteSocket:
     def add_bridge(self, name: str, mtu: int) -> None:
         info = _attribute(_IFLA_LINKINFO, _attribute(_INFO_KIND, b"bridge"))
         names = _attribute(_IFLA_IFNAME, name.encode() + b"\0") + _attribute(_IFLA_MTU, struct.pack("=I", mtu))
+        # without an address of its own it takes its ports' lowest, and pods lose their gateway when that port goes
+        names += _attribute(_IFLA_ADDRESS, b"\x02" + os.urandom(5))
         self._change(_NEWLINK, _CREATE | _EXCL, _LINK.pack(0, 0, 0, 0, 0) + names + info, f"add bridge {name}")
 
     def add_veth(self, name: str, peer: str, peer_netns: int, mtu: int) -> None:

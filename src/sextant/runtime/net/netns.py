@@ -3,25 +3,40 @@
 import ctypes
 import os
 import socket
+from collections.abc import Callable
 from pathlib import Path
+from typing import TypeVar
 
 from sextant.runtime.system.mounts import run_in_thread
 
+_LIBC = ctypes.CDLL(None, use_errno=True)
 _CLONE_NEWNET = 0x40000000
+
+T = TypeVar("T")
 
 
 def open_socket(netns: Path, family: int, kind: int) -> socket.socket:
-    """Open a socket in the namespace pinned at ``netns``, by a thread that enters it and ends."""
+    return run_inside(netns, lambda: socket.socket(family, kind))
 
-    def enter() -> socket.socket:
-        libc = ctypes.CDLL(None, use_errno=True)
+
+def link_counters(netns: Path) -> dict[str, list[int]]:
+    """The columns of /proc/net/dev by interface, without loopback."""
+    lines = run_inside(netns, Path("/proc/thread-self/net/dev").read_text).splitlines()[2:]
+    rows = (line.strip().partition(":") for line in lines)
+    return {name: [int(word) for word in rest.split()] for name, _, rest in rows if name != "lo"}
+
+
+def run_inside(netns: Path, work: Callable[[], T]) -> T:
+    """Do ``work`` in the namespace pinned at ``netns``, by a thread that enters it and ends."""
+
+    def enter() -> T:
         descriptor = os.open(netns, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            if libc.setns(descriptor, _CLONE_NEWNET):
+            if _LIBC.setns(descriptor, _CLONE_NEWNET):
                 number = ctypes.get_errno()
                 raise OSError(number, f"enter network namespace: {os.strerror(number)}", str(netns))
         finally:
             os.close(descriptor)
-        return socket.socket(family, kind)
+        return work()
 
     return run_in_thread(enter)

@@ -7,6 +7,7 @@ import secrets
 import shutil
 import signal
 import tempfile
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -15,13 +16,17 @@ import orjson
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
+from sextant.runtime.config import STATE_DIR
 from sextant.runtime.errors import CRIError, FailedPreconditionError, InternalError, InvalidArgumentError
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.volumes import ImageVolumes
 from sextant.runtime.pods.sandboxes import SandboxService
 from sextant.runtime.pods.state import CREATED, EXITED, READY, RUNNING, UNKNOWN, Container, Sandbox, State
+from sextant.runtime.pods.usermounts import UserMounts
+from sextant.runtime.spec import cdi
 from sextant.runtime.spec.builder import Clamps, SpecInput, build_spec, namespace_mode, oci_resources, security_context
+from sextant.runtime.spec.idmaps import id_maps
 from sextant.runtime.spec.users import User, resolve_user
 from sextant.runtime.system.keyed import KeyedLocks
 from sextant.runtime.tasks.monitor_link import MonitorGoneError, MonitorLink
@@ -48,13 +53,19 @@ class ContainerService:
         clamps: Clamps,
         default_cgroup_parent: str,
         clock: Clock,
+        handlers: Mapping[str, Runc] | None = None,
+        state_dir: Path = STATE_DIR,
+        cdi_dirs: Sequence[Path] = (),
     ) -> None:
         self._state = state
         self._sandboxes = sandboxes
         self._images = images
         self._snapshotter = snapshotter
         self._volumes = ImageVolumes(images, snapshotter)
-        self._runc = runc
+        self.default_handler = runc
+        self.handlers = handlers or {"runc": runc}
+        self._user_mounts = UserMounts(state_dir / "userns", snapshotter)
+        self._cdi_dirs = cdi_dirs
         self._cgroups = cgroups
         self._clamps = clamps
         self._default_parent = default_cgroup_parent
@@ -65,6 +76,14 @@ class ContainerService:
 
     def run_in(self, host: Host) -> None:
         self._host = host
+
+    def handler(self, container: Container) -> Runc:
+        sandbox = self._state.sandboxes.get(container.sandbox_id)
+        if sandbox is None or sandbox.runtime not in self.handlers:
+            raise FailedPreconditionError(
+                f"the runtime handler of container {container.id!r} is not configured any more"
+            )
+        return self.handlers[sandbox.runtime]
 
     def link(self, container: Container) -> MonitorLink:
         """Return the way to the container's monitor.
@@ -90,12 +109,13 @@ class ContainerService:
         container = Container(secrets.token_hex(32), sandbox.id, config, image.id, self._now())
         self._state.require_free_name(container.metadata, sandbox.id)
         self._state.save(container)  # reserves the name
-        try:
-            await self._prepare(container, sandbox, sandbox_config or sandbox.config, image)
-        except BaseException:
-            self._discard(container)
-            raise
-        self._state.save(container)
+        async with self._locks.hold(container.id), self._images.lease():
+            try:
+                await self._prepare(container, sandbox, sandbox_config or sandbox.config, image)
+            except BaseException:
+                self._discard(container)
+                raise
+            self._state.save(container)
         self._state.publish("CONTAINER_CREATED_EVENT", container, self._now())
         return container
 
@@ -109,7 +129,9 @@ class ContainerService:
         process = self._images.config(image).process
         user = _user(container.config, rootfs, image)
         container.user = {"linux": {"uid": user.uid, "gid": user.gid, "supplementalGroups": list(user.groups)}}
-        container.stop_signal = str(container.config.get("stopSignal") or process.get("StopSignal") or "")
+        asked = str(container.config.get("stopSignal") or "").removeprefix("SIGNAL_").removeprefix("RUNTIME_DEFAULT")
+        container.stop_signal = asked or str(process.get("StopSignal") or "")
+        stop_signal_number(container.stop_signal)
         container.log_path = _log_path(sandbox, container)
         group = sandbox.cgroup_parent or f"{self._default_parent}/{sandbox.id}"
         container.cgroups_path = f"{group}/{container.id}"
@@ -128,6 +150,18 @@ class ContainerService:
                 clamps=self._clamps,
             )
         )
+        if devices := [one["name"] for one in container.config.get("CDIDevices") or ()]:
+            await asyncio.to_thread(cdi.inject, spec, devices, self._cdi_dirs)
+        spec = self.handler(container).adapt(spec)
+        maps = id_maps(sandbox.config)
+        if id_maps(container.config) not in (None, maps):
+            raise InvalidArgumentError("user namespace config for sandbox is different from container")
+        if maps:
+            volumes = [one for one in container.config.get("mounts") or () if not one.get("image")]
+            mapped = [one["containerPath"] for one in volumes if one.get("uidMappings")]
+            await asyncio.to_thread(
+                self._user_mounts.stage, container.id, spec, Path(sandbox.namespaces["user"]), maps, mapped
+            )
         (bundle / "config.json").write_bytes(orjson.dumps(spec))
 
     def _namespaces(self, container: Container, sandbox: Sandbox) -> dict[str, str]:
@@ -136,11 +170,16 @@ class ContainerService:
             namespaces.pop("pid", None)
             options = security_context(container.config)["namespaceOptions"]
             target = self._state.container(str(options.get("targetId")))
+            if target.sandbox_id != sandbox.id or not self.handler(target).is_native:
+                raise InvalidArgumentError(
+                    f"container {target.id!r} is of another pod or of a shim: it is no pid target"
+                )
             if target.state == RUNNING:
                 namespaces["pid"] = f"/proc/{target.pid}/ns/pid"
         return namespaces
 
     def _discard(self, container: Container) -> None:
+        self._user_mounts.release(container.id)
         self._volumes.remove(container.id)
         self._snapshotter.remove(container.id)
         bundle = self._state.directory(container)
@@ -158,7 +197,8 @@ class ContainerService:
             if sandbox.state != READY:
                 raise FailedPreconditionError(f"sandbox container {sandbox.id!r} is not running")
             try:
-                self._snapshotter.mount(container.id)
+                if "user" not in sandbox.namespaces:
+                    self._snapshotter.mount(container.id)
                 self._volumes.mount(container.id)
                 container.pid = await self._create_process(container)
                 container.state, container.started_at = RUNNING, self._now()
@@ -170,7 +210,7 @@ class ContainerService:
             self._state.publish("CONTAINER_STARTED_EVENT", container, self._now())
 
     async def _let_run(self, container: Container) -> None:
-        await self._runc.start(container.id, self._state.directory(container))
+        await self.handler(container).start(container.id, self._state.directory(container))
         container.is_started = True
         if container.state == RUNNING:
             self._state.save(container)
@@ -179,6 +219,7 @@ class ContainerService:
         bundle = self._state.directory(container)
         if container.log_path:
             Path(container.log_path).parent.mkdir(parents=True, exist_ok=True)
+        maps = id_maps(self._state.sandbox(container.sandbox_id).config)
         with contextlib.ExitStack() as cleanup:
             console = None
             if container.config.get("tty"):
@@ -187,10 +228,11 @@ class ContainerService:
             reply = await self.link(container).request(
                 "create",
                 id=container.id,
-                argv=self._runc.create_argv(container.id, bundle, console),
+                argv=self.handler(container).create_argv(container.id, bundle, console),
                 pidFile=str(bundle / "init.pid"),
                 exitFile=str(bundle / "exit.json"),
                 oomFile=str(self._oom_file(container)),
+                owner=maps.root if maps else None,
                 logPath=container.log_path,
                 tty=bool(container.config.get("tty")),
                 stdin=bool(container.config.get("stdin")),
@@ -210,7 +252,7 @@ class ContainerService:
     async def _start_failed(self, container: Container, message: str) -> None:
         with contextlib.suppress(MonitorGoneError):
             await self.link(container).request("forget", id=container.id)
-        await self._runc.delete(container.id)
+        await self._delete_task(container)
         now = self._now()
         container.started_at = container.started_at or now
         self._finish(container, START_ERROR_CODE, now, "StartError", message)
@@ -239,7 +281,24 @@ class ContainerService:
         if namespace_mode(container.config, "pid") != "CONTAINER":
             self._cgroups.kill(container.cgroups_path)  # in a pid namespace of its own the others died with it
         self._finish(container, code, int(document["finishedAt"]), reason)
-        await self._runc.delete(container.id)
+        await self._delete_task(container)
+
+    async def _delete_task(self, container: Container) -> None:
+        """Every handler is asked: the sandbox that knew which one it was may be gone."""
+        for handler in self.handlers.values():
+            await handler.delete(container.id)
+
+    async def adopt(self, sandbox: Sandbox) -> None:
+        """Learn what happened in the sandbox of an earlier process, and follow it from there."""
+        try:
+            listing = await self._sandboxes.link(sandbox).request("list")
+        except MonitorGoneError:
+            await self._take(sandbox, {"event": "gone"})
+            return
+        await self._take(sandbox, {"event": "adopted", **listing})
+        if "pid" in sandbox.namespaces and not listing["pause"]:
+            await self._take(sandbox, {"event": "pause-exit"})
+        self.watch(sandbox)
 
     def watch(self, sandbox: Sandbox) -> None:
         """Follow the sandbox's monitor until it ends."""
@@ -273,10 +332,14 @@ class ContainerService:
             if container:
                 await self.on_exit(container, event)
         elif event["event"] == "state":
+            for key, seen in event["containers"].items():
+                if seen["exit"]:
+                    await self._on_event(sandbox, {"event": "exit", "id": key, **seen["exit"]})
+        elif event["event"] == "adopted":
             await self._reconcile(sandbox, event["containers"])
         elif event["event"] == "gone":
             await self._lose(sandbox)
-        elif event["event"] == "pause-exit":
+        elif event["event"] == "pause-exit" and sandbox.state == READY:
             logger.warning("sandbox=%s its pause process has died", sandbox.id)
             self._set_not_ready(sandbox)
 
@@ -296,7 +359,7 @@ class ContainerService:
     async def _finish_start(self, container: Container) -> None:
         """Carry out a start that was noted, but perhaps not done, when the process before this one ended."""
         try:
-            if (await self._runc.state(container.id))["status"] == "created":
+            if (await self.handler(container).state(container.id))["status"] == "created":
                 await self._let_run(container)
             else:
                 container.is_started = True
@@ -306,10 +369,9 @@ class ContainerService:
 
     async def _lose(self, sandbox: Sandbox) -> None:
         """Give up on a sandbox without monitor: nobody would read its pipes or learn of its exits."""
-        if sandbox.state != READY:
-            return
-        logger.warning("sandbox=%s its monitor has died: its containers are killed", sandbox.id)
-        self._set_not_ready(sandbox)
+        if sandbox.state == READY:
+            logger.warning("sandbox=%s its monitor has died: its containers are killed", sandbox.id)
+            self._set_not_ready(sandbox)
         for container in self._state.containers_of(sandbox.id):
             if container.state == RUNNING:
                 await self._lost(container)
@@ -327,7 +389,7 @@ class ContainerService:
             await self.on_exit(container, orjson.loads(exit_file.read_bytes()))
             return
         self._finish(container, LOST_CODE, self._now(), "Unknown", "the exit status is not known: its monitor died")
-        await self._runc.delete(container.id)
+        await self._delete_task(container)
 
     # --- stop and remove ------------------------------------------------------------------------------------------
 
@@ -365,10 +427,12 @@ class ContainerService:
         return True
 
     async def stop_all(self, sandbox: Sandbox) -> None:
-        running = [c for c in self._state.containers_of(sandbox.id) if c.state == RUNNING]
-        async with asyncio.TaskGroup() as group:
-            for container in running:
-                group.create_task(self.kill(container), name=f"kill {container.id}")
+        async def end(container: Container) -> None:
+            async with self._locks.hold(container.id):  # waits for a start that is under way
+                await self.stop(container, 0)
+                self._user_mounts.release(container.id)
+
+        await asyncio.gather(*map(end, self._state.containers_of(sandbox.id)))
 
     async def remove(self, container: Container) -> None:
         """Kill if it runs, and delete all that is left; may be repeated."""
@@ -381,7 +445,11 @@ class ContainerService:
                 await self._lost(container)  # without its sandbox nobody tells of its end
             with contextlib.suppress(MonitorGoneError):
                 await self.link(container).request("forget", id=container.id)
-            await self._runc.delete(container.id)
+            await self._delete_task(container)
+            if container.cgroups_path and self._cgroups.exists(container.cgroups_path):  # of a start that was cut short
+                self._cgroups.kill(container.cgroups_path)
+                self._cgroups.remove(container.cgroups_path)
+            self._user_mounts.release(container.id)
             await asyncio.to_thread(self._snapshotter.remove, container.id)
             await asyncio.to_thread(self._volumes.remove, container.id)
             self._discard(container)
@@ -402,13 +470,14 @@ class ContainerService:
     async def update_resources(self, container: Container, linux: dict[str, Any]) -> None:
         """Change limits; they are kept in the config, so that a created container starts with them."""
         resources = oci_resources(linux)
-        if container.state == RUNNING and resources:
-            await self._runc.update(container.id, resources)
+        if container.state == RUNNING:
+            await self.handler(container).update(container.id, resources)
         elif container.state == CREATED:
             path = self._state.directory(container) / "config.json"
             spec = orjson.loads(path.read_bytes())
             for key, value in resources.items():
-                spec["linux"]["resources"].setdefault(key, {}).update(value)
+                held = spec["linux"].setdefault("resources", {})
+                held[key] = {**held.get(key, {}), **value} if isinstance(value, dict) else value
             path.write_bytes(orjson.dumps(spec))
         else:
             raise FailedPreconditionError(f"container {container.id!r} is in {container.state} state")
@@ -431,9 +500,10 @@ def stop_signal_number(name: str) -> int:
         return signal.SIGTERM
     if name.isdigit():
         return int(name)
-    base, plus, offset = name.upper().removeprefix("SIG").replace("RTMINPLUS", "RTMIN+").partition("+")
+    text = name.upper().removeprefix("SIG").replace("PLUS", "+").replace("MINUS", "-")
+    base, sign, offset = text.partition("+" if "+" in text else "-")
     try:
-        return signal.Signals[f"SIG{base}"] + (int(offset) if plus else 0)
+        return signal.Signals[f"SIG{base}"] + (int(sign + offset) if sign else 0)
     except (KeyError, ValueError) as problem:
         raise InvalidArgumentError(f"failed to parse stop signal {name!r}") from problem
 
@@ -445,6 +515,8 @@ def _user(config: dict[str, Any], rootfs: Path, image: Image) -> User:
         uid = 0  # proto3 leaves out a zero inside the wrapper
     if "runAsGroup" in context and gid is None:
         gid = 0
+    if gid is not None and uid is None and not context.get("runAsUsername"):
+        raise InvalidArgumentError(f"user group {gid} is specified without user")
     groups = [int(group) for group in context.get("supplementalGroups") or []]
     return resolve_user(
         rootfs,
@@ -453,6 +525,7 @@ def _user(config: dict[str, Any], rootfs: Path, image: Image) -> User:
         username=str(context.get("runAsUsername") or ""),
         gid=None if gid is None else int(gid),
         groups=groups,
+        is_strict=context.get("supplementalGroupsPolicy") == "Strict",
     )
 
 

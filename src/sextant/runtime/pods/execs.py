@@ -67,7 +67,7 @@ class ExecService:
     def __init__(self, state: State, containers: ContainerService, runc: Runc, clock: Clock) -> None:
         self._state = state
         self._containers = containers
-        self._runc = runc
+        del runc  # each container has its own handler
         self._clock = clock
 
     async def start(self, container: Container, command: list[str], *, tty: bool = False, stdin: bool = False) -> Exec:
@@ -130,7 +130,9 @@ class ExecService:
     ) -> tuple[Talk, str]:
         key = f"exec-{secrets.token_hex(8)}"
         log = scratch / "runc.log"
-        argv = self._runc.exec_argv(container.id, scratch / "process.json", scratch / "pid", log, console)
+        argv = self._containers.handler(container).exec_argv(
+            container.id, scratch / "process.json", scratch / "pid", log, console
+        )
         talk = await self._containers.link(container).open("exec", fds, id=key, argv=argv, pidFile=str(scratch / "pid"))
         try:
             await _require_started(talk, log)

@@ -1,21 +1,31 @@
 """Pod sandboxes: run, stop, remove, and finding them again after a restart."""
 
+import contextlib
 import logging
+import os
 import secrets
 import shutil
+import signal
 import socket
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Protocol
 
 from sextant.foundation.clock import Clock
-from sextant.runtime.errors import InvalidArgumentError, UnavailableError
-from sextant.runtime.net.bridge import BridgeNetwork
+from sextant.runtime.errors import CRIError, InvalidArgumentError, UnavailableError
+from sextant.runtime.net.network import PodNetwork
 from sextant.runtime.pods.state import NOT_READY, READY, Sandbox, State
 from sextant.runtime.spec.builder import namespace_mode
+from sextant.runtime.spec.idmaps import id_maps
 from sextant.runtime.spec.mounts import PodFiles
 from sextant.runtime.system import mounts
 from sextant.runtime.system.keyed import KeyedLocks
-from sextant.runtime.tasks.monitor_link import MonitorGoneError, MonitorLink, start_monitor
+from sextant.runtime.tasks.monitor_link import (
+    MonitorGoneError,
+    MonitorLauncher,
+    MonitorLink,
+    running_monitors,
+)
 
 logger = logging.getLogger("sextant.runtime.sandboxes")
 HANDLERS = ("", "runc")
@@ -41,23 +51,38 @@ class SandboxService:
 
     containers: SandboxContainers
 
-    def __init__(self, state: State, network: BridgeNetwork, clock: Clock) -> None:
+    def __init__(
+        self,
+        state: State,
+        network: PodNetwork,
+        clock: Clock,
+        handlers: Sequence[str] = HANDLERS,
+        default_handler: str = "runc",
+    ) -> None:
         self._state = state
         self._network = network
         self._clock = clock
         self.locks = KeyedLocks()
+        self._handlers = handlers
+        self._default_handler = default_handler
+        self._launcher = MonitorLauncher(state.sandbox_directory)
+
+    async def close(self) -> None:
+        await self._launcher.close()
 
     def link(self, sandbox: Sandbox) -> MonitorLink:
         return MonitorLink(self._state.directory(sandbox))
 
     async def run(self, config: dict[str, Any], handler: str) -> Sandbox:
         """Make the sandbox; a failure leaves nothing behind."""
-        if handler not in HANDLERS:
-            raise InvalidArgumentError(f"no runtime for {handler!r} is configured (valid values: {list(HANDLERS)})")
+        if handler and handler not in self._handlers:
+            raise InvalidArgumentError(
+                f"no runtime for {handler!r} is configured (valid values: {list(self._handlers)})"
+            )
         if not (config.get("metadata") or {}).get("name"):
             raise InvalidArgumentError("sandbox config must include metadata with a name")
         _check_options(config)
-        sandbox = Sandbox(secrets.token_hex(32), config, self._now(), handler)
+        sandbox = Sandbox(secrets.token_hex(32), config, self._now(), handler, runtime=handler or self._default_handler)
         async with self.locks.hold(sandbox.id):
             self._state.require_free_name(sandbox.metadata)
             self._state.save(sandbox)  # reserves the name
@@ -75,16 +100,19 @@ class SandboxService:
     async def _build(self, sandbox: Sandbox) -> None:
         directory = self._state.directory(sandbox)
         (directory / "ns").mkdir(parents=True, mode=0o711)
+        (directory / "ns").chmod(0o711)
         for name in shared_namespaces(sandbox.config):
             pin = directory / "ns" / name
             pin.touch()
             sandbox.namespaces[name] = str(pin)
         if "net" in sandbox.namespaces and self._network.problem:
             raise UnavailableError(self._network.problem)
-        sandbox.monitor_pid = await start_monitor(directory, _monitor_config(sandbox))
+        sandbox.monitor_pid = await self._launcher.start(directory, _monitor_config(sandbox))
         if "net" in sandbox.namespaces:
             ports = sandbox.config.get("portMappings") or []
-            sandbox.address = await self._network.attach(sandbox.id, Path(sandbox.namespaces["net"]), ports)
+            sandbox.address = await self._network.attach(
+                sandbox.id, Path(sandbox.namespaces["net"]), ports, sandbox.config
+            )
         _write_files(directory, sandbox)
         if "ipc" in sandbox.namespaces:
             (directory / "shm").mkdir()
@@ -94,9 +122,14 @@ class SandboxService:
     async def stop(self, sandbox: Sandbox) -> None:
         """Kill what runs in it and give back its network and namespaces; may be repeated."""
         async with self.locks.hold(sandbox.id):
-            await self.containers.stop_all(sandbox)
+            if sandbox.id not in self._state.sandboxes:
+                return
             was_ready = sandbox.state == READY
             sandbox.state = NOT_READY  # before the monitor ends: whoever follows it must not take that for its death
+            await self.containers.stop_all(sandbox)
+            if was_ready:
+                self._state.save(sandbox)
+            await self._detach(sandbox)
             await self._tear_down(sandbox)
             self._state.save(sandbox)
         if was_ready:
@@ -105,22 +138,32 @@ class SandboxService:
     async def remove(self, sandbox: Sandbox) -> None:
         await self.stop(sandbox)
         await self.containers.remove_all(sandbox)
-        self._forget(sandbox)
-        self._state.publish("CONTAINER_DELETED_EVENT", sandbox, self._now())
+        async with self.locks.hold(sandbox.id):
+            if sandbox.id in self._state.sandboxes:
+                self._forget(sandbox)
+                self._state.publish("CONTAINER_DELETED_EVENT", sandbox, self._now())
 
     async def discard(self, sandbox: Sandbox) -> None:
         """Undo a sandbox that nobody has learnt of."""
+        try:
+            await self._detach(sandbox)
+        except CRIError as error:
+            logger.warning("sandbox=%s its network is given back at the next start: %s", sandbox.id, error)
         await self._tear_down(sandbox)
         self._forget(sandbox)
 
+    async def _detach(self, sandbox: Sandbox) -> None:
+        if sandbox.id in self._network.pods():
+            await self._network.detach(sandbox.id)
+
     async def _tear_down(self, sandbox: Sandbox) -> None:
         directory = self._state.directory(sandbox)
-        if namespace_mode(sandbox.config, "network") == "POD":
-            await self._network.detach(sandbox.id)
         try:
             await self.link(sandbox).request("shutdown")
         except MonitorGoneError:
             logger.debug("sandbox=%s its monitor is gone", sandbox.id)
+            if (directory / "ns" / "pid").is_mount():
+                _kill_pause(directory)
         unmount_sandbox(directory)
         sandbox.monitor_pid = 0
 
@@ -148,6 +191,13 @@ class SandboxService:
         return int(self._clock.now() * 1e9)
 
 
+def _kill_pause(directory: Path) -> None:
+    for pid, served in running_monitors(directory.parent):
+        if served == directory:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+
+
 def unmount_sandbox(directory: Path) -> None:
     """Release the namespaces and the shared memory below a sandbox's directory, recorded or not."""
     for mounted in [*(directory / "ns").glob("*"), directory / "shm"]:
@@ -156,7 +206,7 @@ def unmount_sandbox(directory: Path) -> None:
 
 def shared_namespaces(config: dict[str, Any]) -> list[str]:
     """List the namespaces that the sandbox makes for its containers to share."""
-    names: list[str] = []
+    names = ["user"] if id_maps(config) else []
     if namespace_mode(config, "network") == "POD":
         names += ["net", "uts"]  # the host's network goes with the host's name
     if namespace_mode(config, "ipc") == "POD":
@@ -167,12 +217,13 @@ def shared_namespaces(config: dict[str, Any]) -> list[str]:
 
 
 def _check_options(config: dict[str, Any]) -> None:
-    options = ((config.get("linux") or {}).get("securityContext") or {}).get("namespaceOptions") or {}
-    if str((options.get("usernsOptions") or {}).get("mode") or "NODE") == "POD":
-        raise InvalidArgumentError("user namespaces are not supported on this node")
+    if id_maps(config) and any(namespace_mode(config, name) == "NODE" for name in ("network", "ipc", "pid")):
+        raise InvalidArgumentError("a pod with a user namespace cannot share the host's network, IPC or processes")
     for name in _sysctls(config):
         if name.startswith("net.") and namespace_mode(config, "network") != "POD":
             raise InvalidArgumentError(f"sysctl {name!r} is not allowed with the host's network namespace")
+        if name.startswith(_IPC_SYSCTLS) and namespace_mode(config, "ipc") != "POD":
+            raise InvalidArgumentError(f"sysctl {name!r} is not allowed with the host's IPC namespace")
         if not name.startswith(("net.", *_IPC_SYSCTLS)) or "/" in name or ".." in name:
             raise InvalidArgumentError(f"sysctl {name!r} is not namespaced")
 
@@ -182,8 +233,10 @@ def _sysctls(config: dict[str, Any]) -> dict[str, str]:
 
 
 def _monitor_config(sandbox: Sandbox) -> dict[str, Any]:
+    ranges = zip(("uid_map", "gid_map"), id_maps(sandbox.config) or (), strict=False)
     return {
         "sandbox": sandbox.id,
+        "idMaps": {name: f"0 {ids.host} {ids.length}" for name, ids in ranges},
         "hostname": str(sandbox.config.get("hostname") or ""),
         "namespaces": sandbox.namespaces,
         "sysctls": _sysctls(sandbox.config),

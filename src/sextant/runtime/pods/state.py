@@ -28,6 +28,8 @@ class Sandbox:
     address: str = ""
     namespaces: dict[str, str] = field(default_factory=dict)
     monitor_pid: int = 0
+    runtime: str = "runc"
+    """The handler that ``handler`` meant when the sandbox was made."""
 
     @property
     def metadata(self) -> dict[str, Any]:

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from sextant.runtime.errors import InvalidArgumentError
+from sextant.runtime.spec import apparmor, seccomp
 from sextant.runtime.spec import capabilities as caps
 from sextant.runtime.spec import mounts as mount_rules
-from sextant.runtime.spec import seccomp
 from sextant.runtime.spec.mounts import PodFiles
 from sextant.runtime.spec.users import User
 
@@ -20,7 +20,7 @@ MASKED_PATHS = (
     "/sys/firmware",
 )  # fmt: skip
 READONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
-_NAMESPACES = {"net": "network", "ipc": "ipc", "uts": "uts"}
+_NAMESPACES = {"user": "user", "net": "network", "ipc": "ipc", "uts": "uts"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +34,7 @@ class Clamps:
     oom_score_adj_minimum: int = -1000
     has_seccomp: bool = True
     cgroup_version: int = 1
+    has_apparmor: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +67,6 @@ def build_spec(given: SpecInput) -> dict[str, Any]:
     privileged = bool(context.get("privileged"))
     if privileged and not security_context(given.sandbox_config).get("privileged"):
         raise InvalidArgumentError("no privileged container allowed in sandbox")
-    _check_security_modules(context)
     requested = context.get("capabilities") or {}
     granted = caps.resolve(
         requested.get("addCapabilities") or [],
@@ -106,7 +106,9 @@ def _process(given: SpecInput, context: dict[str, Any], granted: list[str]) -> d
     if ambient:
         sets |= {"inheritable": ambient, "ambient": ambient}
     score = int(_resources(given.config).get("oomScoreAdj") or 0)
+    profile = apparmor.profile_name(context, is_supported=given.clamps.has_apparmor)
     return {
+        **({"apparmorProfile": profile} if profile else {}),
         "terminal": bool(given.config.get("tty")),
         "user": {"uid": given.user.uid, "gid": given.user.gid, "additionalGids": list(given.user.groups)},
         "args": command(given.config, given.image_process),
@@ -146,13 +148,6 @@ def environment(given: SpecInput) -> list[str]:
         values[str(pair["key"])] = str(pair.get("value") or "")
     lines = [f"{key}={value}" for key, value in values.items()]
     return lines if "PATH" in values else [DEFAULT_PATH, *lines]
-
-
-def _check_security_modules(context: dict[str, Any]) -> None:
-    profile = context.get("apparmor") or {}
-    name = profile.get("profileType") or context.get("apparmorProfile") or "Unconfined"
-    if str(name).lower() != "unconfined":
-        raise InvalidArgumentError("apparmor is not supported on this node")
 
 
 def _namespaces(given: SpecInput) -> list[dict[str, str]]:
@@ -217,7 +212,7 @@ def _device_rules(given: SpecInput, *, privileged: bool) -> list[dict[str, Any]]
         return [{"allow": True, "access": "rwm"}]
     rules: list[dict[str, Any]] = [{"allow": False, "access": "rwm"}]
     for request in given.config.get("devices") or []:
-        device = _device(str(request["hostPath"]), str(request.get("containerPath") or request["hostPath"]))
+        device = device_node(str(request["hostPath"]), str(request.get("containerPath") or request["hostPath"]))
         rule = {key: device[key] for key in ("type", "major", "minor")}
         rules.append({"allow": True, "access": str(request.get("permissions") or "rwm"), **rule})
     return rules
@@ -225,7 +220,7 @@ def _device_rules(given: SpecInput, *, privileged: bool) -> list[dict[str, Any]]
 
 def _devices(given: SpecInput, *, privileged: bool) -> list[dict[str, Any]]:
     devices = [
-        _device(str(request["hostPath"]), str(request.get("containerPath") or request["hostPath"]))
+        device_node(str(request["hostPath"]), str(request.get("containerPath") or request["hostPath"]))
         for request in given.config.get("devices") or []
     ]
     if privileged:
@@ -234,7 +229,7 @@ def _devices(given: SpecInput, *, privileged: bool) -> list[dict[str, Any]]:
     return devices
 
 
-def _device(host: str, path: str) -> dict[str, Any]:
+def device_node(host: str, path: str) -> dict[str, Any]:
     try:
         status = Path(host).stat()
     except OSError as problem:
@@ -272,5 +267,5 @@ def _host_devices() -> list[dict[str, Any]]:
             path = f"{current}/{name}"
             mode = os.lstat(path).st_mode
             if path not in skipped and (stat.S_ISCHR(mode) or stat.S_ISBLK(mode)):
-                found.append(_device(path, path))
+                found.append(device_node(path, path))
     return found

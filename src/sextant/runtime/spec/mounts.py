@@ -79,7 +79,10 @@ def requested_mount(request: dict[str, Any]) -> dict[str, Any]:
         if not request.get("readonly") or propagation != "rprivate":
             raise InvalidArgumentError(f"mount {target!r}: recursiveReadOnly needs readonly and private propagation")
         access = "rro"
-    return _bind(target, str(source), [propagation, access], recursive=True)
+    extra = request.get("mountOptions") or []
+    if not set(extra) <= {"noexec", "nodev", "nosuid"}:
+        raise InvalidArgumentError(f"mount {target!r}: options {extra} (valid values: noexec, nodev, nosuid)")
+    return _bind(target, str(source), [propagation, access, *extra], recursive=True)
 
 
 def merge(defaults: list[dict[str, Any]], requested: list[dict[str, Any]]) -> list[dict[str, Any]]:

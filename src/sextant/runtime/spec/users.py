@@ -42,10 +42,11 @@ def resolve_user(
     username: str = "",
     gid: int | None = None,
     groups: Sequence[int] = (),
+    is_strict: bool = False,
 ) -> User:
     """Resolve: an explicit uid, else an explicit name, else the image's ``user[:group]``, else root.
 
-    Groups that the image lists the user in are added to ``groups``.
+    Groups that the image lists the user in are added to ``groups``, unless ``is_strict``.
     """
     passwd, group = read_database(rootfs, "passwd"), read_database(rootfs, "group")
     wanted, _, image_group = image_user.partition(":")
@@ -56,7 +57,7 @@ def resolve_user(
         primary = gid
     elif image_group:
         primary = _lookup_group(group, image_group)
-    extra = dict.fromkeys([primary, *groups, *_memberships(group, name)])
+    extra = dict.fromkeys([primary, *groups, *(() if is_strict else _memberships(group, name))])
     return User(number, primary, tuple(extra))
 
 

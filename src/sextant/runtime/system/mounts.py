@@ -7,8 +7,10 @@ working directory of its own, so that short relative names do.
 import ctypes
 import functools
 import os
+import struct
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -18,6 +20,10 @@ MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REMOUNT, MS_BIND, MS_REC = 1, 2, 4
 MS_PRIVATE = 1 << 18
 _MNT_DETACH = 2
 _CLONE_FS = 0x200
+_MS_SLAVE = 1 << 19
+_OPEN_TREE, _MOVE_MOUNT, _MOUNT_SETATTR = 428, 429, 442
+_AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE = -100, 0x1000, 0x8000
+_OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH, _MOUNT_ATTR_IDMAP = 1, 4, 0x100000
 
 T = TypeVar("T")
 
@@ -32,6 +38,27 @@ def mount(source: str, target: str, kind: str = "", flags: int = 0, options: str
     if result:
         number = ctypes.get_errno()
         raise OSError(number, f"mount {kind or 'bind'}: {os.strerror(number)}", target)
+
+
+def bind(source: Path, target: Path, user_namespace: Path | None = None, *, recursive: bool = True) -> None:
+    """Show ``source`` at ``target``, with owners mapped into ``user_namespace``; unmounting it never reaches the source."""
+
+    def call(number: int, *arguments: int | bytes) -> int:
+        words = (ctypes.c_long(one) if isinstance(one, int) else one for one in (number, *arguments))
+        result: int = _libc().syscall(*words)
+        if result < 0:
+            kind, code = "idmapped" if user_namespace else "bind", ctypes.get_errno()
+            raise OSError(code, f"{kind} mount: {os.strerror(code)}", str(source))
+        return result
+
+    depth = _AT_RECURSIVE if recursive else 0
+    with ExitStack() as stack:
+        tree = call(_OPEN_TREE, _AT_FDCWD, os.fsencode(source), _OPEN_TREE_CLONE | os.O_CLOEXEC | depth)
+        stack.callback(os.close, tree)
+        users = stack.enter_context(user_namespace.open("rb")).fileno() if user_namespace else 0
+        attributes = struct.pack("=4Q", _MOUNT_ATTR_IDMAP if user_namespace else 0, 0, _MS_SLAVE, users)
+        call(_MOUNT_SETATTR, tree, b"", _AT_EMPTY_PATH | depth, attributes, len(attributes))
+        call(_MOVE_MOUNT, tree, b"", _AT_FDCWD, os.fsencode(target), _MOVE_MOUNT_F_EMPTY_PATH)
 
 
 def unmount(target: Path) -> None:

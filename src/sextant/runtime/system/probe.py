@@ -3,12 +3,14 @@
 Promises: a missing feature is clamped and named here, once, instead of failing pods later.
 """
 
+import asyncio
 import contextlib
 import logging
 import os
+import re
 import shutil
 import tempfile
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +18,8 @@ import orjson
 
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.privileges import is_in_user_namespace
-from sextant.foundation.programs import find_program, run_program
+from sextant.foundation.programs import ProgramError, find_program, run_program
+from sextant.runtime.spec import apparmor
 from sextant.runtime.spec.builder import Clamps, SpecInput, build_spec
 from sextant.runtime.spec.capabilities import SYS_RESOURCE, from_mask
 from sextant.runtime.spec.mounts import PodFiles
@@ -42,6 +45,8 @@ class Findings:
     has_openat2: bool = False
     clamped: list[str] = field(default_factory=list)
     clamps: Clamps = field(default_factory=lambda: Clamps(frozenset()))
+    has_recursive_read_only: bool = False
+    has_user_namespaces: bool = False
 
     def to_json(self) -> dict[str, Any]:
         names = (
@@ -68,7 +73,7 @@ def own_oom_score_adj() -> int:
     return int(Path("/proc/self/oom_score_adj").read_text())
 
 
-async def probe(binary: str, root: Path, cgroups: CgroupTree) -> Findings:
+async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: bool = True) -> Findings:
     """Find out what works. Takes a few tens of milliseconds where everything does."""
     findings = Findings(cgroup_version=cgroups.version, has_openat2=has_openat2())
     mask = current_capabilities()
@@ -92,10 +97,38 @@ async def probe(binary: str, root: Path, cgroups: CgroupTree) -> Findings:
         findings.clamped.append("no overlayfs: images are copied for each container")
     runc = Runc(path, root / "probe-runc")
     findings.oci_runtime_version = await runc.version()
+    await _clear(runc, root, cgroups)
     await _try_containers(runc, root, findings)
+    if with_apparmor and not is_rootless and not findings.problem and apparmor.is_enabled():
+        await _try_apparmor(runc, root, findings)
+    kernel = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
+    findings.has_recursive_read_only = kernel >= (5, 12) and not findings.oci_runtime_version.startswith(("0.", "1.0."))
+    findings.has_user_namespaces = kernel >= (5, 19) and not is_rootless  # overlayfs takes idmapped layers since then
     for clamp in findings.clamped:
         logger.warning("%s", clamp)
     return findings
+
+
+async def _clear(runc: Runc, root: Path, cgroups: CgroupTree) -> None:
+    """Take away what a process left that was killed while it probed."""
+    for name in await runc.list_ids():
+        await runc.delete(name)
+        cgroups.remove(f"/sextant-{name}")
+    for merged in await asyncio.to_thread(lambda: list(root.glob("probe-*/merged"))):
+        unmount(merged)
+
+
+async def _try_apparmor(runc: Runc, root: Path, findings: Findings) -> None:
+    confined = replace(findings.clamps, has_apparmor=True)
+    try:
+        await apparmor.load_default()
+        error = await _smoke(runc, root, confined)
+    except ProgramError as problem:
+        error = str(problem)
+    if error:
+        findings.clamped.append(f"no AppArmor: {error}")
+    else:
+        findings.clamps = confined
 
 
 def _missing(binary: str, path: str, cgroups: CgroupTree) -> str:

@@ -13,6 +13,7 @@ import orjson
 
 from sextant.foundation.programs import run_program
 from sextant.runtime.errors import InternalError, UnavailableError
+from sextant.runtime.system.descriptors import Descriptor
 
 _MAIN = Path(__file__).parents[1] / "monitor" / "main.py"
 
@@ -30,17 +31,70 @@ async def start_monitor(directory: Path, config: dict[str, Any]) -> int:
     return int(outcome.out)
 
 
-def running_monitors(parent: Path) -> Iterator[tuple[int, Path]]:
-    """Find the monitors (and their pause processes) that serve directories below ``parent``, by their command lines."""
-    wanted = os.fsencode(_MAIN)
-    for process in Path("/proc").iterdir():
-        if process.name.isdigit():
+class MonitorLauncher:
+    """Starts the monitors of directories below ``parent`` as forks of one process, which ends with this one."""
+
+    def __init__(self, parent: Path) -> None:
+        self._parent = parent
+        self._lock = asyncio.Lock()
+        self._running: tuple[asyncio.subprocess.Process, socket.socket] | None = None
+
+    async def start(self, directory: Path, config: dict[str, Any]) -> int:
+        """Return the pid of a new monitor once it serves."""
+        (directory / "monitor.json").write_bytes(orjson.dumps(config))
+        reader, writer = os.pipe()
+        answer = Descriptor(reader)
+        try:
             try:
-                words = (process / "cmdline").read_bytes().split(b"\0")
-            except OSError:
-                continue  # it has just ended
-            if wanted in words and Path(os.fsdecode(words[-2])).parent == parent:
-                yield int(process.name), Path(os.fsdecode(words[-2]))
+                socket.send_fds(await self._requests(), [os.fsencode(directory)], [writer])
+            finally:
+                os.close(writer)
+            text = (await answer.read()).decode(errors="replace")
+        finally:
+            answer.close()
+        if not text.isdigit():
+            raise InternalError(f"pod monitor: {text or 'it died at once'}")
+        return int(text)
+
+    async def _requests(self) -> socket.socket:
+        async with self._lock:
+            if self._running is None or self._running[0].returncode is not None:
+                await self.close()
+                ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+                with theirs:
+                    argv = (sys.executable, "-I", "-E", "-S", str(_MAIN), "--launcher", str(self._parent))
+                    # runc would take the service manager's socket for one that the container is to report to
+                    env = {key: value for key, value in os.environ.items() if key != "NOTIFY_SOCKET"}
+                    process = await asyncio.create_subprocess_exec(
+                        *argv, stdin=theirs.fileno(), stdout=asyncio.subprocess.DEVNULL, env=env, start_new_session=True
+                    )
+                self._running = process, ours
+            return self._running[1]
+
+    async def close(self) -> None:
+        if self._running is not None:
+            (process, requests), self._running = self._running, None
+            requests.close()
+            await process.wait()
+
+
+def running_monitors(parent: Path) -> Iterator[tuple[int, Path]]:
+    """Find the monitors (and their pause processes) that serve directories below ``parent``.
+
+    One that was started alone has the directory in its command line; a fork is named after it.
+    """
+    for process in Path("/proc").glob("[0-9]*"):
+        try:
+            words = os.fsdecode((process / "cmdline").read_bytes()).split("\0")
+            if len(words) < 7 or not words[4].endswith("runtime/monitor/main.py"):
+                continue
+            name = (process / "comm").read_text().strip()
+        except OSError:
+            continue  # it has just ended
+        if Path(words[5]).parent == parent:
+            yield int(process.name), Path(words[5])
+        elif Path(words[6]) == parent and name.startswith("pod"):
+            yield int(process.name), next(parent.glob(f"{name[3:]}*"), parent / name)
 
 
 class MonitorLink:

@@ -6,20 +6,32 @@ from typing import Any
 import orjson
 
 from sextant.foundation.programs import run_program
+from sextant.images.oci.platform import Platform
 from sextant.runtime.errors import CRIError, InternalError, InvalidArgumentError, NotFoundError
+from sextant.runtime.system.keyed import KeyedLocks
 
 
 class Runc:
-    """One OCI runtime binary with its state directory.
+    """A runtime handler, the plug-in type ``runtime``: a program with runc's command line, and its state directory.
 
     ``create`` and ``exec`` are only written down here: the pod's monitor runs them, because the process they leave
     behind must be its child.
     """
 
+    platforms: tuple[Platform, ...] = ()
+    """Those whose images it runs, besides the machine's own."""
+    is_native = True
+    """Whether containers are processes of this kernel under the pids it reports, so that their namespaces can be joined."""
+
     def __init__(self, binary: str, root: Path) -> None:
         self.binary = binary
         self._root = root
+        self._deleting = KeyedLocks()
         root.mkdir(parents=True, exist_ok=True, mode=0o700)
+
+    def adapt(self, spec: dict[str, Any]) -> dict[str, Any]:
+        """The OCI spec to run for the one that was built from a container's config."""
+        return spec
 
     def _argv(self, log: Path | None, *rest: str) -> list[str]:
         logging = ["--log", str(log), "--log-format", "json"] if log else []
@@ -44,11 +56,12 @@ class Runc:
 
     async def delete(self, container: str) -> None:
         """Remove what runc keeps of a container, killing what is left of it; an unknown one is fine."""
-        if not (self._root / container).exists():
-            return
-        outcome = await run_program(*self._argv(None, "delete", "--force", container))
-        if outcome.code and b"does not exist" not in outcome.err:
-            raise InternalError(f"runc delete: {outcome.err.decode(errors='replace').strip()}")
+        async with self._deleting.hold(container):
+            if not (self._root / container).exists():
+                return
+            outcome = await run_program(*self._argv(None, "delete", "--force", container))
+            if outcome.code and b"does not exist" not in outcome.err:
+                raise InternalError(f"runc delete: {outcome.err.decode(errors='replace').strip()}")
 
     async def update(self, container: str, resources: dict[str, Any]) -> None:
         argv = self._argv(None, "update", "--resources", "-", container)
@@ -64,8 +77,7 @@ class Runc:
         return document
 
     async def list_ids(self) -> list[str]:
-        outcome = await run_program(*self._argv(None, "list", "--quiet"))
-        return outcome.out.decode().split()
+        return [path.name for path in self._root.iterdir() if not path.name.startswith(".")]
 
     async def version(self) -> str:
         outcome = await run_program(self.binary, "--version")

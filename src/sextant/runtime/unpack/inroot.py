@@ -12,6 +12,7 @@ from collections.abc import Callable
 
 from sextant.runtime.errors import ImageError
 
+_LIBC = ctypes.CDLL(None, use_errno=True)
 _SYS_OPENAT2 = 437
 _RESOLVE_NO_MAGICLINKS = 0x02
 _RESOLVE_IN_ROOT = 0x10
@@ -34,9 +35,8 @@ def has_openat2() -> bool:
 
 
 def _openat2(root: int, path: bytes, flags: int = _DIRECTORY_FLAGS) -> int:
-    libc = ctypes.CDLL(None, use_errno=True)
     how = _OpenHow(flags, 0, _RESOLVE_IN_ROOT | _RESOLVE_NO_MAGICLINKS)
-    result: int = libc.syscall(_SYS_OPENAT2, root, path, ctypes.byref(how), ctypes.sizeof(how))
+    result: int = _LIBC.syscall(_SYS_OPENAT2, root, path, ctypes.byref(how), ctypes.sizeof(how))
     if result < 0:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number), os.fsdecode(path))

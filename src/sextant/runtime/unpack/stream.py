@@ -1,8 +1,12 @@
 """From a blob on disk to a stream of tar bytes: decompression and hashing in a thread beside the parser."""
 
+import contextlib
 import hashlib
+import itertools
+import os
 import queue
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -14,6 +18,7 @@ from sextant.runtime.errors import ImageError
 
 PIECE_BYTES = 1 << 20
 _READ_BYTES = 256 << 10
+_POLL_SECONDS = 0.02
 _QUEUE_PIECES = 8
 _MAX_BYTES = 512 << 30
 _GZIP_WINDOW = 31
@@ -25,6 +30,21 @@ def read_pieces(path: Path) -> Iterator[bytes]:
     with path.open("rb") as file:
         while piece := file.read(_READ_BYTES):
             yield piece
+
+
+def follow_pieces(blob: Path, ingest: Path, size: int) -> Iterator[bytes]:
+    """The pieces of a blob that the parent of this process is still writing to ``ingest``."""
+    offset, writer = 0, os.getppid()
+    while offset < size and os.getppid() == writer:
+        wanted, piece = min(_READ_BYTES, size - offset), b""
+        is_complete = blob.exists()
+        with contextlib.suppress(FileNotFoundError), (blob if is_complete else ingest).open("rb", buffering=0) as file:
+            piece = os.pread(file.fileno(), wanted, offset)
+        if len(piece) == wanted or is_complete:
+            offset += wanted
+            yield piece
+        else:
+            time.sleep(_POLL_SECONDS)
 
 
 def decompress(pieces: Iterator[bytes]) -> Iterator[bytes]:
@@ -43,23 +63,20 @@ def _plain(first: bytes, pieces: Iterator[bytes]) -> Iterator[bytes]:
 
 
 def _gunzip(first: bytes, pieces: Iterator[bytes]) -> Iterator[bytes]:
-    inflater: Any = isal_zlib.decompressobj(wbits=_GZIP_WINDOW)
-    data = first
+    inflater: Any = None
     try:
-        while data:
-            while data:
-                out = inflater.decompress(data, PIECE_BYTES)
-                if out:
-                    yield out
-                data = inflater.unconsumed_tail
-                if inflater.eof:
-                    data = inflater.unused_data.lstrip(b"\0")
-                    inflater = isal_zlib.decompressobj(wbits=_GZIP_WINDOW)
-                    if not data:
+        for piece in itertools.chain([first], pieces):
+            data, is_full = piece, False
+            while data or is_full:
+                if inflater is None:
+                    if not (data := data.lstrip(b"\0")):  # padding, which only stands between members
                         break
-            data = next(pieces, b"")
-            while data and not data.strip(b"\0"):
-                data = next(pieces, b"")
+                    inflater = isal_zlib.decompressobj(wbits=_GZIP_WINDOW)
+                if out := inflater.decompress(data, PIECE_BYTES):
+                    yield out
+                data, is_full = inflater.unconsumed_tail, len(out) == PIECE_BYTES
+                if inflater.eof:
+                    data, inflater = inflater.unused_data, None
     except _ISAL.error as problem:
         raise ImageError(f"layer: damaged gzip data: {problem}") from problem
 
@@ -94,8 +111,8 @@ class _PieceFile:
 class HashedStream:
     """Decompressed pieces of a blob, made and hashed in a thread of its own; the queue between is bounded."""
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
+    def __init__(self, path: Path, pieces: Iterator[bytes] | None = None) -> None:
+        self._pieces = read_pieces(path) if pieces is None else pieces
         self.size = 0
         self._hash = hashlib.sha256()
         self._queue: queue.Queue[bytes | BaseException | None] = queue.Queue(_QUEUE_PIECES)
@@ -124,7 +141,7 @@ class HashedStream:
 
     def _produce(self) -> None:
         try:
-            for piece in decompress(read_pieces(self._path)):
+            for piece in decompress(self._pieces):
                 if self._stopped.is_set():
                     return
                 self._hash.update(piece)

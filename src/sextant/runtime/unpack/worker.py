@@ -6,6 +6,7 @@ Reads a request as JSON from standard input, writes a result or ``{"error": …}
 import ctypes
 import struct
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,7 @@ import orjson
 
 from sextant.runtime.errors import ImageError
 from sextant.runtime.unpack.layer import LayerApplier, UnpackLimits
-from sextant.runtime.unpack.stream import HashedStream
+from sextant.runtime.unpack.stream import HashedStream, follow_pieces
 from sextant.runtime.unpack.tar import ByteSource, TarReader
 
 # CHOWN, DAC_OVERRIDE, FOWNER, FSETID, MKNOD, SETFCAP, and SYS_ADMIN for trusted.* attributes
@@ -21,9 +22,9 @@ _KEPT_CAPABILITIES = (0, 1, 3, 4, 27, 31, 21)
 _CAPABILITY_VERSION_3 = 0x20080522
 
 
-def unpack_layer(blob: Path, target: Path, diff_id: str) -> dict[str, Any]:
+def unpack_layer(blob: Path, target: Path, diff_id: str, pieces: Iterator[bytes] | None = None) -> dict[str, Any]:
     """Unpack ``blob`` into the empty directory ``target`` and verify what was unpacked."""
-    stream = HashedStream(blob)
+    stream = HashedStream(blob, pieces)
     try:
         source = ByteSource(iter(stream))
         with LayerApplier(target, UnpackLimits()) as applier:
@@ -48,8 +49,10 @@ def drop_capabilities() -> None:
 def main() -> int:
     request = orjson.loads(sys.stdin.buffer.read())
     drop_capabilities()
+    blob = Path(request["blob"])
+    pieces = follow_pieces(blob, Path(request["ingest"]), request["size"]) if "ingest" in request else None
     try:
-        result = unpack_layer(Path(request["blob"]), Path(request["target"]), request["diffID"])
+        result = unpack_layer(blob, Path(request["target"]), request["diffID"], pieces)
     except ImageError as problem:
         result = {"error": str(problem), "kind": "image"}
     except OSError as problem:

@@ -5,80 +5,26 @@ Upstream counterpart: kubelet's ``portforward`` handlers.
 """
 
 import asyncio
+import contextlib
 import logging
-from typing import Protocol
-from urllib.parse import urlsplit
+import socket
+from collections.abc import Awaitable, Callable
 
+from sextant.cri.carriers import Carrier
 from sextant.foundation.tasks import TaskSet
-from sextant.node.cri import CRIClient, CRIError
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import RawStream, TransportError, UpgradeRefusedError, WebSocket
+from sextant.wire.http.messages import TransportError
 from sextant.wire.http.spdy import DataReceived, Event, GoneAway, SpdyError, SpdyServer, StreamOpened, StreamReset
 
-PORT_FORWARD_PROTOCOLS = (
-    "SPDY/3.1+portforward.k8s.io",
-    "v4.channel.k8s.io",
-    "v4.base64.channel.k8s.io",
-    "portforward.k8s.io",
-)
 MAX_PENDING = 256
 
-logger = logging.getLogger("sextant.node.portforward")
-
-
-class Carrier(Protocol):
-    """What carries the SPDY bytes."""
-
-    async def receive(self) -> bytes:
-        """The next bytes, ``b""`` at the end."""
-        ...
-
-    async def send(self, data: bytes) -> None: ...
-
-    async def close(self) -> None: ...
-
-
-class WebSocketCarrier:
-    """SPDY bytes in binary WebSocket messages."""
-
-    def __init__(self, socket: WebSocket) -> None:
-        self._socket = socket
-
-    async def receive(self) -> bytes:
-        # kubectl sends the parts of a frame as messages of their own, empty ones too: those are not the end.
-        while (message := await self._socket.receive()) is not None:
-            if isinstance(message, bytes) and message:
-                return message
-        return b""
-
-    async def send(self, data: bytes) -> None:
-        await self._socket.send(data)
-
-    async def close(self) -> None:
-        await self._socket.close()
-
-
-class RawCarrier:
-    """SPDY bytes on the upgraded connection itself."""
-
-    def __init__(self, stream: RawStream) -> None:
-        self._stream = stream
-
-    async def receive(self) -> bytes:
-        return await self._stream.read()
-
-    async def send(self, data: bytes) -> None:
-        await self._stream.write(data)
-
-    async def close(self) -> None:
-        await self._stream.close()
+logger = logging.getLogger("sextant.runtime.streaming")
 
 
 class SpdyForwarder:
     """One client's connection, any number of forwarded connections."""
 
-    def __init__(self, cri: CRIClient, sandbox_id: str) -> None:
-        self._cri = cri
+    def __init__(self, dial: Callable[[int], Awaitable[socket.socket]], sandbox_id: str) -> None:
+        self._dial = dial
         self._sandbox_id = sandbox_id
         self._spdy = SpdyServer()
         self._errors: dict[str, int] = {}
@@ -112,7 +58,7 @@ class SpdyForwarder:
             case DataReceived(stream, data, is_ended) if stream in self._inbox:
                 if data:
                     await self._inbox[stream].put(data)
-                if is_ended:
+                if is_ended and stream in self._inbox:
                     await self._inbox[stream].put(b"")
             case StreamReset(stream) if stream in self._inbox:
                 await self._inbox[stream].put(b"")
@@ -133,49 +79,32 @@ class SpdyForwarder:
         """One connection into the pod, from its start to its end; what goes wrong is told on the error stream."""
         try:
             await self._forward(stream, int(port), carrier)
-        except (CRIError, TransportError, UpgradeRefusedError, OSError, ValueError) as error:
+        except (TransportError, OSError, ValueError, OverflowError) as error:
             text = f"error forwarding port {port} to pod {self._sandbox_id}: {error}"
             self._spdy.send(error_stream, text.encode())
         self._spdy.send(stream, b"", end=True)
         if error_stream:
             self._spdy.send(error_stream, b"", end=True)
-        self._inbox.pop(stream, None)
+        unread = self._inbox.pop(stream)
+        while not unread.empty():  # the reader of all streams may be waiting for room here
+            unread.get_nowait()
         self._spdy.forget(stream)
         self._spdy.forget(error_stream)
         await self._flush(carrier)
 
     async def _forward(self, stream: int, port: int, carrier: Carrier) -> None:
-        url = await self._cri.streaming_url("PortForward", {"podSandboxId": self._sandbox_id, "port": [port]})
-        parts = urlsplit(url)
-        client = HttpClient(f"{parts.scheme}://{parts.netloc}")
-        try:
-            target = f"{parts.path}?{parts.query}" if parts.query else parts.path
-            socket = await client.websocket(target, subprotocols=["v4.channel.k8s.io"])
-            sender = asyncio.ensure_future(self._send_in(stream, socket))
+        with await self._dial(port) as connection:
+            sender = asyncio.ensure_future(self._send_in(stream, connection))
             try:
-                await self._send_back(stream, socket, carrier)
+                with contextlib.suppress(ConnectionResetError):
+                    while data := await asyncio.get_running_loop().sock_recv(connection, 65536):
+                        self._spdy.send(stream, data)
+                        await self._flush(carrier)
             finally:
                 sender.cancel()
                 await asyncio.gather(sender, return_exceptions=True)
-        finally:
-            await client.close()
 
-    async def _send_in(self, stream: int, socket: WebSocket) -> None:
+    async def _send_in(self, stream: int, connection: socket.socket) -> None:
         while data := await self._inbox[stream].get():
-            await socket.send(b"\0" + data)
-
-    async def _send_back(self, stream: int, socket: WebSocket, carrier: Carrier) -> None:
-        """Channel 0 is data, channel 1 is an error text; each begins with the port number."""
-        seen: set[int] = set()
-        while (message := await socket.receive()) is not None:
-            if isinstance(message, str) or not message:
-                continue
-            channel, payload = message[0], message[1:]
-            if channel not in seen:
-                seen.add(channel)
-                payload = payload[2:]
-            if channel == 1 and payload:
-                raise OSError(payload.decode(errors="replace"))
-            if payload:
-                self._spdy.send(stream, payload)
-                await self._flush(carrier)
+            await asyncio.get_running_loop().sock_sendall(connection, data)
+        connection.shutdown(socket.SHUT_WR)

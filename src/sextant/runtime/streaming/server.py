@@ -1,4 +1,4 @@
-"""The streaming server: exec, attach and port-forward over WebSocket, on loopback, behind one-time tokens."""
+"""The streaming server: exec, attach and port-forward, on loopback, behind one-time tokens."""
 
 import asyncio
 import contextlib
@@ -6,10 +6,12 @@ import secrets
 import socket
 import struct
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 import orjson
 
+from sextant.cri import carriers
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
 from sextant.runtime.errors import CRIError, UnavailableError
@@ -17,13 +19,28 @@ from sextant.runtime.net.netns import open_socket
 from sextant.runtime.pods.containers import ContainerService
 from sextant.runtime.pods.execs import Exec, ExecService
 from sextant.runtime.pods.state import Sandbox, State
+from sextant.runtime.streaming.portforward import SpdyForwarder
+from sextant.runtime.streaming.spdycommand import SpdyCommand
 from sextant.runtime.system.descriptors import Descriptor
-from sextant.wire.http.messages import Reply, Request, Response, WebSocket, WebSocketResponse
+from sextant.wire.http.messages import (
+    Reply,
+    Request,
+    Response,
+    UpgradeResponse,
+    WebSocket,
+    WebSocketResponse,
+)
 from sextant.wire.http.server import HttpServer, TCPListener
 
 STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 V5, V4 = "v5.channel.k8s.io", "v4.channel.k8s.io"
-_PROTOCOLS = (V5, V4)
+# By whether it is a port-forward and whether it is a WebSocket; the first is for clients that name none.
+_PROTOCOLS = {
+    (False, False): (carriers.COMMAND_PROTOCOL,),
+    (False, True): (V4, V5),
+    (True, False): (carriers.FORWARD_PROTOCOL,),
+    (True, True): (V4, V5, carriers.TUNNEL_PROTOCOL),
+}
 _TOKEN_SECONDS = 60.0
 _MAX_TOKENS = 1000
 _DRAIN_SECONDS = 2.0
@@ -34,13 +51,15 @@ Message = dict[str, Any]
 class StreamingServer:
     """A component. ``url`` hands out an address that works once, for a minute."""
 
-    def __init__(self, host: str, state: State, containers: ContainerService, execs: ExecService, clock: Clock) -> None:
+    def __init__(
+        self, host: str, state: State, containers: ContainerService, execs: ExecService, clock: Clock, port: int = 0
+    ) -> None:
         self._state = state
         self._containers = containers
         self._execs = execs
         self._clock = clock
         self._tokens: dict[str, tuple[float, str, Message]] = {}
-        self._server = HttpServer(self._handle, [TCPListener(host, 0, None)], clock=clock)
+        self._server = HttpServer(self._handle, [TCPListener(host, port, None)], clock=clock)
 
     async def start(self, host: Host) -> None:
         await self._server.start(host)
@@ -63,20 +82,39 @@ class StreamingServer:
         deadline, wanted, message = self._tokens.get(token, (0.0, "", {}))
         if wanted != kind or deadline < self._clock.monotonic():
             return Response(404, body=b"no such stream, or its token has expired\n")
-        if not request.is_websocket:
-            return Response(400, body=b"a WebSocket upgrade is required\n")
-        protocol = next((name for name in request.websocket_protocols if name in _PROTOCOLS), "")
-        if not protocol and request.websocket_protocols:
-            return Response(403, body=f"supported subprotocols: {', '.join(_PROTOCOLS)}\n".encode())
+        if not request.is_websocket and not carriers.is_spdy(request):
+            return Response(400, body=b"an upgrade to WebSocket or SPDY/3.1 is required\n")
+        offered = request.websocket_protocols if request.is_websocket else carriers.offered_protocols(request)
+        known = _PROTOCOLS[kind == "portforward", request.is_websocket]
+        protocol = next((name for name in offered or known if name in known), "")
+        if not protocol:
+            text = f"unable to negotiate protocol: client supports {offered}, server accepts {list(known)}\n"
+            return Response(403, body=text.encode())
         del self._tokens[token]
-        serve = {"exec": self._exec, "attach": self._attach, "portforward": self._forward}[kind]
+        if not request.is_websocket:
+            return UpgradeResponse(
+                lambda stream: self._over_spdy(kind, message, carriers.RawCarrier(stream)),
+                carriers.upgrade_headers(protocol),
+            )
+        if protocol == carriers.TUNNEL_PROTOCOL:
+            return WebSocketResponse(
+                lambda tunnel: self._over_spdy(kind, message, carriers.WebSocketCarrier(tunnel)), protocol
+            )
         ports = [int(p) for key in ("port", "ports") for text in request.query().get(key, []) for p in text.split(",")]
+        return WebSocketResponse(partial(self._over_channels, kind, {**message, "queryPorts": ports}), protocol)
 
-        async def run(websocket: WebSocket) -> None:
-            await serve(websocket, {**message, "queryPorts": ports})
-            await websocket.close()
+    async def _over_spdy(self, kind: str, message: Message, carrier: carriers.Carrier) -> None:
+        if kind == "portforward":
+            sandbox = self._state.sandbox(str(message["podSandboxId"]))
+            await SpdyForwarder(partial(self._connect, sandbox), sandbox.id).run(carrier)
+            return
+        wanted = {name for name in ("stdin", "stdout", "stderr") if message.get(name)}
+        wanted |= {"resize"} if message.get("tty") else set()
+        await SpdyCommand(wanted, carrier, self._clock).run(partial(self._over_channels, kind, message))
 
-        return WebSocketResponse(run, protocol or V4)
+    async def _over_channels(self, kind: str, message: Message, websocket: WebSocket) -> None:
+        await {"exec": self._exec, "attach": self._attach, "portforward": self._forward}[kind](websocket, message)
+        await websocket.close()
 
     # --- exec -----------------------------------------------------------------------------------------------------
 

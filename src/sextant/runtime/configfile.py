@@ -1,0 +1,138 @@
+"""containerd's ``config.toml``, versions 2 to 4, as a ``RuntimeConfig``.
+
+Promises: a setting that has no effect here is named in the log; one that would confine pods, or choose where images come
+from, is refused rather than passed over.
+"""
+
+import glob
+import logging
+import tomllib
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, TypeVar
+
+from sextant.foundation.config import ConfigError
+from sextant.foundation.jsonio import JSONObject
+from sextant.runtime.config import HandlerConfig, RuntimeConfig
+
+T = TypeVar("T")
+
+CRI_SECTIONS = ("io.containerd.grpc.v1.cri", "io.containerd.cri.v1.runtime", "io.containerd.cri.v1.images")
+_RUNC_TYPES = ("", "io.containerd.runc.v2", "io.containerd.runc.v1")
+_REFUSED = {
+    "enable_selinux",
+    "base_runtime_spec",
+    "unset_seccomp_profile",
+    "mirrors",
+    "configs",
+    "enable_tls_streaming",
+    "privileged_without_host_devices",
+}
+
+logger = logging.getLogger("sextant.runtime.config")
+
+
+def read_document(path: Path, seen: frozenset[Path] = frozenset()) -> JSONObject:
+    """The file with those that it imports laid over it."""
+    try:
+        data = path.read_bytes()
+        document = tomllib.loads(data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"))
+    except (OSError, ValueError) as error:
+        raise ConfigError(f"failed to load TOML from {path}: {error}") from error
+    seen |= {path.resolve()}
+    for pattern in _texts(document, "imports"):
+        for name in sorted(glob.glob(str(path.parent / pattern))):  # noqa: PTH207 - patterns may be absolute
+            if Path(name).resolve() not in seen:
+                document = _merged(document, read_document(Path(name), seen))
+    return document
+
+
+def configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
+    """``base`` with what ``document`` says; the keys that are understood are taken out of it."""
+    if (version := take(document, "version", 2)) not in (2, 3, 4):
+        raise ConfigError(f"config version {version} is not supported (valid values: 2, 3, 4)")
+    plugins = _table(document, "plugins")
+    cri: JSONObject = {}
+    for name in CRI_SECTIONS:
+        cri = _merged(cri, _table(plugins, name))
+    grpc = _merged(_table(document, "grpc"), _table(plugins, "io.containerd.server.v1.grpc"))
+    runtimes = _table(cri, "containerd.runtimes")
+    handlers = {name: _handler(runtimes, name) for name in runtimes}
+    runc = handlers.pop("runc").binary if "runc" in handlers and not handlers["runc"].shim else base.runc
+    disabled = _texts(document, "disabled_plugins")
+    conf_dir, address = take(cri, "cni.conf_dir", "") or base.cni_conf_dir, take(grpc, "address", "")
+    if not (port := take(cri, "stream_server_port", "") or str(base.stream_port)).isdecimal():
+        raise ConfigError(f"stream_server_port: {port!r} is not a port")
+    config = replace(
+        base,
+        data_dir=Path(take(document, "root", "") or base.data_dir).absolute(),
+        state_dir=Path(take(document, "state", "") or base.state_dir).absolute(),
+        socket=Path(address.removeprefix("unix://")).absolute() if address else base.socket,
+        runc=runc,
+        handlers=handlers,
+        default_handler=take(cri, "containerd.default_runtime_name", "") or base.default_handler,
+        snapshotter=take(cri, "snapshotter", "") or take(cri, "containerd.snapshotter", "") or base.snapshotter,
+        stream_host=take(cri, "stream_server_address", "") or base.stream_host,
+        stream_port=int(port),
+        registry_directories=_paths(*take(cri, "registry.config_path", "").split(":")) or base.registry_directories,
+        cni_conf_dir=Path(conf_dir) if conf_dir and "io.containerd.network.v1.cni" not in disabled else None,
+        cni_bin_dirs=_paths(take(cri, "cni.bin_dir", ""), *_texts(cri, "cni.bin_dirs")) or base.cni_bin_dirs,
+        cdi_dirs=(_paths(*_texts(cri, "cdi_spec_dirs")) or base.cdi_dirs) if take(cri, "enable_cdi", True) else (),
+        with_apparmor=not take(cri, "disable_apparmor", False),
+        plugins=plugins,
+        disabled_plugins=disabled,
+        required_plugins=_texts(document, "required_plugins"),
+    )
+    left = list(_set_keys({**document, "grpc": grpc, "cri": {**cri, "runtimes": runtimes}}))
+    if refused := [key for key in left if _REFUSED & set(key.split("."))]:
+        raise ConfigError(f"these settings are not supported: {', '.join(refused)}")
+    if left:
+        logger.warning("these settings are without effect: %s", ", ".join(left))
+    return config
+
+
+def take(table: JSONObject, path: str, default: T) -> T:
+    """Remove and return the value at a dotted path, which must be of the default's type."""
+    head, dot, rest = path.partition(".")
+    if path not in table and dot and isinstance(table.get(head), dict):
+        return take(table[head], rest, default)
+    value: T = table.pop(path, default)
+    if type(value) is not type(default):
+        raise ConfigError(f"{path}: {value!r} is not of the type {type(default).__name__}")
+    return value
+
+
+def _table(table: JSONObject, path: str) -> JSONObject:
+    return take(table, path, {})
+
+
+def _texts(table: JSONObject, path: str) -> tuple[str, ...]:
+    return tuple(map(str, take(table, path, list[Any]())))
+
+
+def _paths(*texts: str) -> tuple[Path, ...]:
+    return tuple(Path(text) for text in texts if text)
+
+
+def _handler(runtimes: JSONObject, name: str) -> HandlerConfig:
+    table = runtimes[name]
+    if not isinstance(table, dict):
+        raise ConfigError(f"runtimes.{name}: {table!r} is not a table")
+    kind, path = take(table, "runtime_type", ""), take(table, "runtime_path", "")
+    if path or kind not in _RUNC_TYPES:
+        return HandlerConfig(shim=path or kind)
+    return HandlerConfig(binary=take(table, "options.BinaryName", "") or "runc")
+
+
+def _merged(under: JSONObject, over: JSONObject) -> JSONObject:
+    both = [key for key, value in over.items() if isinstance(value, dict) and isinstance(under.get(key), dict)]
+    return {**under, **over, **{key: _merged(under[key], over[key]) for key in both}}
+
+
+def _set_keys(table: JSONObject, prefix: str = "") -> Iterator[str]:
+    for key, value in table.items():
+        if isinstance(value, dict):
+            yield from _set_keys(value, f"{prefix}{key}.")
+        elif value:
+            yield prefix + key

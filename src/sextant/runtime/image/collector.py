@@ -1,0 +1,28 @@
+"""Garbage collection beyond the one that follows the removal of an image."""
+
+import logging
+
+from sextant.foundation.clock import Clock
+from sextant.runtime.errors import CRIError
+from sextant.runtime.image.store import ImageStore
+
+# Longer than a kubelet's longest pause between two tries of a pull, which go on from what the last one has fetched.
+INTERVAL_SECONDS = 1800.0
+
+logger = logging.getLogger("sextant.runtime.gc")
+
+
+class GarbageCollector:
+    """Frees what failed pulls left, and the layers of removed images whose last container has gone since."""
+
+    def __init__(self, images: ImageStore, clock: Clock) -> None:
+        self._images = images
+        self._clock = clock
+
+    async def run(self) -> None:
+        while True:
+            await self._clock.sleep(INTERVAL_SECONDS)
+            try:
+                self._images.collect()
+            except (CRIError, OSError) as error:
+                logger.warning("garbage collection failed: %s", error)

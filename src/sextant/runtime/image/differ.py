@@ -1,0 +1,66 @@
+"""Applying layers to directories."""
+
+import asyncio
+import os
+import sys
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import orjson
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.runtime.errors import ImageError, InternalError
+
+
+class Download(NamedTuple):
+    """A blob on its way in: the file that grows until it has ``size`` bytes and gets the blob's name."""
+
+    ingest: Path
+    size: int
+
+
+class Differ:
+    """Unpacks layers side by side, each in a process of few rights."""
+
+    def __init__(self) -> None:
+        self._workers = asyncio.Semaphore(max(2, os.cpu_count() or 1))
+
+    async def apply(self, blob: Path, target: Path, diff_id: str, download: Download | None = None) -> JSONObject:
+        """Fill the empty ``target`` in overlayfs form; returns its ``size`` and the directories that were only ``implied``.
+
+        Raises:
+            ImageError: the layer is damaged, or does not have the digest ``diff_id`` when uncompressed.
+
+        """
+        async with self._workers:
+            return await run_unpack_worker(blob, target, diff_id, download)
+
+
+async def run_unpack_worker(blob: Path, target: Path, diff_id: str, download: Download | None = None) -> dict[str, Any]:
+    """Unpack one layer in a process of its own."""
+    request: JSONObject = {"blob": str(blob), "target": str(target), "diffID": diff_id}
+    if download:
+        request |= {"ingest": str(download.ingest), "size": download.size}
+    process = await asyncio.create_subprocess_exec(
+        sys.executable,
+        "-P",
+        "-m",
+        "sextant.runtime.unpack.worker",
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.PIPE,
+    )
+    try:
+        out, err = await process.communicate(orjson.dumps(request))
+    except BaseException:
+        if process.returncode is None:
+            process.kill()
+        await process.wait()
+        raise
+    if process.returncode or not out:
+        raise InternalError(f"unpacking {blob.name} failed: {err.decode(errors='replace').strip()[-400:]}")
+    result: dict[str, Any] = orjson.loads(out)
+    if "error" in result:
+        kind = ImageError if result["kind"] == "image" else InternalError
+        raise kind(f"{result['error']} (layer {diff_id})")
+    return result

@@ -1,0 +1,89 @@
+"""Deciding whether an image may be pulled.
+
+Promises: every verifier must agree; one that crashes, hangs or did not start refuses.
+Upstream counterpart: containerd's ``imageverifier``.
+"""
+
+import asyncio
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+
+import orjson
+
+from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.programs import run_program
+from sextant.images.errors import VerificationError
+from sextant.images.oci.manifest import Descriptor
+from sextant.images.oci.reference import Reference
+from sextant.runtime.image.fetcher import Fetcher
+
+VERIFY_SECONDS = 120.0
+_REASON_BYTES = 1 << 15
+_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
+_DURATION_PART = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
+
+
+class ImageVerifier(Protocol):
+    """The plug-in type ``image-verifier``."""
+
+    async def verify(self, reference: Reference, descriptor: Descriptor, fetcher: Fetcher) -> None:
+        """Return to allow the manifest or index that ``reference`` was resolved to, or raise ``VerificationError``."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Verifiers:
+    """Those that run, and why the others do not, by id."""
+
+    running: Mapping[str, ImageVerifier]
+    failures: Mapping[str, str]
+    clock: Clock
+
+    def __bool__(self) -> bool:
+        return bool(self.running or self.failures)
+
+    async def verify(self, reference: Reference, descriptor: Descriptor, fetcher: Fetcher) -> None:
+        blocked = f"blocked pull of {reference} with digest {descriptor.digest} for reason"
+        for name, reason in self.failures.items():
+            raise VerificationError(f"image verifier {name} {blocked}: it did not start: {reason}")
+        for name, verifier in self.running.items():
+            try:
+                async with timeout(self.clock, VERIFY_SECONDS):
+                    await verifier.verify(reference, descriptor, fetcher)
+            except Exception as error:
+                raise VerificationError(f"image verifier {name} {blocked}: {one_sentence(error)}") from error
+
+
+@dataclass(frozen=True, slots=True)
+class BindirVerifier:
+    """Asks the programs in a directory, by containerd's protocol. Unlike there, a missing directory refuses."""
+
+    bin_dir: str = ""
+    max_verifiers: int = 10
+    per_verifier_timeout: str = "10s"
+
+    async def verify(self, reference: Reference, descriptor: Descriptor, fetcher: Fetcher) -> None:
+        del fetcher
+        programs = await asyncio.to_thread(lambda: sorted(Path(self.bin_dir).iterdir()))
+        if 0 <= self.max_verifiers < len(programs):
+            raise VerificationError(
+                f"{self.bin_dir} holds {len(programs)} programs, max_verifiers is {self.max_verifiers}"
+            )
+        flags = ["-name", str(reference), "-digest", descriptor.digest]
+        flags += ["-stdin-media-type", "application/vnd.oci.descriptor.v1+json"]
+        for program in programs:
+            outcome = await run_program(
+                str(program), *flags, stdin=orjson.dumps(descriptor.to_json()), timeout_seconds=self._seconds()
+            )
+            if outcome.code:
+                reason = outcome.out[:_REASON_BYTES].decode(errors="replace").strip()
+                raise VerificationError(f"verifier {program.name} rejected image (exit code {outcome.code}): {reason}")
+
+    def _seconds(self) -> float:
+        if _DURATION_PART.sub("", self.per_verifier_timeout):
+            raise VerificationError(f"per_verifier_timeout {self.per_verifier_timeout!r} is not a duration such as 10s")
+        return sum(float(number) * _UNITS[unit] for number, unit in _DURATION_PART.findall(self.per_verifier_timeout))

@@ -1,0 +1,247 @@
+"""The plug-ins that the runtime consists of."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NamedTuple
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.programs import find_program
+from sextant.foundation.registry import Deps, Factory, Registry, Stability
+from sextant.images.content import ContentStore
+from sextant.images.oci.platform import host_platform
+from sextant.runtime.config import HandlerConfig, RuntimeConfig
+from sextant.runtime.cri.endpoint import Endpoint
+from sextant.runtime.cri.image_service import ImageService
+from sextant.runtime.cri.runtime_service import RuntimeService
+from sextant.runtime.cri.stats import StatsService
+from sextant.runtime.image.collector import GarbageCollector
+from sextant.runtime.image.differ import Differ
+from sextant.runtime.image.snapshots import Snapshotter
+from sextant.runtime.image.store import ImageStore
+from sextant.runtime.image.transfer import Transfer
+from sextant.runtime.image.verification import BindirVerifier, Verifiers
+from sextant.runtime.net.bridge import BridgeNetwork
+from sextant.runtime.net.cni import CNINetwork
+from sextant.runtime.plugins.graph import KIND_PREFIX, Context, Loader, PluginError, SkipPlugin
+from sextant.runtime.pods.containers import ContainerService
+from sextant.runtime.pods.execs import ExecService
+from sextant.runtime.pods.recovery import recover
+from sextant.runtime.pods.sandboxes import SandboxService
+from sextant.runtime.pods.state import State
+from sextant.runtime.shim.handler import ShimHandler, shim_program
+from sextant.runtime.streaming.server import StreamingServer
+from sextant.runtime.system.records import RecordStore
+from sextant.runtime.tasks.runc import Runc
+
+Create = Callable[[Any, Deps], Any]
+
+
+class Metadata(NamedTuple):
+    """The records of images, sandboxes and containers, with the stores that they refer to."""
+
+    images: ImageStore
+    state: State
+    content: ContentStore
+    snapshotter: Snapshotter
+
+
+class Pods(NamedTuple):
+    """The life cycle of sandboxes and of what runs in them."""
+
+    sandboxes: SandboxService
+    containers: ContainerService
+    execs: ExecService
+
+
+def _content(_: JSONObject, deps: Deps) -> ContentStore:
+    return ContentStore(deps["context"].config.root / "content")
+
+
+def _chosen_snapshotter(context: Context) -> str:
+    best = "overlayfs" if context.findings.has_overlay else "native"
+    return best if context.config.snapshotter == "auto" else context.config.snapshotter
+
+
+def _snapshotter(name: str, _: JSONObject, deps: Deps) -> Snapshotter:
+    context: Context = deps["context"]
+    if (chosen := _chosen_snapshotter(context)) != name:
+        raise SkipPlugin(f"the snapshotter in use is {chosen}")
+    return Snapshotter(context.config.root / "snapshots", use_overlay=name == "overlayfs")
+
+
+def _metadata(_: JSONObject, deps: Deps) -> Metadata:
+    root = deps["context"].config.root
+    content, snapshotter = deps["content"].single(), deps["snapshotter"].single(_chosen_snapshotter(deps["context"]))
+    records = RecordStore(root / "images", is_durable=True)
+    foreign = [platform for handler in deps["runtime"].values() for platform in handler.platforms]
+    images = ImageStore(records, content, snapshotter, host_platform(), deps["differ"].single(), foreign)
+    return Metadata(images, State(root), content, snapshotter)
+
+
+def _collector(_: JSONObject, deps: Deps) -> GarbageCollector:
+    collector = GarbageCollector(deps["metadata"].single().images, deps["context"].clock)
+    deps["context"].host.spawn(collector.run(), name="garbage collection")
+    return collector
+
+
+def _bindir(verifier: BindirVerifier, _: Deps) -> BindirVerifier:
+    if not verifier.bin_dir:
+        raise SkipPlugin("no bin_dir is configured")
+    return verifier
+
+
+def _transfer(_: JSONObject, deps: Deps) -> Transfer:
+    config, clock, metadata = deps["context"].config, deps["context"].clock, deps["metadata"].single()
+    directories = (config.data_dir / "certs.d", *config.registry_directories)
+    verifiers = Verifiers(deps["image-verifier"], deps["image-verifier"].failures, clock)
+    return Transfer(
+        metadata.images, metadata.content, host_platform(), clock, config.insecure_registries, directories, verifiers
+    )
+
+
+def _runc(_: JSONObject, deps: Deps) -> Runc:
+    config = deps["context"].config
+    return Runc(find_program(config.runc) or config.runc, config.root / "runc")
+
+
+def _crun(_: JSONObject, deps: Deps) -> Runc:
+    config = deps["context"].config
+    if not (program := find_program("crun")):
+        raise SkipPlugin("crun is not installed")
+    if (config.cgroup_root / "unified" / "cgroup.controllers").exists():
+        raise SkipPlugin("crun does not support cgroups in hybrid mode")
+    return Runc(program, config.root / "handlers" / "crun")
+
+
+def _configured_handler(name: str, handler: HandlerConfig, _: JSONObject, deps: Deps) -> Runc:
+    wanted = shim_program(handler.shim) if handler.shim else handler.binary
+    if not (program := find_program(wanted)):
+        raise PluginError(f"{wanted} is not installed")
+    return (ShimHandler if handler.shim else Runc)(program, deps["context"].config.root / "handlers" / name)
+
+
+def _bridge(_: JSONObject, deps: Deps) -> BridgeNetwork:
+    context: Context = deps["context"]
+    if context.config.cni_conf_dir:
+        raise SkipPlugin("CNI plug-ins are in use")
+    network = BridgeNetwork(context.config.network, context.config.root / "network")
+    context.host.spawn(network.keep_open(context.clock), name="firewall")
+    return network
+
+
+def _cni(_: JSONObject, deps: Deps) -> CNINetwork:
+    config: RuntimeConfig = deps["context"].config
+    if not config.cni_conf_dir:
+        raise SkipPlugin("no conf_dir is configured")
+    return CNINetwork(config.cni_conf_dir, config.cni_bin_dirs, config.root / "cni")
+
+
+async def _pods(_: JSONObject, deps: Deps) -> Pods:
+    context: Context = deps["context"]
+    metadata: Metadata = deps["metadata"].single()
+    config, clock, state, network = context.config, context.clock, metadata.state, deps["network"].single()
+    default = deps["runtime"].single(config.default_handler)
+    sandboxes = SandboxService(state, network, clock, tuple(deps["runtime"]), config.default_handler)
+    context.cleanup.push_async_callback(sandboxes.close)
+    sandboxes.containers = containers = ContainerService(
+        state=state,
+        sandboxes=sandboxes,
+        images=metadata.images,
+        snapshotter=metadata.snapshotter,
+        runc=default,
+        cgroups=context.cgroups,
+        clamps=context.findings.clamps,
+        default_cgroup_parent=config.default_cgroup_parent,
+        clock=clock,
+        handlers=deps["runtime"],
+        state_dir=config.state_dir,
+        cdi_dirs=config.cdi_dirs,
+    )
+    containers.run_in(context.host)
+    if not context.findings.problem:
+        await recover(state, sandboxes, containers, network, metadata.snapshotter)
+    return Pods(sandboxes, containers, ExecService(state, containers, default, clock))
+
+
+async def _cri(_: JSONObject, deps: Deps) -> Endpoint:
+    context: Context = deps["context"]
+    images, state, content, snapshotter = deps["metadata"].single()
+    sandboxes, containers, execs = deps["sandbox"].single()
+    config, clock = context.config, context.clock
+    streaming = StreamingServer(config.stream_host, state, containers, execs, clock, config.stream_port)
+    runtime = RuntimeService(
+        state=state,
+        sandboxes=sandboxes,
+        containers=containers,
+        execs=execs,
+        images=images,
+        stats=StatsService(state, context.cgroups, snapshotter, clock),
+        streaming=streaming,
+        network=deps["network"].single(),
+        findings=context.findings,
+        plugins=lambda: [plugin.to_json() for plugin in context.plugins],
+    )
+    transfer = deps["transfer"].single()
+    endpoint = Endpoint(
+        runtime,
+        ImageService(
+            images=images,
+            content=content,
+            snapshotter=snapshotter,
+            transfer=transfer,
+            state=state,
+            host=host_platform(),
+            clock=clock,
+        ),
+    )
+    endpoint.run_in(context.host)
+    context.cleanup.push_async_callback(streaming.stop)
+    await streaming.start(context.host)
+    return endpoint
+
+
+def _plugin(
+    type_: str, id_: str, create: Create, *requires: str, config: Callable[[], Any] = dict
+) -> Factory[Any, Any]:
+    return Factory(KIND_PREFIX + type_, id_, config, create, requires, Stability.BETA)
+
+
+BUILTIN = (
+    _plugin("content", "content", _content),
+    _plugin("snapshotter", "overlayfs", partial(_snapshotter, "overlayfs")),
+    _plugin("snapshotter", "native", partial(_snapshotter, "native")),
+    _plugin("differ", "streaming", lambda _config, _deps: Differ()),
+    _plugin("image-verifier", "bindir", _bindir, config=BindirVerifier),
+    _plugin("runtime", "runc", _runc),
+    _plugin("runtime", "crun", _crun),
+    _plugin("network", "bridge", _bridge),
+    _plugin("network", "cni", _cni),
+    _plugin("metadata", "records", _metadata, "content", "snapshotter", "differ", "runtime"),
+    _plugin("gc", "scheduler", _collector, "metadata"),
+    _plugin("transfer", "local", _transfer, "metadata", "image-verifier"),
+    _plugin("sandbox", "podsandbox", _pods, "metadata", "runtime", "network"),
+    _plugin("grpc", "cri", _cri, "metadata", "transfer", "sandbox", "network"),
+)
+
+
+def loaders(config: RuntimeConfig, installed: Registry) -> dict[tuple[str, str], Loader]:
+    """Every plug-in by type and id: the built-in ones, the configured handlers, and those of ``installed``.
+
+    Raises:
+        PluginError: an installed one has the name of another.
+
+    """
+    configured = [
+        _plugin("runtime", name, partial(_configured_handler, name, one)) for name, one in config.handlers.items()
+    ]
+    own = Registry()
+    for factory in {(one.kind, one.type): one for one in (*BUILTIN, *configured)}.values():
+        own.add(factory)
+    found: dict[tuple[str, str], Loader] = {}
+    for registry in (own, installed):
+        for kind in (kind for kind in registry.kinds() if kind.startswith(KIND_PREFIX)):
+            for id_ in registry.types(kind):
+                if (key := (kind.removeprefix(KIND_PREFIX), id_)) in found:
+                    raise PluginError(f"{kind} {id_!r} is registered twice")
+                found[key] = partial(registry.get, kind, id_)
+    return found

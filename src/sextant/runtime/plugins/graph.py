@@ -1,0 +1,165 @@
+"""Plug-ins by type and id, started after the types they require.
+
+A plug-in is a ``Factory`` of the kind ``runtime.<type>`` whose ``requires`` names types. ``create(config, deps)`` may be a
+coroutine function; ``deps`` holds the ``context``, and a ``Plugins`` for each required type.
+
+Promises: one that fails takes down only those that need it; an unknown key in its configuration is a failure.
+"""
+
+import inspect
+import logging
+from collections.abc import Callable, Mapping
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from graphlib import CycleError, TopologicalSorter
+from typing import Any, Literal
+
+from sextant.foundation.cgroups import CgroupTree
+from sextant.foundation.clock import Clock
+from sextant.foundation.component import Host
+from sextant.foundation.config import is_configuration, with_values
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.registry import Factory
+from sextant.runtime.config import RuntimeConfig
+from sextant.runtime.system.probe import Findings
+
+KIND_PREFIX = "runtime."
+Loader = Callable[[], Factory[Any, Any]]
+
+logger = logging.getLogger("sextant.runtime.plugins")
+
+
+class PluginError(SextantError):
+    """A plug-in that is needed is not there."""
+
+
+class SkipPlugin(Exception):  # noqa: N818 - an answer, not an error
+    """Raised by ``create``: the plug-in does not apply here, for the reason given."""
+
+
+@dataclass(slots=True)
+class Plugin:
+    """What became of one registration."""
+
+    type: str
+    id: str
+    requires: tuple[str, ...] = ()
+    status: Literal["ok", "skip", "error"] = "ok"
+    reason: str = ""
+    instance: Any = None
+
+    @property
+    def uri(self) -> str:
+        """Its name in a configuration file."""
+        return f"io.containerd.{self.type}.v1.{self.id}"
+
+    def to_json(self) -> JSONObject:
+        own, *required = (f"io.containerd.{name}.v1" for name in (self.type, *self.requires))
+        return {"type": own, "id": self.id, "requires": required, "status": self.status, "reason": self.reason}
+
+
+class Plugins(dict[str, Any]):
+    """The running plug-ins of one type, by id."""
+
+    def __init__(self, type_: str, registered: list[Plugin]) -> None:
+        self._type = type_
+        self._members = [plugin for plugin in registered if plugin.type == type_]
+        super().__init__({plugin.id: plugin.instance for plugin in self._members if plugin.status == "ok"})
+
+    @property
+    def failures(self) -> dict[str, str]:
+        return {plugin.id: plugin.reason for plugin in self._members if plugin.status == "error"}
+
+    def single(self, id_: str = "") -> Any:
+        """The one of that id, or the only one.
+
+        Raises:
+            PluginError: there is none, or several.
+
+        """
+        found = [instance for name, instance in self.items() if id_ in ("", name)]
+        if len(found) != 1:
+            states = "; ".join(f"{one.id}: {one.reason or one.status}" for one in self._members)
+            wanted = f"the {self._type} plug-in {id_!r}" if id_ else f"exactly one {self._type} plug-in"
+            raise PluginError(f"{wanted} is needed ({states or 'none is registered'})")
+        return found[0]
+
+
+@dataclass(frozen=True, slots=True)
+class Context:
+    """What every plug-in is given. What is pushed on ``cleanup`` runs when the runtime stops, last first."""
+
+    config: RuntimeConfig
+    clock: Clock
+    host: Host
+    findings: Findings
+    cgroups: CgroupTree
+    cleanup: AsyncExitStack
+    plugins: list[Plugin] = field(default_factory=list)
+
+
+async def start_plugins(loaders: Mapping[tuple[str, str], Loader], context: Context) -> None:
+    """Start what ``loaders`` give by type and id, and list it in ``context.plugins``.
+
+    Raises:
+        PluginError: requirements form a circle, or one of ``required_plugins`` does not run.
+
+    """
+    loaded: dict[tuple[str, str], tuple[Plugin, Factory[Any, Any]]] = {}
+    for key, load in loaders.items():
+        plugin = Plugin(*key)
+        try:
+            factory = _enabled(plugin, load, context.config)
+            plugin.requires = factory.requires
+            loaded[key] = plugin, factory
+        except Exception as error:  # noqa: BLE001 - another package's code; kept as the plug-in's state
+            context.plugins.append(_ended(plugin, error))
+    for key in _order({key: plugin.requires for key, (plugin, _) in loaded.items()}):
+        context.plugins.append(await _started(*loaded[key], context))
+    reasons = {plugin.uri: plugin.reason for plugin in context.plugins}
+    for uri in context.config.required_plugins:
+        if reason := reasons.get(uri, "it is not installed"):
+            raise PluginError(f"load required plugin {uri}: {reason}")
+    for uri in context.config.plugins.keys() - reasons.keys():
+        if ".image-verifier." in uri:
+            raise PluginError(f"plugin {uri} is configured but not installed: images would go unverified")
+        logger.warning("the settings of plugin %s are without effect: it is not installed", uri)
+
+
+def _enabled(plugin: Plugin, load: Loader, config: RuntimeConfig) -> Factory[Any, Any]:
+    if plugin.uri in config.disabled_plugins:
+        raise SkipPlugin("it is listed in disabled_plugins")
+    return load()
+
+
+def _order(requires: Mapping[tuple[str, str], tuple[str, ...]]) -> list[tuple[str, str]]:
+    edges = {
+        key: [other for other in requires if other[0] in types and other != key] for key, types in requires.items()
+    }
+    try:
+        return list(TopologicalSorter(edges).static_order())
+    except CycleError as error:
+        raise PluginError(f"plug-ins require each other: {' -> '.join(map('.'.join, error.args[1]))}") from error
+
+
+async def _started(plugin: Plugin, factory: Factory[Any, Any], context: Context) -> Plugin:
+    deps = {"context": context, **{type_: Plugins(type_, context.plugins) for type_ in plugin.requires}}
+    try:
+        default, given = factory.default_config(), context.config.plugins.get(plugin.uri, {})
+        is_typed = is_configuration(type(default))
+        made = factory.create(with_values(default, given, plugin.uri) if is_typed else {**default, **given}, deps)
+        plugin.instance = await made if inspect.isawaitable(made) else made
+    except Exception as error:  # noqa: BLE001 - as above
+        return _ended(plugin, error)
+    return plugin
+
+
+def _ended(plugin: Plugin, error: Exception) -> Plugin:
+    if isinstance(error, SkipPlugin):
+        plugin.status, plugin.reason = "skip", str(error) or "it does not apply"
+    else:
+        plugin.status, plugin.reason = "error", one_sentence(error)
+        trace = None if isinstance(error, SextantError | OSError) else error
+        logger.warning("failed to load plugin %s: %s", plugin.uri, plugin.reason, exc_info=trace)
+    return plugin

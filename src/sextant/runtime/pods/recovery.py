@@ -1,0 +1,67 @@
+"""Taking over what an earlier process left running, and clearing what it left half made."""
+
+import asyncio
+import contextlib
+import logging
+import os
+import shutil
+import signal
+
+from sextant.runtime.errors import CRIError
+from sextant.runtime.image.snapshots import Snapshotter
+from sextant.runtime.image.volumes import owner_of
+from sextant.runtime.net.network import PodNetwork
+from sextant.runtime.pods.containers import ContainerService
+from sextant.runtime.pods.sandboxes import SandboxService, unmount_sandbox
+from sextant.runtime.pods.state import CREATED, READY, State
+from sextant.runtime.tasks.monitor_link import running_monitors
+
+logger = logging.getLogger("sextant.runtime")
+
+
+async def recover(
+    state: State, sandboxes: SandboxService, containers: ContainerService, network: PodNetwork, snapshotter: Snapshotter
+) -> None:
+    """Return when the records say what is true of the machine."""
+    for sandbox in list(state.sandboxes.values()):
+        if sandbox.state == READY:
+            network.restore(sandbox.id, sandbox.address, sandbox.config.get("portMappings") or [])
+        await containers.adopt(sandbox)
+    await network.start()
+    for container in list(state.containers.values()):
+        is_half_made = container.state == CREATED and not container.cgroups_path
+        if is_half_made or container.sandbox_id not in state.sandboxes or not state.directory(container).exists():
+            await containers.remove(container)
+    for handler in containers.handlers.values():
+        for name in await handler.list_ids():
+            if name not in state.containers:
+                await handler.delete(name)
+    for snapshot in snapshotter.all():
+        if snapshot.kind == "active" and owner_of(snapshot.key) not in state.containers:
+            await asyncio.to_thread(snapshotter.remove, snapshot.key)
+    for directory in state.container_directory.iterdir():
+        if directory.name not in state.containers:
+            shutil.rmtree(directory)
+    await _clear_sandboxes(state, sandboxes, network)
+
+
+async def _clear_sandboxes(state: State, sandboxes: SandboxService, network: PodNetwork) -> None:
+    ready = {sandbox.id for sandbox in state.sandboxes.values() if sandbox.monitor_pid}
+    for pid, directory in running_monitors(state.sandbox_directory):
+        if directory.name not in ready:
+            logger.warning("pod monitor pid=%d directory=%s belongs to no sandbox: killed", pid, directory)
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+    for sandbox in [s for s in state.sandboxes.values() if not s.monitor_pid and s.state != READY and not s.namespaces]:
+        # its making was cut short: nobody has learnt of it
+        if not state.containers_of(sandbox.id):
+            await sandboxes.discard(sandbox)
+    for directory in state.sandbox_directory.iterdir():
+        if directory.name not in state.sandboxes:
+            unmount_sandbox(directory)
+            shutil.rmtree(directory)
+    for owner in network.pods() - state.sandboxes.keys():
+        try:
+            await network.detach(owner)
+        except CRIError as error:
+            logger.warning("sandbox=%s its network is given back at the next start: %s", owner, error)

@@ -1,0 +1,156 @@
+"""Messages of a compiled descriptor set, as dictionaries.
+
+The form is proto3's JSON mapping, except that 64-bit numbers stay numbers, well-known types stay plain messages, and a decoded
+message has every field that has no presence, so that an enum's zero is named like its other values.
+"""
+
+import base64
+import zlib
+from collections.abc import Callable, Collection
+from functools import cached_property
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.descriptor_pb2 import FileDescriptorSet
+from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.message import DecodeError
+from google.protobuf.message_factory import GetMessageClass
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.wire.proto.codec import ProtoError
+
+_Convert = Callable[[Any], Any]
+
+
+class Signature(NamedTuple):
+    """The full names of a method's messages, and whether it answers with a stream."""
+
+    request: str
+    reply: str
+    is_stream: bool
+
+
+class _Field(NamedTuple):
+    name: str
+    has_presence: bool
+    read: _Convert
+    write: _Convert
+
+
+class Schema:
+    """A zlib-compressed ``FileDescriptorSet``, read at first use. Bytes fields named in ``texts`` are UTF-8, not base64."""
+
+    def __init__(self, asset: Path, texts: Collection[str] = ()) -> None:
+        self._asset = asset
+        self._texts = texts
+        self._classes: dict[str, Any] = {}
+        self._plans: dict[str, dict[str, _Field]] = {}
+        self._services: dict[str, dict[str, Signature]] = {}
+
+    @cached_property
+    def _pool(self) -> Any:
+        pool: Any = DescriptorPool()
+        for file in FileDescriptorSet.FromString(zlib.decompress(self._asset.read_bytes())).file:
+            pool.Add(file)
+        return pool
+
+    def methods(self, service: str) -> dict[str, Signature]:
+        if service not in self._services:
+            self._services[service] = {
+                one.name: Signature(one.input_type.full_name, one.output_type.full_name, one.server_streaming)
+                for one in self._pool.FindServiceByName(service).methods
+            }
+        return self._services[service]
+
+    def encode(self, name: str, message: JSONMapping) -> bytes:
+        """Encode a message; keys that it has no field for are left out.
+
+        Raises:
+            ProtoError: a value does not fit its field.
+
+        """
+        try:
+            data: bytes = self._class(name)(**self._arguments(name, message)).SerializeToString()
+        except (ValueError, TypeError) as error:
+            raise ProtoError(f"cannot encode {name}: {error}") from error
+        return data
+
+    def decode(self, name: str, data: bytes) -> JSONObject:
+        """Decode a message.
+
+        Raises:
+            ProtoError: the bytes are no such message.
+
+        """
+        try:
+            return self._document(name, self._class(name).FromString(data))
+        except DecodeError as error:
+            raise ProtoError(f"cannot decode {name}: {error}") from error
+
+    def _class(self, name: str) -> Any:
+        if name not in self._classes:
+            self._classes[name] = GetMessageClass(self._pool.FindMessageTypeByName(name))
+        return self._classes[name]
+
+    def _arguments(self, name: str, message: JSONMapping) -> JSONObject:
+        plan = self._plan(name)
+        return {
+            field.name: field.write(value)
+            for key, value in message.items()
+            if value is not None and (field := plan.get(key))
+        }
+
+    def _document(self, name: str, message: Any) -> JSONObject:
+        return {
+            key: read(getattr(message, field))
+            for key, (field, has_presence, read, _) in self._plan(name).items()
+            if not has_presence or message.HasField(field)
+        }
+
+    def _plan(self, name: str) -> dict[str, _Field]:
+        if name not in self._plans:
+            self._plans[name] = {
+                one.json_name: _Field(one.name, one.has_presence, *self._field(one))
+                for one in self._class(name).DESCRIPTOR.fields
+            }
+        return self._plans[name]
+
+    def _field(self, field: Any) -> tuple[_Convert, _Convert]:
+        """How a whole field is read and written."""
+        if field.message_type and field.message_type.GetOptions().map_entry:
+            read, write = self._value(field.message_type.fields_by_name["value"])
+            return _each_value(read), _each_value(write)
+        read, write = self._value(field)
+        # the default is what tells a list in every release of the library
+        return (_each(read), _each(write)) if field.default_value == [] else (read, write)
+
+    def _value(self, field: Any) -> tuple[_Convert, _Convert]:
+        if field.message_type:
+            name = field.message_type.full_name
+            return lambda value: self._document(name, value), lambda value: self._arguments(name, value)
+        if field.enum_type:
+            names = {one.number: one.name for one in field.enum_type.values}
+            return lambda number: names.get(number, number), lambda value: value or 0
+        if field.full_name in self._texts:
+            return lambda data: data.decode(errors="replace"), str.encode
+        if field.type == FieldDescriptor.TYPE_BYTES:
+            return lambda data: base64.b64encode(data).decode(), base64.b64decode
+        kind = _SCALARS.get(field.type, int)
+        return kind, kind
+
+
+_SCALARS: dict[int, _Convert] = {
+    FieldDescriptor.TYPE_STRING: str,
+    FieldDescriptor.TYPE_BOOL: bool,
+    FieldDescriptor.TYPE_DOUBLE: float,
+    FieldDescriptor.TYPE_FLOAT: float,
+}
+
+
+def _each(convert: _Convert) -> _Convert:
+    return lambda values: [convert(value) for value in values]
+
+
+def _each_value(convert: _Convert) -> _Convert:
+    return lambda values: {key: convert(values[key]) for key in values}
