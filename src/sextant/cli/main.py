@@ -46,6 +46,7 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "store": ("store:store", "Read and change a store, or an etcd, in etcdctl's words."),
         "promtool": ("promtool:promtool", "Check configurations and rules, and query metrics, in promtool's words."),
         "telemetry": ("telemetry:telemetry", "Write components for the telemetry collector."),
+        "ctr": ("ctr:ctr", "List the container runtime's plug-ins, in ctr's words."),
         "components": ("components:components", "List what this installation can run."),
     },
     "The command itself": {

@@ -1,18 +1,25 @@
 """The settings of this machine's node and runtime, derived from the cluster's."""
 
+from dataclasses import replace
+
 from sextant.cli.cluster import GATEWAY, POD_BRIDGE, POD_CIDR, ClusterSettings
 from sextant.cli.layout import Layout
 from sextant.foundation.cgroups import DEFAULT_ROOT
 from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.net.network import NodeNetworkConfig
 from sextant.runtime.config import RuntimeConfig
+from sextant.runtime.configfile import configured, read_document
 from sextant.runtime.net.bridge import BridgeConfig
 
 
 def runtime_config(layout: Layout) -> RuntimeConfig:
-    return RuntimeConfig(
+    """With what ``runtime.toml`` in the data directory says in containerd's words, but for the places."""
+    base = RuntimeConfig(
         data_dir=layout.root, socket=layout.cri_socket, network=BridgeConfig(name=POD_BRIDGE, pod_cidr=POD_CIDR)
     )
+    if not (file := layout.root / "runtime.toml").exists():
+        return base
+    return replace(configured(base, read_document(file)), data_dir=base.data_dir, socket=base.socket)
 
 
 def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:

@@ -29,3 +29,17 @@ config_option = click.option(
     type=click.Path(path_type=Path, dir_okay=False),
     help="A YAML file with the configuration.",
 )
+
+
+def socket_path(context: click.Context, option: click.Parameter, text: str | None) -> Path | None:
+    del context, option
+    return Path(text.removeprefix("unix://")).absolute() if text else None
+
+
+address_option = click.option(
+    "--address",
+    "-a",
+    metavar="SOCKET",
+    callback=socket_path,
+    help="The runtime's socket.  [default: run/cri.sock in the data directory]",
+)

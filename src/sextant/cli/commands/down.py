@@ -68,6 +68,7 @@ def stop_supervisor(layout: Layout, pid: int) -> None:
 
 def stop_containers(layout: Layout) -> None:
     """Stop and remove every sandbox of this data directory, its network and the service rules."""
+    from sextant.cli.installed import installed
     from sextant.cli.nodeconfig import runtime_config
     from sextant.cli.serve import run_loop
     from sextant.foundation import logs
@@ -85,7 +86,7 @@ def stop_containers(layout: Layout) -> None:
     logs.configure(format="text", level="error")  # what this machine lacks was said when the node started
 
     async def stop() -> int:
-        server = RuntimeServer(runtime_config(layout), SystemClock())
+        server = RuntimeServer(runtime_config(layout), SystemClock(), installed())
         transport = HttpClient(f"unix://{layout.cri_socket}")
         async with StandaloneHost("runtime") as host:
             await server.start(host)

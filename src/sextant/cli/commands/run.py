@@ -2,6 +2,7 @@
 
 import os
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -10,7 +11,7 @@ import msgspec
 from sextant.cli.cluster import ClusterSettings, load_settings
 from sextant.cli.durations import Duration
 from sextant.cli.layout import Layout, data_dir_option
-from sextant.cli.runoptions import kubeconfig_option, log_format_option, log_level_option
+from sextant.cli.runoptions import address_option, kubeconfig_option, log_format_option, log_level_option, socket_path
 
 
 def _checked_store(context: click.Context, option: click.Parameter, url: str) -> str:
@@ -215,13 +216,17 @@ def controllers(data_dir: Path, kubeconfig: Path | None, log_format: str, log_le
 @data_dir_option
 @log_format_option
 @log_level_option
-def runtime(data_dir: Path, log_format: str, log_level: str) -> int:
+@address_option
+def runtime(address: Path | None, data_dir: Path, log_format: str, log_level: str) -> int:
     """The container runtime, serving CRI on a unix socket."""
     from sextant.cli.nodeconfig import runtime_config
     from sextant.cli.serve import serve
 
     layout = Layout(data_dir.absolute()).create()
-    return serve([lambda: {"runtime": runtime_config(layout)}], log_format=log_format, level=log_level)
+    socket = address or layout.cri_socket
+    return serve(
+        [lambda: {"runtime": replace(runtime_config(layout), socket=socket)}], log_format=log_format, level=log_level
+    )
 
 
 @run.command()
@@ -229,7 +234,14 @@ def runtime(data_dir: Path, log_format: str, log_level: str) -> int:
 @kubeconfig_option
 @log_format_option
 @log_level_option
-def node(data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
+@click.option(
+    "--container-runtime-endpoint",
+    "socket",
+    metavar="SOCKET",
+    callback=socket_path,
+    help="Use the CRI runtime that serves there, such as containerd.  [default: start our own]",
+)
+def node(socket: Path | None, data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
     """The node: the agent and its container runtime. Without root it runs in namespaces of its own."""
     from sextant.cli.controlplane import remote_endpoint
     from sextant.cli.identity import node_kubeconfig
@@ -242,7 +254,8 @@ def node(data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: st
 
         return run_node(layout, settings, sys.argv[1:])
     endpoint = remote_endpoint(kubeconfig or node_kubeconfig(layout))
-    configs = {"runtime": runtime_config(layout), "node": node_config(layout, settings)}
+    agent = replace(node_config(layout, settings), cri_socket=socket or layout.cri_socket)
+    configs = {**({} if socket else {"runtime": runtime_config(layout)}), "node": agent}
     return serve([lambda: configs], {"apiserver": endpoint}, log_format=log_format, level=log_level)
 
 

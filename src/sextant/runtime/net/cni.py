@@ -143,7 +143,8 @@ def _arguments(pod: str, metadata: JSONObject) -> str:
 
 
 def _capabilities(ports: list[JSONObject], config: JSONObject) -> JSONObject:
-    annotations, bandwidth = config.get("annotations") or {}, {}
+    annotations = config.get("annotations") or {}
+    bandwidth: dict[str, int] = {}
     for way in ("ingress", "egress"):
         if text := annotations.get(f"kubernetes.io/{way}-bandwidth"):
             bandwidth |= {f"{way}Rate": _bits(text), f"{way}Burst": _UNLIMITED_BURST}

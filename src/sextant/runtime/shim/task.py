@@ -77,7 +77,7 @@ class Task:
             "MAX_SHIM_VERSION": "2",
             "GOMAXPROCS": "2",
         }
-        done = subprocess.run(
+        done = subprocess.run(  # noqa: S603 - the configured program
             [self.program, *flags, action],
             input=stdin,
             capture_output=True,
@@ -118,4 +118,5 @@ def _field(number: int, data: bytes) -> bytes:
 
 
 def _fields(message: bytes) -> dict[int, Any]:
-    return {field.field_number: field.data for field in UnknownFieldSet(Empty.FromString(message))}
+    found: Any = UnknownFieldSet(Empty.FromString(message))
+    return {field.field_number: field.data for field in found}

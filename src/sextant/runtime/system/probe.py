@@ -99,7 +99,7 @@ async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: 
     findings.oci_runtime_version = await runc.version()
     await _clear(runc, root, cgroups)
     await _try_containers(runc, root, findings)
-    if with_apparmor and not is_rootless and not findings.problem and apparmor.is_enabled():
+    if with_apparmor and findings.tier == "T0" and apparmor.is_enabled():
         await _try_apparmor(runc, root, findings)
     kernel = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
     findings.has_recursive_read_only = kernel >= (5, 12) and not findings.oci_runtime_version.startswith(("0.", "1.0."))

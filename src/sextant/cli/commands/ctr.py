@@ -1,0 +1,94 @@
+"""``sextant ctr``: what the container runtime is made of."""
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from sextant.cli import exit_codes
+from sextant.cli.layout import Layout, data_dir_option
+from sextant.cli.runoptions import address_option
+from sextant.cli.tables import format_table
+
+_FIELDS = ("type", "id", "status")
+
+
+@click.group()
+@address_option
+@click.pass_context
+def ctr(context: click.Context, address: Path | None) -> None:
+    """List the container runtime's plug-ins, in ctr's words.
+
+    \b
+    Examples:
+      sextant ctr plugins ls
+      sextant ctr --address /run/containerd/containerd.sock plugins ls -d id==crun
+    """
+    context.meta["address"] = address
+
+
+@ctr.group()
+def plugins() -> None:
+    """The runtime's plug-ins."""
+
+
+@plugins.command("ls")
+@click.argument("filters", nargs=-1)
+@click.option("--quiet", "-q", is_flag=True, help="Print only the ids.")
+@click.option("--detailed", "-d", is_flag=True, help="Print what each requires, and why it does not run.")
+@data_dir_option
+@click.pass_context
+def list_plugins(context: click.Context, filters: tuple[str, ...], quiet: bool, detailed: bool, data_dir: Path) -> int:
+    """List them in the order of their start; a filter is type==VALUE, id==VALUE or status==VALUE."""
+    found = _ask(context.meta["address"] or Layout(data_dir.absolute()).cri_socket)
+    chosen = [one for one in found if not filters or any(_matches(one, text) for text in filters)]
+    if quiet or detailed:
+        for one in chosen:
+            click.echo(one["id"] if quiet else _details(one))
+    else:
+        click.echo(
+            format_table(
+                ["TYPE", "ID", "PLATFORMS", "STATUS"], [[one["type"], one["id"], "-", one["status"]] for one in chosen]
+            )
+        )
+    return exit_codes.OK
+
+
+plugins.add_command(list_plugins, "list")
+
+
+def _matches(plugin: dict[str, Any], text: str) -> bool:
+    terms = [term.partition("==") for term in text.split(",")]
+    if any(name not in _FIELDS for name, _, _ in terms):
+        raise click.UsageError(f"filter {text!r} is not FIELD==VALUE (valid fields: {', '.join(_FIELDS)})")
+    return all(plugin[name] == value.strip('"') for name, _, value in terms)
+
+
+def _details(plugin: dict[str, Any]) -> str:
+    rows = {
+        "Type:": plugin["type"],
+        "ID:": plugin["id"],
+        "Requires:": ", ".join(plugin["requires"]),
+        "Status:": plugin["status"],
+        "Message:": plugin["reason"],
+    }
+    return "".join(f"{name:<11}{value}\n" for name, value in rows.items() if value)
+
+
+def _ask(socket: Path) -> list[dict[str, Any]]:
+    import asyncio
+
+    from sextant.node.cri import RUNTIME, CRIClient, CRIError
+    from sextant.wire.http.client import HttpClient
+
+    async def ask() -> list[dict[str, Any]]:
+        transport = HttpClient(f"unix://{socket}")
+        try:
+            return list((await CRIClient(transport).call(RUNTIME, "ListPlugins", {}))["plugins"])
+        finally:
+            await transport.close()
+
+    try:
+        return asyncio.run(ask())
+    except CRIError as error:
+        raise click.ClickException(f"no runtime of Sextant answers at {socket}: {error}") from error
