@@ -88,7 +88,6 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.node.logrotation": "sextant.node.logs.rotation",
     "sextant.node.network": "sextant.node.net.network",
     "sextant.node.objects": "sextant.node.volumes.objects",
-    "sextant.node.observed": "sextant.node.pod.observed",
     "sextant.node.podcgroup": "sextant.node.lifecycle.cgroup",
     "sextant.node.podlogs": "sextant.node.kubeletapi.podlogs",
     "sextant.node.podservices": "sextant.node.lifecycle.shared",

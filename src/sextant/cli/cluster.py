@@ -3,6 +3,7 @@
 import fcntl
 import os
 import socket
+from ipaddress import IPv4Network
 from pathlib import Path
 
 import msgspec
@@ -39,22 +40,35 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     """Those that others' programs leave no port, this time."""
     added: tuple[str, ...] = ()
     """The optional systems that the user has asked for."""
+    advertise_address: str = ""
+    """Where other machines of the cluster reach this one, "" while there are none."""
+    joined: str = ""
+    """The URL of the API server, on a machine that is only a node of another's cluster."""
+    pod_cidr: str = POD_CIDR
+
+    @property
+    def gateway(self) -> str:
+        return str(IPv4Network(self.pod_cidr)[1])
 
     @property
     def server_url(self) -> str:
-        return f"https://{LOOPBACK}:{self.port}"
+        return self.joined or f"https://{LOOPBACK}:{self.port}"
 
     @property
     def listen_hosts(self) -> list[str]:
         """Loopback is always among them: this machine's kubeconfig and node rely on it."""
         if self.host in (ANY, "localhost"):
             return [ANY if self.host == ANY else LOOPBACK]
-        return sorted({LOOPBACK, self.host})
+        return sorted({LOOPBACK, self.host, self.advertise_address or LOOPBACK})
 
     @property
     def certificate_names(self) -> tuple[str, ...]:
         own = socket.gethostname() if self.host == ANY else self.host
-        return (GATEWAY, *self.server_names, *([own] if own != LOOPBACK else []))
+        return (
+            GATEWAY,
+            *self.server_names,
+            *(name for name in (own, self.advertise_address) if name not in ("", LOOPBACK)),
+        )
 
     @property
     def effective_node_name(self) -> str:

@@ -18,6 +18,8 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "up": ("up:up", "Start the cluster on this machine."),
         "down": ("down:down", "Stop the cluster and every container it started."),
         "status": ("status:status", "Say whether the cluster is ready, and if not, why."),
+        "token": ("token:token", "Make and revoke the tokens that let machines join."),
+        "join": ("join:join", "Make this machine a node of a cluster that runs elsewhere."),
         "kubeconfig": ("kubeconfig:kubeconfig", "Print the path of the cluster's kubeconfig."),
         "backup": ("backup:backup", "Write the stopped cluster's state to one file."),
         "restore": ("backup:restore", "Make a cluster of what 'backup' wrote."),

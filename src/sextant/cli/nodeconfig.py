@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from sextant.cli.cluster import GATEWAY, POD_BRIDGE, POD_CIDR, ClusterSettings
+from sextant.cli.cluster import POD_BRIDGE, ClusterSettings, load_settings
 from sextant.cli.layout import Layout
 from sextant.foundation.cgroups import DEFAULT_ROOT
 from sextant.node.config import KubeletTLS, NodeConfig
@@ -14,8 +14,11 @@ from sextant.runtime.net.bridge import BridgeConfig
 
 def runtime_config(layout: Layout) -> RuntimeConfig:
     """With what ``runtime.toml`` in the data directory says in containerd's words, but for the places."""
+    settings = load_settings(layout) or ClusterSettings()
     base = RuntimeConfig(
-        data_dir=layout.root, socket=layout.cri_socket, network=BridgeConfig(name=POD_BRIDGE, pod_cidr=POD_CIDR)
+        data_dir=layout.root,
+        socket=layout.cri_socket,
+        network=BridgeConfig(name=POD_BRIDGE, pod_cidr=settings.pod_cidr),
     )
     if not (file := layout.root / "runtime.toml").exists():
         return base
@@ -32,9 +35,12 @@ def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:
         address=settings.node_address,
         kubelet_port=settings.kubelet_port,
         tls=tls,
-        pod_cidr=POD_CIDR,
-        network=NodeNetworkConfig(bridge=POD_BRIDGE, gateway=GATEWAY, api_port=settings.port),
+        pod_cidr=settings.pod_cidr,
+        network=NodeNetworkConfig(
+            bridge=POD_BRIDGE, gateway=settings.gateway, api_port=0 if settings.joined else settings.port
+        ),
         log_root=layout.logs / "pods",
         cgroup_root=DEFAULT_ROOT,
-        node_ip=settings.node_ip or GATEWAY,
+        node_ip=settings.node_ip or settings.gateway,
+        tunnel_address=settings.advertise_address,
     )

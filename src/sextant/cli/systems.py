@@ -175,4 +175,6 @@ def chosen(settings: ClusterSettings) -> list[System]:
     """Return the systems of a cluster with these settings."""
     left_out = {*settings.without, *settings.displaced, *([] if settings.node else [NODE])}
     left_out |= {system.name for system in SYSTEMS if system.is_optional} - set(settings.added)
-    return [system for system in systems() if system.name not in left_out]
+    return [
+        system for system in systems() if system.name not in left_out and (system.name == NODE or not settings.joined)
+    ]

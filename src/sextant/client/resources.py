@@ -91,6 +91,7 @@ CSIDRIVERS = ResourceType("storage.k8s.io", "v1", "csidrivers", "CSIDriver", nam
 CSINODES = ResourceType("storage.k8s.io", "v1", "csinodes", "CSINode", namespaced=False)
 CSISTORAGECAPACITIES = ResourceType("storage.k8s.io", "v1", "csistoragecapacities", "CSIStorageCapacity")
 VOLUMEATTACHMENTS = ResourceType("storage.k8s.io", "v1", "volumeattachments", "VolumeAttachment", namespaced=False)
+RUNTIMECLASSES = ResourceType("node.k8s.io", "v1", "runtimeclasses", "RuntimeClass", namespaced=False)
 STORAGECLASSES = ResourceType("storage.k8s.io", "v1", "storageclasses", "StorageClass", namespaced=False)
 
 CLUSTERROLES = ResourceType("rbac.authorization.k8s.io", "v1", "clusterroles", "ClusterRole", namespaced=False)

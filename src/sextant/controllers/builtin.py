@@ -18,6 +18,7 @@ from sextant.controllers.joining import BootstrapSigner, KubeletApprover, TokenC
 from sextant.controllers.namespaces.controller import NamespaceController
 from sextant.controllers.nodes.eviction import TaintEvictionController
 from sextant.controllers.nodes.lifecycle import NodeLifecycleController
+from sextant.controllers.nodes.ranges import GatewayApprover, RangeAllocator
 from sextant.controllers.podgc import PodGarbageCollector
 from sextant.controllers.quotas import ResourceQuotaController
 from sextant.controllers.replicaset import ReplicaSetController, ReplicationControllerController
@@ -26,6 +27,7 @@ from sextant.controllers.serviceaccounts import ServiceAccountController
 from sextant.controllers.statefulset.controller import StatefulSetController
 from sextant.controllers.trustbundles import PodCertificateRequestCleaner, TrustBundlePublisher
 from sextant.controllers.ttl import TTLAfterFinishedController
+from sextant.controllers.volumes.attachments import VolumeAttacher
 from sextant.controllers.volumes.binder import VolumeBinder
 from sextant.controllers.volumes.ephemeral import EphemeralVolumes
 from sextant.controllers.volumes.protection import ClaimProtection
@@ -55,6 +57,9 @@ CONTROLLERS: dict[str, Callable[[ControllerContext], Controller]] = {
     "resourcequota-controller": ResourceQuotaController,
     "persistentvolume-binder-controller": VolumeBinder,
     "persistentvolumeclaim-protection-controller": ClaimProtection,
+    "node-ipam-controller": RangeAllocator,
+    "node-gateway-approving-controller": GatewayApprover,
+    "persistentvolume-attach-detach-controller": VolumeAttacher,
     "ephemeral-volume-controller": EphemeralVolumes,
     "local-volume-provisioner": LocalProvisioner,
     "certificatesigningrequest-signing-controller": CertificateSigner,

@@ -10,7 +10,7 @@ from typing import Any
 from sextant.client.cache.factory import InformerFactory
 from sextant.client.cache.informer import Deleted, EventHandler, SharedInformer, last_state
 from sextant.client.events import EventRecorder
-from sextant.client.resources import ENDPOINTSLICES, PODS, SERVICES
+from sextant.client.resources import ENDPOINTSLICES, NODES, PODS, SERVICES
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.cgroups import CgroupTree
@@ -20,17 +20,23 @@ from sextant.node.cleanup.localstorage import LocalStorageWatch
 from sextant.node.cleanup.sweep import Sweeper, orphan_pods
 from sextant.node.config import NodeConfig
 from sextant.node.cri import POD_UID, CRIClient, CRIError, channel_to
+from sextant.node.dns.resolvconf import read_resolv_conf
 from sextant.node.kubeletapi.server import KubeletServer
 from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.images import ImageManager
 from sextant.node.lifecycle.reporting import StatusWriter
 from sextant.node.lifecycle.shared import PodServices
+from sextant.node.lifecycle.userns import UserNamespaces
 from sextant.node.lifecycle.worker import PodWorker
 from sextant.node.machine.heartbeat import NodeHeartbeat
 from sextant.node.machine.registration import NodeFacts, NodeRegistration
 from sextant.node.net.network import NodeNetwork
-from sextant.node.net.resolvconf import read_resolv_conf
+from sextant.node.net.policies import PolicyEnforcer
+from sextant.node.net.tunnel import Tunnel
 from sextant.node.operations import OperationCounts
+from sextant.node.plugins.devices import DeviceManager
+from sextant.node.plugins.drivers import CSIDrivers
+from sextant.node.plugins.watcher import PluginWatcher
 from sextant.node.pod.admission import Rejection, admit
 from sextant.node.pod.dns import DNSSettings
 from sextant.node.usage.measures import NodeMeasures
@@ -56,7 +62,13 @@ class NodeAgent:
         self._client = client
         self._config = config
         self._facts = NodeFacts(
-            config.name, config.internal_ip, config.kubelet_port, config.pod_cidr, config.data_dir, config.address
+            config.name,
+            config.internal_ip,
+            config.kubelet_port,
+            config.pod_cidr,
+            config.data_dir,
+            config.address,
+            config.tunnel_address,
         )
         self._channel = channel_to(config.cri_socket)
         self._counts = OperationCounts(client.clock)
@@ -65,6 +77,9 @@ class NodeAgent:
         self._workers: dict[str, PodWorker] = {}
         self._informers = InformerFactory(client)
         self._mine = Selection(fields=f"spec.nodeName={config.name}")
+        self._devices = DeviceManager(config.data_dir / "device-plugins", self._is_active, self._devices_changed)
+        self._drivers = CSIDrivers(client, config.name)
+        self._policies = PolicyEnforcer(client, config.name, config.network.bridge)
         self._server: KubeletServer | None = None
         self._network: NodeNetwork | None = None
         self._host: Host | None = None
@@ -85,7 +100,11 @@ class NodeAgent:
         pods = self._pod_informer()
         self._network = NodeNetwork(self._config.network, services_informer, slices, self._config.name)
         self._heartbeat = NodeHeartbeat(
-            self._cri, self._registration, host.clock, lambda: self._network.problem if self._network else None
+            self._cri,
+            self._registration,
+            host.clock,
+            lambda: self._network.problem if self._network else None,
+            self._devices.resources,
         )
         await self._heartbeat.register(runtime)
         self._guard(self._registration.keep_lease, "lease")
@@ -93,6 +112,7 @@ class NodeAgent:
         host.spawn(self._services.statuses.run(), name="statuses")
         host.spawn(self._informers.run(), name="informers")
         await self._informers.wait_synced()
+        await self._start_extensions(host)
         try:
             await self._adopt_orphans()
         except CRIError as error:
@@ -118,7 +138,23 @@ class NodeAgent:
             await self._network.stop()
         if self._host is not None:
             await self._services.images.stop()
+        await self._devices.stop()
         await self._channel.close()
+
+    async def _start_extensions(self, host: Host) -> None:
+        """What pods may depend on from their first moment: plug-ins, policies, the way to other nodes."""
+        config = self._config
+        await self._devices.start(host)
+        watcher = PluginWatcher(
+            config.data_dir / "plugins_registry",
+            {"CSIPlugin": self._drivers, "DevicePlugin": self._devices},
+            host.clock,
+        )
+        self._guard(watcher.run, "plugins")
+        if config.network.is_enabled:
+            await self._policies.start(host)
+        if config.tunnel_address:
+            self._guard(Tunnel(config.tunnel_address, config.pod_cidr, self._informers.informer(NODES)).run, "tunnel")
 
     async def _serve(self, host: Host) -> None:
         if self._config.tls is not None:
@@ -140,7 +176,7 @@ class NodeAgent:
             cri=self._cri,
             clock=host.clock,
             events=EventRecorder(self._client, "kubelet", host=config.name),
-            volumes=VolumeManager(config.data_dir / "pods"),
+            volumes=VolumeManager(config.data_dir / "pods", self._drivers.registered),
             images=ImageManager(self._cri, host.clock),
             objects=ObjectStore(self._client, host.clock),
             statuses=StatusWriter(self._client, host.clock),
@@ -152,6 +188,11 @@ class NodeAgent:
             node=lambda: self._registration.node,
             services=services.lister.list,
             admit=self._admit,
+            neighbours=self._neighbours,
+            isolate=self._policies.isolate,
+            devices=self._devices,
+            users=UserNamespaces(config.data_dir / "pods"),
+            seccomp_root=config.data_dir / "seccomp",
             runtime_name=runtime_name,
         )
 
@@ -179,16 +220,21 @@ class NodeAgent:
 
     async def _admit(self, pod: JSONObject) -> Rejection | None:
         """Whether the node takes the pod; a refusal is checked against the Node as the API has it now."""
-        uid = pod["metadata"]["uid"]
-
-        def ask() -> Rejection | None:
-            others = [one.pod for one in self._workers.values() if one.uid != uid and one.is_counted]
-            return admit(pod, others, self._registration.node)
-
-        if ask() is None:
+        if admit(pod, self._neighbours(pod), self._registration.node) is None:
             return None
         await self._registration.refresh()
-        return ask()
+        return admit(pod, self._neighbours(pod), self._registration.node)
+
+    def _neighbours(self, pod: JSONObject) -> list[JSONObject]:
+        return [one.reserved for one in self._workers.values() if one.uid != pod["metadata"]["uid"] and one.is_counted]
+
+    def _is_active(self, uid: str) -> bool:
+        if (worker := self._workers.get(uid)) is None:
+            return uid in self._known_uids()
+        return worker.is_counted or worker.is_removed
+
+    def _devices_changed(self) -> None:
+        self._heartbeat.wake()
 
     def _pod_added(self, pod: JSONObject, _initial: bool) -> None:
         worker = self._workers.get(pod["metadata"]["uid"])
@@ -223,6 +269,7 @@ class NodeAgent:
         """A worker that fails is the pod's problem, not the node's: it is logged and starts again."""
         await guard(f"pod {worker.label}", worker.run, self._client.clock, Backoff(1.0, 30.0), logger)
         self._services.forget(worker.uid)
+        self._policies.forget(worker.uid)
         # one with finalizers is still in the API, and must not be begun anew
         namespace, name = worker.name
         found = self._pod_informer().lister.get(name, namespace)

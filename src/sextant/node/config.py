@@ -35,6 +35,8 @@ class NodeConfig:
     log_root: Path = Path("/var/log/pods")
     cgroup_root: Path | None = None
     node_ip: str = ""
+    tunnel_address: str = ""
+    """Where the machines of other nodes reach this one, "" for a node that is alone."""
 
     @property
     def internal_ip(self) -> str:

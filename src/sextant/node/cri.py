@@ -13,8 +13,8 @@ import orjson
 
 from sextant.cri.api import IMAGES, MESSAGE_BYTES, RUNTIME, SCHEMA, code_name
 from sextant.foundation.errors import SextantError
+from sextant.node.observed import Container, Observed, Sandbox, State
 from sextant.node.operations import OperationCounts
-from sextant.node.pod.observed import Container, Observed, Sandbox, State
 from sextant.wire.grpc import GrpcChannel, GrpcError, Status
 from sextant.wire.grpc.stubs import Stub
 from sextant.wire.http.messages import Transport, TransportError
@@ -259,6 +259,9 @@ def container_of(item: Mapping[str, Any], status: Mapping[str, Any]) -> Containe
         finished_at=_seconds(status.get("finishedAt")),
         image=image.get("userSpecifiedImage") or image.get("image") or "",
         image_id=status.get("imageRef") or "",
+        recursive_read_only=tuple(
+            one["containerPath"] for one in status.get("mounts") or () if one.get("recursiveReadOnly")
+        ),
         user=_user_of(status.get("user") or {}),
     )
 

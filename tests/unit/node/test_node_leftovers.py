@@ -9,7 +9,7 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.cleanup.sweep import orphan_pods, remove_strange_logs
 from sextant.node.logs.termination import MAX_FILE_BYTES, TerminationMessages, message_file
 from sextant.node.net.network import NodeNetwork, NodeNetworkConfig
-from sextant.node.pod.observed import Container, Observed, Sandbox, State
+from sextant.node.observed import Container, Observed, Sandbox, State
 from sextant.node.volumes.manager import VolumeManager
 
 World = Any

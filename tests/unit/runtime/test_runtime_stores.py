@@ -42,8 +42,7 @@ def test_a_log_keeps_every_byte(tmp_path_factory: pytest.TempPathFactory, pieces
     joined = parse(path)
     for stream, name in ((STDOUT, b"stdout"), (STDERR, b"stderr")):
         written = b"".join(data for number, data in pieces if number == stream)
-        expected = written if not written or written.endswith(b"\n") else written + b"\n"
-        assert joined[name] == expected
+        assert joined[name] == written
 
 
 def test_long_lines_are_cut_at_16_kib(tmp_path: Path) -> None:

@@ -92,6 +92,12 @@ class Strategy:
     def validate_ephemeral_containers(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
         return self.validate_status_update(new, old)
 
+    def prepare_resize(self, new: JSONObject, old: JSONObject) -> None:
+        """Keep all but the sizes of containers; one kind has them."""
+
+    def validate_resize(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
+        return self.validate_status_update(new, old)
+
     def validate(self, obj: JSONObject) -> list[FieldError]:
         meta = obj.get("metadata") or {}
         return [*validate_object_meta(meta, self.namespaced, self.name_check, METADATA), *self.check(obj)]

@@ -76,8 +76,27 @@ class PodStrategy(Strategy):
             asked = {c.get("name"): c for c in (new.get("spec") or {}).get(key) or []}
             if key in spec:
                 spec[key] = [_resized(c, asked.get(c.get("name"), c)) for c in spec[key]]
+        if whole := (new.get("spec") or {}).get("resources"):
+            spec["resources"] = whole
         new["spec"] = spec
+        kept = {key: new["metadata"][key] for key in ("managedFields", "resourceVersion") if key in new["metadata"]}
+        new["metadata"] = {**old["metadata"], **kept}
         self.prepare_update(new, old)
+
+    def validate_resize(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
+        """Amounts of CPU and memory may change, or be added, within the pod's class."""
+        if _MIRROR in (old["metadata"].get("annotations") or {}):
+            return [field.forbidden(Path(""), "static pods cannot be resized")]
+        after, before = new["spec"], old["spec"]
+        errors = check_pod_spec(after, SPEC) + _check_resized(after, before, SPEC)
+        if qos_class(after) != qos_class(before):
+            errors.append(
+                field.invalid(SPEC, qos_class(before), "Pod QOS Class may not change as a result of resizing")
+            )
+        for key in ("containers", "initContainers"):
+            for (container, where), former in zip(checks.items(after, key, SPEC), before.get(key) or (), strict=True):
+                errors += _check_resized(container, former, where)
+        return errors
 
     def check(self, obj: JSONObject) -> list[FieldError]:
         spec = obj.get("spec") or {}
@@ -150,6 +169,18 @@ def template_warnings(spec: JSONObject, path: str) -> list[str]:
                     )
                 seen.add(name)
     return found
+
+
+def _check_resized(new: JSONObject, old: JSONObject, where: Path) -> list[FieldError]:
+    now, then = new.get("resources") or {}, old.get("resources") or {}
+    errors = []
+    is_other_changed = now.get("claims") != then.get("claims")
+    for which in ("requests", "limits"):
+        after, before = now.get(which) or {}, then.get(which) or {}
+        if before.keys() - after.keys():
+            errors.append(field.forbidden(where.child("resources").child(which), f"resource {which} cannot be removed"))
+        is_other_changed |= any(after[name] != before.get(name) for name in after if name not in _QOS_RESOURCES)
+    return [*errors, field.forbidden(SPEC, "only cpu and memory resources are mutable")] if is_other_changed else errors
 
 
 def _resized(container: JSONObject, asked: JSONObject) -> JSONObject:

@@ -1,7 +1,7 @@
 """What a node may do: read what its own pods need, report on itself and on them.
 
-Safe but simpler than upstream: lists of pods and volumes are not narrowed to the node, and volumes bring claims but no
-attachments. As the node agent also does kube-proxy's work, nodes may read services and endpoint slices; as it keeps volumes
+Safe but simpler than upstream: lists of pods and volumes are not narrowed to the node, nor is getting
+attachments. As the node agent also does kube-proxy's work, nodes may read services, endpoint slices and network policies; as it keeps volumes
 on its own disk, it may delete those of them whose data it has deleted.
 """
 
@@ -39,6 +39,8 @@ _STANDING_RULES = (
     _rule(_READ, "certificates.k8s.io", "clustertrustbundles"),
     _rule(_READ, "node.k8s.io", "runtimeclasses"),
     _rule(_READ, "storage.k8s.io", "csidrivers"),
+    _rule(("get",), "storage.k8s.io", "volumeattachments"),
+    _rule(_READ, "networking.k8s.io", "networkpolicies"),
 )
 _NODE_OBJECTS = {("", "nodes"), ("storage.k8s.io", "csinodes")}
 _REFERENCED = {"secrets", "configmaps", "persistentvolumeclaims", "serviceaccounts"}
@@ -57,6 +59,7 @@ class NodeIndex:
         self._pods: dict[tuple[str, str], tuple[str, frozenset[Reference]]] = {}
         self._references: dict[str, Counter[Reference]] = {}
         self._node_of_volume: dict[str, str] = {}
+        self._volume_secrets: dict[str, tuple[Reference, set[Reference]]] = {}
 
     def observe_pod(self, event: WatchEvent) -> None:
         pod = event.object
@@ -70,6 +73,15 @@ class NodeIndex:
                 self._references.setdefault(node, Counter()).update(references)
 
     def observe_volume(self, event: WatchEvent) -> None:
+        spec = event.object.get("spec") or {}
+        claim, source = spec.get("claimRef") or {}, spec.get("csi") or {}
+        named = [source[key] for key in ("nodeStageSecretRef", "nodePublishSecretRef") if source.get(key)]
+        self._volume_secrets.pop(meta.name(event.object), None)
+        if named and event.type != "DELETED":
+            self._volume_secrets[meta.name(event.object)] = (
+                ("persistentvolumeclaims", claim.get("namespace", ""), claim.get("name", "")),
+                {("secrets", one.get("namespace", ""), one.get("name", "")) for one in named},
+            )
         node = meta.annotations(event.object).get(_SELECTED_NODE)
         if event.type == "DELETED" or not node:
             self._node_of_volume.pop(meta.name(event.object), None)
@@ -86,7 +98,10 @@ class NodeIndex:
         return None if known is None else known[0]
 
     def refers(self, node: str, plural: str, namespace: str, name: str) -> bool:
-        return self._references.get(node, Counter())[(plural, namespace, name)] > 0
+        own, wanted = self._references.get(node, Counter()), (plural, namespace, name)
+        return own[wanted] > 0 or any(
+            own[claim] > 0 and wanted in secrets for claim, secrets in self._volume_secrets.values()
+        )
 
     def _forget(self, key: tuple[str, str]) -> None:
         node, references = self._pods.pop(key, ("", frozenset[Reference]()))

@@ -19,7 +19,11 @@ if TYPE_CHECKING:
 _OLD_FORMS = frozenset({"watch", "proxy"})
 _OF_OBJECTS = frozenset({"update", "patch"})
 # Parts of an object with an endpoint of their own beside /status: read as the whole object, written for their part.
-_PARTS = {("certificates.k8s.io", "certificatesigningrequests", "approval"), ("", "pods", "ephemeralcontainers")}
+_PARTS = {
+    ("certificates.k8s.io", "certificatesigningrequests", "approval"),
+    ("", "pods", "ephemeralcontainers"),
+    ("", "pods", "resize"),
+}
 _STATUS_VERBS = frozenset({"get", "update", "patch"})
 
 

@@ -300,6 +300,8 @@ class GenericStore:
             new["status"] = {**(old.get("status") or {}), "conditions": conditions}
         elif subresource == "ephemeralcontainers":
             self.rules.strategy.prepare_ephemeral_containers(new, old)
+        elif subresource == "resize":
+            self.rules.strategy.prepare_resize(new, old)
         elif subresource == "finalize":
             finalizers = (new.get("spec") or {}).get("finalizers") or []
             new["spec"] = {**(old.get("spec") or {}), "finalizers": finalizers}
@@ -418,6 +420,8 @@ def _violations(rules: KindRules, new: JSONObject, old: JSONObject | None, subre
         return errors + rules.strategy.validate(new)
     if subresource == "approval":
         return errors + rules.strategy.validate_approval(new, old)
+    if subresource == "resize":
+        return errors + rules.strategy.validate_resize(new, old)
     if subresource == "ephemeralcontainers":
         return errors + rules.strategy.validate_ephemeral_containers(new, old)
     if subresource in {"status", "binding"}:

@@ -9,7 +9,6 @@ from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.status import (
     StatusError,
     conflict,
-    failure,
     internal,
     invalid,
     method_not_supported,
@@ -43,14 +42,9 @@ class PodSubresources:
         routes.subresources |= {
             ("", "pods", "binding"): self.bind,
             ("", "pods", "eviction"): self.evict,
-            ("", "pods", "resize"): self.not_implemented,
         }
         routes.resources["", "bindings"] = self.bind_by_name
         routes.namespaced.add(("", "bindings"))
-
-    async def not_implemented(self, context: RequestContext, _registered: RegisteredResource) -> Reply:
-        name = context.info.subresource
-        raise failure(501, "NotImplemented", f"pods/{name} is not implemented by this server")
 
     async def bind_by_name(self, context: RequestContext) -> Reply:
         """POST of a Binding to its namespace; the binding's name is the pod's."""

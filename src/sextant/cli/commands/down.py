@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from sextant.cli import exit_codes
-from sextant.cli.cluster import load_settings, supervisor_pid
+from sextant.cli.cluster import POD_BRIDGE, load_settings, supervisor_pid
 from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.leftovers import leftovers, stop_leftovers
 
@@ -97,7 +97,7 @@ def stop_containers(layout: Layout) -> None:
             finally:
                 await transport.close()
                 await server.stop()
-        await remove_rules()
+        await remove_rules(POD_BRIDGE)
         await asyncio.to_thread(release_pods, layout.node / "pods", CgroupTree())
         return exit_codes.OK
 

@@ -253,6 +253,10 @@ def node(socket: Path | None, data_dir: Path, kubeconfig: Path | None, log_forma
         from sextant.cli.rootless.node import run_node
 
         return run_node(layout, settings, sys.argv[1:])
+    if settings.joined:
+        from sextant.cli.joining import keep_certificates
+
+        keep_certificates(layout, settings)
     endpoint = remote_endpoint(kubeconfig or node_kubeconfig(layout))
     agent = replace(node_config(layout, settings), cri_socket=socket or layout.cri_socket)
     configs = {**({} if socket else {"runtime": runtime_config(layout)}), "node": agent}

@@ -51,6 +51,7 @@ class SystemNames(_ParamType):
 @click.option("--kubelet-port", type=_PORT, help="The node's port on 127.0.0.1.  [default: the last one, else 10250]")
 @click.option("--node-name", help="The node's name.  [default: the last one, else the host's name]")
 @click.option("--node-ip", callback=checked_address, help="The address the node gives as its own.  [default: the last one, else 10.88.0.1, on the pod bridge]")  # fmt: skip
+@click.option("--advertise-address", callback=checked_address, help="Serve the API at this address too, and let other machines join there; '' ends that.  [default: the last one, else none]")  # fmt: skip
 @click.option("--node/--no-node", "with_node", default=None, help="Run a node that can start containers.  [default: as the last time, else with one]")  # fmt: skip
 @click.option("--only", type=SystemNames(), metavar="NAME,...", help="Start these systems and what they need.")
 @click.option("--with", "added", type=SystemNames(), metavar="NAME,...", help="Start these optional systems as well.")
@@ -99,12 +100,19 @@ def settings_for(
     only: tuple[str, ...] | None,
     without: tuple[str, ...] | None,
     added: tuple[str, ...] | None = None,
+    advertise_address: str | None = None,
 ) -> ClusterSettings:
     """Return the settings of the last ``up`` with what this one was told instead."""
     from sextant.cli.requirements import can_run_node
     from sextant.cli.systems import NODE, systems
 
-    given = {"port": port, "kubelet_port": kubelet_port, "node_name": node_name, "node_ip": node_ip}
+    given = {
+        "port": port,
+        "kubelet_port": kubelet_port,
+        "node_name": node_name,
+        "node_ip": node_ip,
+        "advertise_address": advertise_address,
+    }
     changes: dict[str, Any] = {name: value for name, value in given.items() if value is not None}
     if only is not None:
         wanted = {*only, *(needed for system in systems() if system.name in only for needed in system.after)}

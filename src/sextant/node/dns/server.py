@@ -10,8 +10,8 @@ from sextant.foundation.component import Host
 from sextant.foundation.tasks import TaskSet
 from sextant.node.dns import message as dns
 from sextant.node.dns.forward import DNS_PORT, Forwarder
+from sextant.node.dns.resolvconf import HOST_FILE, read_resolv_conf
 from sextant.node.dns.zone import Zone
-from sextant.node.net.resolvconf import HOST_FILE, read_resolv_conf
 
 TCP_IDLE_SECONDS = 10.0
 MAX_FORWARDS = 512

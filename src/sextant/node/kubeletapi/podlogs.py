@@ -10,8 +10,8 @@ from sextant.foundation.component import Host
 from sextant.node.cri import RUNTIME, CRIClient, CRIError
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.node.logs.reader import LogOptions, log_files, stream_log
+from sextant.node.observed import Container
 from sextant.node.pod.criconfig import log_directory
-from sextant.node.pod.observed import Container
 from sextant.node.pod.spec import every_container
 from sextant.wire.http.messages import Reply, Response
 

@@ -18,14 +18,13 @@ from sextant.node.cri import CRIClient, CRIError
 from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, V4, Dialect
 from sextant.node.kubeletapi.podlogs import PodLogs, is_true
 from sextant.node.kubeletapi.requesterror import RequestError
-from sextant.node.kubeletapi.streaming import open_websocket, pump, relay_spdy
-from sextant.node.pod.observed import Container
+from sextant.node.kubeletapi.streaming import relay_spdy, relay_websocket
+from sextant.node.observed import Container
 from sextant.node.usage.measures import METRICS, TEXT_FORMAT, NodeMeasures
 from sextant.wire.http.messages import (
     Reply,
     Request,
     Response,
-    WebSocketResponse,
 )
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.tls import ServerTLS
@@ -146,8 +145,8 @@ class KubeletServer:
         if protocol is None:
             raise RequestError(400, f"no known subprotocol in {offered} (known: {', '.join(CHANNEL_PROTOCOLS)})")
         dialect = Dialect(protocol)
-        far = await open_websocket(await self._cri.streaming_url(verb.title(), body), dialect.runtime_protocol)
-        return WebSocketResponse(lambda near: pump(near, far, dialect.to_runtime, dialect.to_client), protocol)
+        url = await self._cri.streaming_url(verb.title(), body)
+        return await relay_websocket(url, protocol, dialect.runtime_protocol, dialect.to_runtime, dialect.to_client)
 
     # ----------------------------------------------------------------------------------------------------- port-forward
     async def _port_forward(self, request: Request, pod: JSONObject) -> Reply:
@@ -162,8 +161,7 @@ class KubeletServer:
         url = await self._cri.streaming_url("PortForward", {"podSandboxId": sandbox.id, "port": ports})
         if is_spdy(request) or protocol == TUNNEL_PROTOCOL:
             return await relay_spdy(request, url)
-        far = await open_websocket(url, V4)
-        return WebSocketResponse(lambda near: pump(near, far), protocol)
+        return await relay_websocket(url, protocol, V4)
 
 
 def _authorize(request: Request) -> None:

@@ -4,8 +4,8 @@ The runtime is asked first, so that a client whose protocol it lacks is refused 
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from urllib.parse import urlsplit
 
 from sextant.cri import carriers
@@ -25,24 +25,38 @@ Message = bytes | str
 Translation = Callable[[Message], Message | None]
 
 
+def _as_it_is(message: Message) -> Message:
+    return message
+
+
 @asynccontextmanager
 async def _dialing(url: str) -> AsyncIterator[tuple[HttpClient, str]]:
-    """A client and the target to upgrade; an upgraded connection outlives its client."""
+    """A client and the target to upgrade. The client owns the connection: it is closed here only on failure."""
     parts = urlsplit(url)
     client = HttpClient(f"{parts.scheme}://{parts.netloc}")
+    async with AsyncExitStack() as failure:
+        failure.push_async_callback(client.close)
+        try:
+            yield client, f"{parts.path}?{parts.query}" if parts.query else parts.path
+        except UpgradeRefusedError as error:
+            raise RequestError(403, f"the container runtime refused the stream: {error}") from error
+        except TransportError as error:
+            raise RequestError(502, f"the container runtime's streaming server: {error}") from error
+        failure.pop_all()
+
+
+async def _closing(client: HttpClient, relay: Awaitable[None]) -> None:
     try:
-        yield client, f"{parts.path}?{parts.query}" if parts.query else parts.path
-    except UpgradeRefusedError as error:
-        raise RequestError(403, f"the container runtime refused the stream: {error}") from error
-    except TransportError as error:
-        raise RequestError(502, f"the container runtime's streaming server: {error}") from error
+        await relay
     finally:
         await client.close()
 
 
-async def open_websocket(url: str, protocol: str) -> WebSocket:
+async def relay_websocket(url: str, protocol: str, far_protocol: str, *translations: Translation) -> Reply:
+    """Speak ``protocol`` to the client and ``far_protocol`` to the runtime; ``translations`` are those of ``pump``."""
     async with _dialing(url) as (client, target):
-        return await client.websocket(target, subprotocols=[protocol])
+        far = await client.websocket(target, subprotocols=[far_protocol])
+    return WebSocketResponse(lambda near: _closing(client, pump(near, far, *translations)), protocol)
 
 
 async def relay_spdy(request: Request, url: str) -> Reply:
@@ -50,28 +64,28 @@ async def relay_spdy(request: Request, url: str) -> Reply:
     offered = [carriers.FORWARD_PROTOCOL] if request.is_websocket else carriers.offered_protocols(request)
     async with _dialing(url) as (client, target):
         headers, stream = await client.upgrade("POST", target, headers=carriers.upgrade_headers(*offered))
-    far = carriers.RawCarrier(stream)
+
+    async def relay(near: carriers.Carrier) -> None:
+        await _closing(client, _splice(near, carriers.RawCarrier(stream)))
+
     if request.is_websocket:
-        return WebSocketResponse(lambda near: _splice(carriers.WebSocketCarrier(near), far), carriers.TUNNEL_PROTOCOL)
+        return WebSocketResponse(lambda near: relay(carriers.WebSocketCarrier(near)), carriers.TUNNEL_PROTOCOL)
     chosen = carriers.upgrade_headers(headers.get(carriers.VERSION_HEADER))
-    return UpgradeResponse(lambda near: _splice(carriers.RawCarrier(near), far), chosen)
+    return UpgradeResponse(lambda near: relay(carriers.RawCarrier(near)), chosen)
 
 
 async def _splice(near: carriers.Carrier, far: carriers.Carrier) -> None:
     async def copy(source: carriers.Carrier, target: carriers.Carrier) -> None:
         try:
             while data := await source.receive():
-                await target.send(data)
+                with suppress(ConnectionError):  # as in _one_way
+                    await target.send(data)
         finally:
             await target.close()
 
     async with asyncio.TaskGroup() as group:
         group.create_task(copy(near, far))
         group.create_task(copy(far, near))
-
-
-def _as_it_is(message: Message) -> Message:
-    return message
 
 
 async def pump(
@@ -88,6 +102,7 @@ async def _one_way(source: WebSocket, target: WebSocket, translate: Translation)
         while (message := await source.receive()) is not None:
             translated = translate(message)
             if translated is not None:
-                await target.send(translated)
+                with suppress(ConnectionError):  # it has gone; the other direction ends both, after its last words
+                    await target.send(translated)
     finally:
         await target.close()

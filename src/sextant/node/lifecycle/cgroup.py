@@ -49,12 +49,24 @@ class PodCgroups:
 
     def make(self, pod: Mapping[str, Any]) -> None:
         """Make the pod's group with its limits. What the kernel refuses is told: the containers have limits of their own."""
+        self._limit(cgroup_parent(pod), pod_limits(pod))
+
+    def widen(self, old: Mapping[str, Any], new: Mapping[str, Any]) -> None:
+        """Leave room for both sizes of the pod."""
+
+        def wider(*limits: int | None) -> int:
+            return UNLIMITED if {None, UNLIMITED} & set(limits) else max(limit or 0 for limit in limits)
+
+        before, after = pod_limits(old), pod_limits(new)
+        quota, memory = wider(before.cpu_quota_us, after.cpu_quota_us), wider(before.memory_bytes, after.memory_bytes)
+        self._limit(cgroup_parent(new), Limits(cpu_quota_us=quota, memory_bytes=memory))
+
+    def _limit(self, path: str, limits: Limits) -> None:
         if self._tree is None:
             return
-        path = cgroup_parent(pod)
         try:
             self._tree.create(path)
-            self._tree.set_limits(path, pod_limits(pod))
+            self._tree.set_limits(path, limits)
         except OSError as error:
             logger.warning("group=%s its limits were not set: %s", path, error)
 

@@ -12,11 +12,12 @@ from sextant.foundation import tracing
 from sextant.node.cri import CRIError
 from sextant.node.lifecycle.images import ImageError, ImagePending, PresentImage
 from sextant.node.lifecycle.shared import PodServices
+from sextant.node.observed import Observed
+from sextant.node.plugins.devices import DeviceError
 from sextant.node.pod.actions import Start
-from sextant.node.pod.criconfig import container_config, log_directory, sandbox_config
+from sextant.node.pod.criconfig import container_config, log_directory
 from sextant.node.pod.environment import EnvironmentSourceError, environment
 from sextant.node.pod.hostsfile import hosts_mount
-from sextant.node.pod.observed import Observed
 from sextant.node.pod.pullsecrets import every_credential
 from sextant.node.pod.spec import find_container
 from sextant.node.volumes.claims import read_only_claims
@@ -139,8 +140,25 @@ class ContainerStarter:
             target_id=target.id if target is not None and target.is_running else "",
             is_unified=services.cgroups.is_unified,
         )
-        _default_user(config["linux"]["securityContext"], image.image)
-        return config
+        security = config["linux"]["securityContext"]
+        _default_user(security, image.image)
+        if profile := security["seccomp"]["localhostRef"]:
+            security["seccomp"]["localhostRef"] = str(services.seccomp_root / profile)
+        await self._close_submounts(pod, container, config["mounts"])
+        try:
+            await services.devices.equip(pod, container, config)
+        except DeviceError as error:
+            raise StartError("CreateContainerConfigError", str(error)) from error
+        return services.users.applied(pod, config)
+
+    async def _close_submounts(self, pod: JSONObject, container: JSONObject, mounts: list[JSONObject]) -> None:
+        for wanted, mount in zip(container.get("volumeMounts") or (), mounts, strict=False):
+            if (mode := wanted.get("recursiveReadOnly")) in ("Enabled", "IfPossible"):
+                handler = await self._services.runtime_handler(pod)
+                mount["recursiveReadOnly"] = self._services.has_feature(handler, "recursiveReadOnlyMounts")
+                if mode == "Enabled" and not mount["recursiveReadOnly"]:
+                    text = f'volume "{wanted["name"]}" requested recursive read-only mode, but it is not supported'
+                    raise StartError("CreateContainerConfigError", text)
 
     def _mounts(
         self,
@@ -165,7 +183,7 @@ class ContainerStarter:
     async def _run(self, pod: JSONObject, container: JSONObject, config: JSONObject, observed: Observed) -> None:
         services, sandbox = self._services, observed.sandbox
         assert sandbox is not None, "a sandbox comes before containers"
-        box = sandbox_config(pod, sandbox.attempt, services.dns, services.log_root)
+        box = services.sandbox_config(pod, sandbox.attempt)
         try:
             with tracing.span(services.clock, "kubelet", f"CreateContainer {container['name']}", pod["metadata"]):
                 container_id = await services.cri.create_container(sandbox.id, config, box)

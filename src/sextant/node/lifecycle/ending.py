@@ -11,7 +11,7 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.errors import flatten
 from sextant.node.cri import CRIClient
 from sextant.node.lifecycle.hooks import run_hook
-from sextant.node.pod.observed import Container, Observed, State
+from sextant.node.observed import Container, Observed, State
 from sextant.node.pod.spec import every_container, grace_seconds, sidecars
 
 JSONObject = dict[str, Any]

@@ -14,7 +14,7 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.tasks import TaskSet
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt
-from sextant.node.pod.observed import Container, Observed
+from sextant.node.observed import Container, Observed
 from sextant.node.pod.spec import app_containers, init_containers
 from sextant.wire.http.messages import TransportError
 

@@ -16,6 +16,7 @@ from sextant.client.response_status import is_conflict, is_not_found
 from sextant.client.rest import STRATEGIC_PATCH, RestClient
 from sextant.foundation.clock import Clock
 from sextant.node.pod.actions import FINAL_PHASES
+from sextant.node.pod.resize import IN_PROGRESS, PENDING
 from sextant.wire.http.messages import TransportError
 
 JSONObject = dict[str, Any]
@@ -30,6 +31,8 @@ OWN_CONDITIONS = frozenset(
         "ContainersReady",
         "Ready",
         "DisruptionTarget",
+        PENDING,
+        IN_PROGRESS,
     }
 )
 
@@ -130,6 +133,12 @@ class StatusWriter:
 def status_patch(uid: str, status: Mapping[str, Any]) -> JSONObject:
     """A strategic merge patch that sets this node's part of a status: only its own conditions, all of the addresses."""
     own = [one for one in status.get("conditions") or () if one["type"] in OWN_CONDITIONS]
+    if status.get("observedGeneration", 0) > 1:
+        own += [
+            {"type": kind, "$patch": "delete"}
+            for kind in (PENDING, IN_PROGRESS)
+            if all(one["type"] != kind for one in own)
+        ]
     part = {**status, "conditions": own}
     for key in ("podIPs", "hostIPs"):
         if key in part:

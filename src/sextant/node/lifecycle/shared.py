@@ -13,14 +13,17 @@ from sextant.client.resources import PODS
 from sextant.client.response_status import is_conflict, is_not_found
 from sextant.client.rest import DeleteOptions, RestClient
 from sextant.foundation.clock import Clock
-from sextant.node.cri import CRIClient
+from sextant.node.cri import CRIClient, CRIError
 from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.images import ImageManager
 from sextant.node.lifecycle.reporting import StatusWriter
+from sextant.node.lifecycle.userns import UserNamespaces
+from sextant.node.observed import Observed
+from sextant.node.plugins.devices import DeviceManager
 from sextant.node.pod.admission import Rejection
+from sextant.node.pod.criconfig import sandbox_config
 from sextant.node.pod.dns import DNSSettings
 from sextant.node.pod.environment import Source, service_variables
-from sextant.node.pod.observed import Observed
 from sextant.node.pod.spec import app_containers, init_containers
 from sextant.node.volumes.manager import VolumeManager
 from sextant.node.volumes.objects import ObjectStore
@@ -51,6 +54,13 @@ class PodServices:
     node: Callable[[], JSONObject]
     services: Callable[[], list[JSONObject]]
     admit: Callable[[JSONObject], Awaitable[Rejection | None]]
+    neighbours: Callable[[JSONObject], list[JSONObject]]
+    """The other pods that use the node."""
+    isolate: Callable[[JSONObject], Awaitable[None]]
+    """Returns when the network policies hold for a pod's address."""
+    devices: DeviceManager
+    users: UserNamespaces
+    seccomp_root: Path
     runtime_name: str = "containerd"
 
     @property
@@ -78,6 +88,24 @@ class PodServices:
         if container is not None:
             reference["fieldPath"] = field_path(pod, container["name"])
         self.events.event(reference, kind, reason, message)
+
+    def sandbox_config(self, pod: JSONObject, attempt: int) -> JSONObject:
+        return self.users.applied(pod, sandbox_config(pod, attempt, self.dns, self.log_root))
+
+    async def runtime_handler(self, pod: JSONObject) -> str:
+        """The handler of the pod's RuntimeClass, "" for the default one; it has been seen to have what the pod needs."""
+        handler = ""
+        if name := pod["spec"].get("runtimeClassName"):
+            if (found := await self.objects.get("RuntimeClass", "", name)) is None:
+                raise CRIError("NOT_FOUND", f'runtimeclass.node.k8s.io "{name}" not found')
+            handler = found["handler"]
+        if pod["spec"].get("hostUsers") is False and not self.has_feature(handler, "userNamespaces"):
+            raise CRIError("UNIMPLEMENTED", f'RuntimeClass handler "{handler}" does not support user namespaces')
+        return handler
+
+    def has_feature(self, handler: str, feature: str) -> bool:
+        handlers = (self.node().get("status") or {}).get("runtimeHandlers") or ()
+        return any(one.get("name", "") == handler and one.get("features", {}).get(feature) for one in handlers)
 
     async def make_volumes(self, pod: JSONObject) -> dict[str, Path]:
         return await self.volumes.make(Context(pod, self.node(), self.objects))

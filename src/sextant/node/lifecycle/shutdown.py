@@ -27,7 +27,7 @@ from sextant.node.cri import (
     CRIError,
 )
 from sextant.node.lifecycle.ending import PodEnder
-from sextant.node.pod.observed import State
+from sextant.node.observed import State
 from sextant.node.pod.spec import DEFAULT_GRACE_SECONDS
 
 JSONObject = dict[str, Any]

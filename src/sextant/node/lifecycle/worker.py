@@ -21,15 +21,16 @@ from sextant.node.lifecycle.ending import PodEnder, finished_before
 from sextant.node.lifecycle.hooks import PostStartHooks
 from sextant.node.lifecycle.images import ImagePending
 from sextant.node.lifecycle.probes import ProbeManager
+from sextant.node.lifecycle.resizing import PodResizer
 from sextant.node.lifecycle.shared import PodServices
 from sextant.node.lifecycle.timing import PodTimer
 from sextant.node.logs.reader import log_files
 from sextant.node.logs.termination import TerminationMessages
+from sextant.node.observed import Container, Observed
 from sextant.node.pod.actions import FINAL_PHASES, Kill, Plan, Probes, Start, compute, garbage
 from sextant.node.pod.containerstatus import Trouble, View
-from sextant.node.pod.criconfig import log_directory, sandbox_config
+from sextant.node.pod.criconfig import log_directory
 from sextant.node.pod.dns import dns_problems
-from sextant.node.pod.observed import Container, Observed
 from sextant.node.pod.spec import find_container, grace_seconds
 from sextant.node.pod.status import failed_status, pod_status
 from sextant.node.volumes.sources import NotYetError, VolumeSourceError
@@ -76,6 +77,7 @@ class PodWorker:
         self._hooks = PostStartHooks(services.cri, services.clock, pod_dir, self.wake, self._warn)
         self._starter = ContainerStarter(services, self.wake)
         self._timer = PodTimer(services.clock)
+        self._resizer = PodResizer(services, pod)
         self._ender = PodEnder(services, pod)
         self.update(pod)
 
@@ -92,6 +94,11 @@ class PodWorker:
         """Whether the pod uses the node: it was let in, here or by an earlier agent, and is not over."""
         status = self._current().get("status") or {}
         return bool(self.is_admitted or status.get("startTime")) and status.get("phase") not in FINAL_PHASES
+
+    @property
+    def reserved(self) -> JSONObject:
+        """The pod with the sizes that the node has agreed to."""
+        return self._resizer.reserved(self.pod)
 
     @property
     def label(self) -> str:
@@ -163,6 +170,8 @@ class PodWorker:
         observed = await self._observe()
         if not self.is_admitted and not await self._admit(observed):
             return
+        if await self._resizer.sync(self.pod, observed):
+            self._refreshed = -REFRESH_SECONDS  # downward API volumes show sizes
         probes = self._ask_probes(observed)
         if not (self._current().get("status") or {}).get("startTime"):
             self._report(observed, Plan(), probes)
@@ -182,6 +191,8 @@ class PodWorker:
             if not after.is_idle and not after.finish and not self._is_held_up(after):
                 self._retry = AT_ONCE_SECONDS
             plan.waiting = after.waiting
+        if self._resizer.conditions(self.pod):
+            self._retry = min(self._retry, RETRY_SECONDS)
         self._tell_backoffs(plan, observed)
         self._report(observed, plan, probes)
 
@@ -195,7 +206,7 @@ class PodWorker:
         return await asyncio.to_thread(self._messages.fill, self.pod, observed)
 
     def _current(self) -> JSONObject:
-        return self._services.statuses.current(self.pod)
+        return self._resizer.actual(self._services.statuses.current(self.pod))
 
     def _plan(self, observed: Observed, probes: Probes) -> Plan:
         pod = self._current()
@@ -203,7 +214,7 @@ class PodWorker:
             return Plan(finish=True, failure=("Evicted", self._eviction))
         started = (pod.get("status") or {}).get("startTime")
         moment = parse_rfc3339(started) if started else None
-        return compute(pod, observed, probes, self._services.clock.now(), moment)
+        return compute(pod, self._resizer.marked(observed), probes, self._services.clock.now(), moment)
 
     def _ask_probes(self, observed: Observed) -> Probes:
         address = next(iter(self._addresses(observed)), "")
@@ -258,6 +269,7 @@ class PodWorker:
             await self._new_sandbox(plan.sandbox_attempt, observed)
             observed = await self._observe()
             self._report(observed, Plan(), Probes())
+        await self._services.isolate(self._services.addressed(self.pod, observed))
         for start in plan.start:
             if not self._ending.is_set():
                 await self._start(start, volumes, observed)
@@ -273,10 +285,10 @@ class PodWorker:
             self._warn("DNSConfigForming", problem)
         await asyncio.to_thread(services.cgroups.make, pod)
         try:
-            config = sandbox_config(pod, attempt, dns, services.log_root)
+            config = services.sandbox_config(pod, attempt)
             await asyncio.to_thread(Path(config["logDirectory"]).mkdir, parents=True, exist_ok=True, mode=0o755)
             with tracing.span(services.clock, "kubelet", "RunPodSandbox", pod["metadata"]):
-                await services.cri.run_sandbox(config, pod["spec"].get("runtimeClassName") or "")
+                await services.cri.run_sandbox(config, await services.runtime_handler(pod))
         except CRIError as error:
             self._warn("FailedCreatePodSandBox", f"Failed to create pod sandbox: {error}")
             raise
@@ -336,7 +348,7 @@ class PodWorker:
     def _report(self, observed: Observed, plan: Plan, probes: Probes, *, is_ending: bool = False) -> None:
         services, pod = self._services, self._current()
         view = View(
-            observed,
+            self._resizer.marked(observed),
             plan,
             probes,
             self._troubles,
@@ -344,6 +356,7 @@ class PodWorker:
             self._addresses(observed),
             is_ending,
             services.runtime_name,
+            () if is_ending or plan.finish else self._resizer.conditions(self.pod),
         )
         status = pod_status(pod, view, services.clock.now())
         self._timer.reported(status["phase"])

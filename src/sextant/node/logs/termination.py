@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from sextant.node.logs.reader import LogOptions, log_files, tail_text
-from sextant.node.pod.observed import Container, Observed, State
+from sextant.node.observed import Container, Observed, State
 from sextant.node.pod.spec import every_container
 
 MAX_FILE_BYTES = 4096

@@ -4,6 +4,7 @@ Upstream counterpart: kubelet's ``syncNodeStatus`` and runtime state.
 """
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable
 from typing import Any
@@ -11,7 +12,7 @@ from typing import Any
 import orjson
 
 from sextant.apimachinery.status import StatusError
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.machine.registration import Health, NodeRegistration, node_status, signature
@@ -34,6 +35,7 @@ class NodeHeartbeat:
         registration: NodeRegistration,
         clock: Clock,
         network_problem: Callable[[], str | None],
+        devices: Callable[[], dict[str, tuple[int, int]]] = dict,
     ) -> None:
         self._cri = cri
         self._registration = registration
@@ -41,6 +43,8 @@ class NodeHeartbeat:
         self._network_problem = network_problem
         self._version: JSONObject = {}
         self._written = ""
+        self._devices = devices
+        self._woken = asyncio.Event()
         self._written_at = 0.0
 
     async def register(self, version: JSONObject) -> None:
@@ -50,13 +54,19 @@ class NodeHeartbeat:
         await self._registration.register(_labels(version, health))
         await self._write(await self._status(health))
 
+    def wake(self) -> None:
+        self._woken.set()
+
     async def run(self) -> None:
         while True:
             try:
                 await self.refresh()
             except (StatusError, TransportError, TimeoutError) as error:
                 logger.warning("the node's status was not written: %s", one_sentence(error))
-            await self._clock.sleep(CHECK_SECONDS)
+            with contextlib.suppress(TimeoutError):
+                async with timeout(self._clock, CHECK_SECONDS):
+                    await self._woken.wait()
+            self._woken.clear()
 
     async def refresh(self) -> None:
         """Write the status if it says something new, or if the last time was long ago."""
@@ -72,10 +82,17 @@ class NodeHeartbeat:
         except CRIError as error:
             return Health(f"container runtime is down: {error}", self._network_problem())
         conditions = (reply.get("status") or {}).get("conditions") or []
-        bad = [one for one in conditions if not one.get("status")]
+        bad = [one for one in conditions if not one.get("status") and one["type"] in ("RuntimeReady", "NetworkReady")]
         problem = "; ".join(f"{one.get('reason') or one['type']}: {one.get('message', '')}" for one in bad)
         info = orjson.loads((reply.get("info") or {}).get("sextant") or b"{}")
-        return Health(problem, self._network_problem(), info.get("tier") or "", tuple(info.get("clamped") or ()))
+        return Health(
+            problem,
+            self._network_problem(),
+            info.get("tier") or "",
+            tuple(info.get("clamped") or ()),
+            tuple(reply.get("runtimeHandlers") or ()),
+            bool((reply.get("features") or {}).get("supplementalGroupsPolicy")),
+        )
 
     async def _status(self, health: Health) -> JSONObject:
         images: list[JSONObject] = []
@@ -85,7 +102,10 @@ class NodeHeartbeat:
                 images = await self._cri.images()
             except CRIError as error:
                 logger.info("images were not listed: %s", error)
-        return await asyncio.to_thread(node_status, self._registration.facts, self._version, images, health)
+        status = await asyncio.to_thread(node_status, self._registration.facts, self._version, images, health)
+        for name, counts in self._devices().items():
+            status["capacity"][name], status["allocatable"][name] = map(str, counts)
+        return status
 
     async def _write(self, status: JSONObject) -> None:
         await self._registration.write_status(status)

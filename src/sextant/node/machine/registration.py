@@ -23,6 +23,7 @@ from sextant.client.response_status import is_already_exists, is_not_found
 from sextant.client.rest import RestClient
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import one_sentence
+from sextant.node.net.tunnel import ADDRESS_ANNOTATION
 from sextant.node.pod.status import merge_conditions
 from sextant.node.volumes.claims import persistent_directory
 from sextant.wire.http.messages import TransportError
@@ -48,6 +49,7 @@ class NodeFacts:
     pod_cidr: str
     data_dir: Path
     kubelet_address: str = ""
+    tunnel_address: str = ""
 
     @property
     def memory_bytes(self) -> int:
@@ -65,6 +67,8 @@ class Health:
     network_problem: str | None = None
     tier: str = ""
     clamped: tuple[str, ...] = ()
+    handlers: tuple[JSONObject, ...] = ()
+    has_group_policy: bool = False
 
 
 def signature(status: JSONObject) -> str:
@@ -89,6 +93,8 @@ def node_object(facts: NodeFacts, extra_labels: dict[str, str]) -> JSONObject:
     annotations = {"sextant.dev/volumes": str(persistent_directory(facts.data_dir))}
     # the API server beside the node needs no way through the pod network
     annotations["sextant.dev/kubelet-address"] = facts.kubelet_address or facts.address
+    if facts.tunnel_address:
+        annotations[ADDRESS_ANNOTATION] = facts.tunnel_address
     metadata = {"name": facts.name, "labels": labels, "annotations": annotations}
     spec = {"podCIDR": facts.pod_cidr, "podCIDRs": [facts.pod_cidr]}
     return {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec}
@@ -106,12 +112,15 @@ def node_status(facts: NodeFacts, runtime: JSONObject, images: list[JSONObject],
     }
     return {
         "capacity": capacity,
-        "allocatable": capacity,
+        "allocatable": dict(capacity),
         "addresses": [
             {"type": "InternalIP", "address": facts.address},
+            *([{"type": "ExternalIP", "address": facts.tunnel_address}] if facts.tunnel_address else []),
             {"type": "Hostname", "address": facts.name},
         ],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": facts.kubelet_port}},
+        "runtimeHandlers": list(health.handlers),
+        "features": {"supplementalGroupsPolicy": health.has_group_policy},
         "nodeInfo": _node_info(runtime),
         "images": [_image(image) for image in images[:50]],
         "conditions": [*_pressures(disk.free / disk.total), *_own_conditions(health), _ready(health.problem)],

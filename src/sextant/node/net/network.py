@@ -2,8 +2,9 @@
 
 import asyncio
 import logging
+import socket
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -16,11 +17,12 @@ from sextant.foundation.errors import one_sentence
 from sextant.foundation.flows import forget_flows, local_addresses
 from sextant.foundation.programs import ProgramError, output_of
 from sextant.foundation.tasks import guard
+from sextant.node.dns.resolvconf import read_resolv_conf
 from sextant.node.dns.server import DNS_PORT, DNSServer
 from sextant.node.dns.zone import Zone, build_zone
+from sextant.node.net import policyrules, tunnel
 from sextant.node.net.forwarder import PortForwarder
-from sextant.node.net.resolvconf import read_resolv_conf
-from sextant.node.services.model import service_ports
+from sextant.node.services.model import ServicePort, service_ports
 from sextant.node.services.nft import TABLE, Table, removal, table_from_listing, table_of, transaction
 from sextant.node.services.stale import ServedFlows
 
@@ -34,7 +36,7 @@ logger = logging.getLogger("sextant.node.network")
 
 @dataclass(frozen=True, slots=True)
 class NodeNetworkConfig:
-    """``gateway`` is the node's address on the pod bridge; ``api_port`` the API server's port on loopback."""
+    """``gateway`` is the node's address on the pod bridge; ``api_port`` the API server's port on loopback, 0 if elsewhere."""
 
     is_enabled: bool = True
     bridge: str = "sextant0"
@@ -114,8 +116,11 @@ class NodeNetwork:
         assert self._host is not None
         config = self._config
         await asyncio.to_thread(_switch_on, ("net/ipv4/ip_forward", "net/bridge/bridge-nf-call-iptables"))
+        if config.bridge not in _links():  # CNI plug-ins or another runtime connect the pods
+            await output_of("ip", "link", "add", config.bridge, "up", "type", "bridge")
+            await output_of("ip", "address", "add", config.gateway, "dev", config.bridge)
         await output_of("ip", "route", "replace", config.service_cidr, "dev", config.bridge)
-        for listener in (self._dns, self._api):
+        for listener in (self._dns, self._api) if config.api_port else (self._dns,):
             await listener.stop()
             await listener.start(self._host)
         self._is_listening = True
@@ -138,6 +143,7 @@ class NodeNetwork:
     async def _apply(self) -> None:
         self._zone = self._new_zone()
         ports = service_ports(self._services.lister.list(), self._slices.lister.list(), self._node_name)
+        ports = [self._answered_here(port) for port in ports]
         wanted = table_of(ports, service_cidr=self._config.service_cidr, node_name=self._node_name)
         if self._table is None:
             self._table = await self._left_table()
@@ -149,6 +155,12 @@ class NodeNetwork:
         if flows != self._flows:
             await self._forget_flows(flows)
         self._flows = flows
+
+    def _answered_here(self, port: ServicePort) -> ServicePort:
+        """Each node is its own pods' name server, unless pods have been made that."""
+        if self._config.dns_address not in port.addresses or len(port.endpoints) != 1 or port.endpoints[0].node:
+            return port
+        return replace(port, endpoints=(replace(port.endpoints[0], address=self._config.gateway),))
 
     async def _left_table(self) -> Table | None:
         """The table of an agent before this one, None when there is none that can be read."""
@@ -198,6 +210,12 @@ def _switch_on(names: Iterable[str]) -> None:
             place.write_text("1")
 
 
-async def remove_rules() -> None:
-    """Take every service rule off this node."""
-    await output_of("nft", "-f", "-", stdin=removal().encode())
+def _links() -> set[str]:
+    return {name for _, name in socket.if_nameindex()}
+
+
+async def remove_rules(bridge: str = "") -> None:
+    """Take the rules of services and policies off this node, the tunnel, and ``bridge`` if it is still there."""
+    for link in _links() & {tunnel.LINK, bridge}:
+        await output_of("ip", "link", "delete", link)
+    await output_of("nft", "-f", "-", stdin=(removal() + policyrules.REMOVAL + tunnel.REMOVAL).encode())

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from sextant.node.pod.observed import Container, Observed, State
+from sextant.node.observed import Container, Observed, State
 from sextant.node.pod.spec import (
     app_containers,
     container_hash,

@@ -32,10 +32,10 @@ def admit(pod: JSONObject, others: Iterable[JSONObject], node: JSONObject) -> Re
     taken = {port for other in others for port in host_ports(other)}
     if any(_collides(port, used) for port in host_ports(pod) for used in taken):
         return _predicate("NodePorts", "node(s) didn't have free ports for the requested pod ports")
-    return _lacking(pod, others, node)
+    return lacking(pod, others, node)
 
 
-def _lacking(pod: JSONObject, others: list[JSONObject], node: JSONObject) -> Rejection | None:
+def lacking(pod: JSONObject, others: list[JSONObject], node: JSONObject) -> Rejection | None:
     allocatable = (node.get("status") or {}).get("allocatable") or {}
     used: dict[str, int] = {"pods": len(others)}
     for other in others:

@@ -3,13 +3,13 @@
 Upstream counterpart: kubelet's ``convertToAPIContainerStatuses``.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
+from sextant.node.observed import Container, Observed, State
 from sextant.node.pod.actions import LOST_EXIT_CODE, NO_PROBES, Plan, Probes, backoff_seconds, has_ended
-from sextant.node.pod.observed import Container, Observed, State
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
 
 JSONObject = dict[str, Any]
@@ -37,6 +37,8 @@ class View:
     pod_ips: tuple[str, ...] = ()
     is_ending: bool = False
     runtime_name: str = "containerd"
+    resize: Sequence[JSONObject] = ()
+    """The conditions of a resize that is not done."""
 
 
 def container_statuses(
@@ -101,7 +103,7 @@ class _ContainerView:
         if resources.get("requests"):
             given["allocatedResources"] = resources["requests"]
         if mounts := self.spec.get("volumeMounts"):
-            given["volumeMounts"] = [_mount_status(one) for one in mounts]
+            given["volumeMounts"] = [_mount_status(one, run) for one in mounts]
         if run.user:
             given["user"] = run.user
         return given
@@ -190,10 +192,13 @@ class _ContainerView:
         return f"{self.view.runtime_name}://{run.id}"
 
 
-def _mount_status(mount: JSONObject) -> JSONObject:
+def _mount_status(mount: JSONObject, run: Container) -> JSONObject:
     status: JSONObject = {"name": mount["name"], "mountPath": mount["mountPath"]}
     if mount.get("readOnly"):
-        status |= {"readOnly": True, "recursiveReadOnly": "Disabled"}
+        status |= {
+            "readOnly": True,
+            "recursiveReadOnly": "Enabled" if mount["mountPath"] in run.recursive_read_only else "Disabled",
+        }
     return status
 
 

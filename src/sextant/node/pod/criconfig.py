@@ -14,7 +14,7 @@ from sextant.node import cri
 from sextant.node.pod.actions import Start
 from sextant.node.pod.dns import DNSSettings, dns_config
 from sextant.node.pod.environment import expand
-from sextant.node.pod.spec import container_hash, sidecars
+from sextant.node.pod.spec import container_hash, every_container, sidecars
 
 JSONObject = dict[str, Any]
 
@@ -156,7 +156,7 @@ def container_config(
         "tty": bool(container.get("tty")),
         "linux": {
             "resources": {**linux_resources(pod, container, memory_capacity), **(_WHOLE_OOM if is_unified else {})},
-            "securityContext": _container_security(pod["spec"], container, target_id),
+            "securityContext": _container_security(pod["spec"], _with_annotated_profile(pod, container), target_id),
         },
     }
 
@@ -226,7 +226,7 @@ def _namespace_options(spec: Mapping[str, Any]) -> JSONObject:
 
 
 def _sandbox_security(spec: Mapping[str, Any]) -> JSONObject:
-    contexts = [one.get("securityContext") or {} for one in spec["containers"]]
+    contexts = [one.get("securityContext") or {} for one in every_container({"spec": spec})]
     pod_level = spec.get("securityContext") or {}
     security: JSONObject = {
         "namespaceOptions": _namespace_options(spec),
@@ -241,6 +241,16 @@ def _sandbox_security(spec: Mapping[str, Any]) -> JSONObject:
 def _groups(pod_level: Mapping[str, Any]) -> list[int]:
     groups = list(pod_level.get("supplementalGroups") or ())
     return groups + ([pod_level["fsGroup"]] if pod_level.get("fsGroup") is not None else [])
+
+
+def _with_annotated_profile(pod: Mapping[str, Any], container: Mapping[str, Any]) -> Mapping[str, Any]:
+    """AppArmor's annotation, which came before the field, as that field."""
+    annotations = pod["metadata"].get("annotations") or {}
+    if not (text := annotations.get(f"container.apparmor.security.beta.kubernetes.io/{container['name']}")):
+        return container
+    kind = {"runtime/default": "RuntimeDefault", "unconfined": "Unconfined"}.get(text, "Localhost")
+    profile = {"type": kind, "localhostProfile": text.removeprefix("localhost/") if kind == "Localhost" else ""}
+    return {**container, "securityContext": {"appArmorProfile": profile, **(container.get("securityContext") or {})}}
 
 
 def _container_security(spec: Mapping[str, Any], container: Mapping[str, Any], target_id: str) -> JSONObject:
@@ -262,15 +272,19 @@ def _container_security(spec: Mapping[str, Any], container: Mapping[str, Any], t
         },
         "maskedPaths": [] if is_unmasked else MASKED_PATHS,
         "readonlyPaths": [] if is_unmasked else READONLY_PATHS,
-        "seccomp": _seccomp(merged.get("seccompProfile") or {}),
+        "seccomp": _profile(merged.get("seccompProfile") or {}),
     }
+    if profile := merged.get("appArmorProfile"):
+        security["apparmor"] = _profile(profile)
+    if policy := pod_level.get("supplementalGroupsPolicy"):
+        security["supplementalGroupsPolicy"] = policy
     for key in ("runAsUser", "runAsGroup"):
         if merged.get(key) is not None:
             security[key] = {"value": merged[key]}
     return security
 
 
-def _seccomp(profile: Mapping[str, Any]) -> JSONObject:
+def _profile(profile: Mapping[str, Any]) -> JSONObject:
     kinds = {"RuntimeDefault": "RuntimeDefault", "Localhost": "Localhost"}
     kind = kinds.get(profile.get("type") or "", "Unconfined")
     return {"profileType": kind, "localhostRef": profile.get("localhostProfile") or ""}

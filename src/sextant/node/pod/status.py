@@ -8,9 +8,10 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
+from sextant.node.observed import State
 from sextant.node.pod.actions import FINAL_PHASES, lost_exit_code
 from sextant.node.pod.containerstatus import View, container_statuses, is_initialized, pod_has_ended
-from sextant.node.pod.observed import State
+from sextant.node.pod.resize import IN_PROGRESS, PENDING
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
 
 JSONObject = dict[str, Any]
@@ -37,8 +38,12 @@ def pod_status(pod: Mapping[str, Any], view: View, now: float) -> JSONObject:
     status["containerStatuses"] = apps
     if extras:
         status["ephemeralContainerStatuses"] = extras
-    wanted = _conditions(pod, view, phase, inits, apps)
-    status["conditions"] = merge_conditions(old.get("conditions") or [], wanted, rfc3339(now))
+    if whole := pod["spec"].get("resources"):
+        status |= {"resources": whole, "allocatedResources": whole.get("requests") or {}}
+    wanted = [*_conditions(pod, view, phase, inits, apps), *view.resize]
+    done = {PENDING, IN_PROGRESS} - {one["type"] for one in wanted}
+    kept = [one for one in old.get("conditions") or () if one["type"] not in done]
+    status["conditions"] = merge_conditions(kept, wanted, rfc3339(now))
     return status
 
 

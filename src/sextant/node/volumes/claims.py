@@ -26,7 +26,9 @@ def claim_name(volume: JSONObject, pod: JSONObject) -> str:
 def read_only_claims(pod: JSONObject) -> set[str]:
     """The names of the pod's volumes that no container may write, whatever its mounts say."""
     volumes = pod["spec"].get("volumes") or ()
-    return {one["name"] for one in volumes if (one.get("persistentVolumeClaim") or {}).get("readOnly")}
+    return {
+        one["name"] for one in volumes if (one.get("persistentVolumeClaim") or one.get("csi") or {}).get("readOnly")
+    }
 
 
 async def bound_volume(volume: JSONObject, context: Context) -> JSONObject:
@@ -64,7 +66,7 @@ def _check_usable(volume: JSONObject, node: JSONObject) -> None:
         raise VolumeSourceError(f'NodeAffinity check failed for volume "{name}" : no matching NodeSelectorTerms')
     if spec.get("volumeMode") == "Block":
         raise VolumeSourceError(f'volume "{name}" has volumeMode Block, which this node does not support')
-    if "local" not in spec and "hostPath" not in spec:
+    if not spec.keys() & {"local", "hostPath", "csi"}:
         raise VolumeSourceError(_unsupported(spec))
 
 
@@ -87,10 +89,8 @@ def local_place(volume: JSONObject, own: Path) -> Path:
 
 
 def _unsupported(spec: JSONObject) -> str:
-    if "csi" in spec:
-        return f"driver name {spec['csi'].get('driver')} not found in the list of registered CSI drivers"
     kinds = [key for key, value in spec.items() if isinstance(value, dict) and key not in _NO_SOURCES]
-    return f"type {', '.join(kinds)!r} is not supported by this node, only hostPath and local are"
+    return f"type {', '.join(kinds)!r} is not supported by this node, only csi, hostPath and local are"
 
 
 _NO_SOURCES = ("capacity", "claimRef", "nodeAffinity")

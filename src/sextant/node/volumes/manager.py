@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import re
 import shutil
 import stat
 import subprocess
@@ -13,6 +14,7 @@ from typing import Any
 
 from sextant.apimachinery.quantity import Quantity
 from sextant.node.logs.termination import message_file
+from sextant.node.plugins.drivers import Driver
 from sextant.node.pod.criconfig import mount
 from sextant.node.pod.environment import EnvironmentSourceError, expand
 from sextant.node.volumes.claims import (
@@ -22,7 +24,9 @@ from sextant.node.volumes.claims import (
     give_to_group,
     local_place,
     persistent_directory,
+    read_only_claims,
 )
+from sextant.node.volumes.csi import CSIVolumes
 from sextant.node.volumes.payload import DATA_LINK, PayloadPathError, write_payload
 from sextant.node.volumes.sources import Context, NotYetError, VolumeSourceError, files_of
 from sextant.node.volumes.subpath import SubPathError, bind, check_sub_path
@@ -41,8 +45,9 @@ _HOST_PATH_CHECKS = {
 class VolumeManager:
     """Volumes of all pods below ``root``/<pod uid>/volumes; persistent ones of the node's own beside ``root``."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, drivers: Mapping[str, Driver] = MappingProxyType({})) -> None:
         self._root = root
+        self._csi = CSIVolumes(root, drivers)
         self._own = persistent_directory(root.parent)
         self._claims: dict[tuple[str, str], tuple[str, str, Path]] = {}
 
@@ -77,6 +82,8 @@ class VolumeManager:
     async def _make_one(self, volume: Mapping[str, Any], context: Context) -> Path:
         if "hostPath" in volume:
             return await asyncio.to_thread(_host_path, volume["hostPath"])
+        if "csi" in volume:
+            return await self._csi.publish(volume, context)
         if claim_name(volume, context.pod):
             return await self._persistent(volume, context)
         pod = context.pod
@@ -96,11 +103,15 @@ class VolumeManager:
         found = await bound_volume(volume, context)
         if "hostPath" in found["spec"]:
             place = await asyncio.to_thread(_host_path, found["spec"]["hostPath"])
+        elif "csi" in found["spec"]:
+            place = await self._csi.publish(
+                found["spec"], context, read_only=volume["name"] in read_only_claims(context.pod)
+            )
         else:
             place = await asyncio.to_thread(local_place, found, self._own)
         claim = (context.namespace, claim_name(volume, context.pod), place)
         self._claims[context.pod["metadata"]["uid"], volume["name"]] = claim
-        if "hostPath" in found["spec"]:
+        if "local" not in found["spec"]:
             return place
         group = (context.pod["spec"].get("securityContext") or {}).get("fsGroup")
         if group is not None:
@@ -110,6 +121,7 @@ class VolumeManager:
     async def remove(self, uid: str) -> None:
         """Unmount and delete everything of a pod; safe when there is nothing."""
         self._claims = {key: claim for key, claim in self._claims.items() if key[0] != uid}
+        await self._csi.unpublish(uid)
         await asyncio.to_thread(_remove_tree, self.pod_dir(uid))
 
     def claims(self) -> set[tuple[str, str, Path]]:
@@ -230,11 +242,15 @@ def unmount_below(root: Path) -> None:
 
 def _remove_tree(root: Path) -> None:
     unmount_below(root)
+    if left := _mounts_below(root):
+        raise OSError(f"{left[0]} is still mounted: what it shows must not be deleted")
     if root.exists():
         shutil.rmtree(root)
 
 
 def _mounts_below(root: Path) -> list[str]:
     """Mount points below a directory, deepest first."""
-    points = [line.split()[1] for line in Path("/proc/self/mounts").read_text().splitlines()]
-    return sorted((point for point in points if point.startswith(f"{root}/")), reverse=True)
+    escaped = (line.split()[1] for line in Path("/proc/self/mounts").read_bytes().splitlines())
+    points = (os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda code: bytes([int(code[1], 8)]), one)) for one in escaped)
+    prefix = f"{root.resolve()}/"
+    return sorted((point for point in points if point.startswith(prefix)), reverse=True)

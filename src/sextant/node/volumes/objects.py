@@ -11,7 +11,16 @@ from collections.abc import Mapping
 from typing import Any
 
 from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, SECRETS, ResourceType
+from sextant.client.resources import (
+    CONFIGMAPS,
+    CSIDRIVERS,
+    PERSISTENTVOLUMECLAIMS,
+    PERSISTENTVOLUMES,
+    RUNTIMECLASSES,
+    SECRETS,
+    VOLUMEATTACHMENTS,
+    ResourceType,
+)
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
 from sextant.foundation.clock import Clock
@@ -27,6 +36,9 @@ REMEMBERED = 1000
 _KINDS: dict[str, ResourceType] = {
     "ConfigMap": CONFIGMAPS,
     "Secret": SECRETS,
+    "RuntimeClass": RUNTIMECLASSES,
+    "CSIDriver": CSIDRIVERS,
+    "VolumeAttachment": VOLUMEATTACHMENTS,
     "PersistentVolumeClaim": PERSISTENTVOLUMECLAIMS,
     "PersistentVolume": PERSISTENTVOLUMES,
     "ClusterTrustBundle": TRUST_BUNDLES,

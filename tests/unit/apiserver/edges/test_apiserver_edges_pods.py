@@ -231,7 +231,10 @@ async def test_ephemeral_containers_are_added_and_stay_as_they_are(api, pods):
         assert (refused.code, text in refused.body["message"]) == (422, True)
 
 
-async def test_what_is_not_implemented_says_so(api, pods):
+async def test_a_resize_keeps_the_pods_class(api, pods):
     await pods()
-    answer = await api.merge(f"{PODS}/p/resize", {"spec": {}})
-    assert (answer.code, answer.body["reason"]) == (501, "NotImplemented")
+    (container,) = (await api.merge(f"{PODS}/p/resize", {"spec": {}})).body["spec"]["containers"]
+    asked = {**container, "resources": {"requests": {"cpu": "1"}}}
+    answer = await api.merge(f"{PODS}/p/resize", {"spec": {"containers": [asked]}})
+    assert answer.code == 422
+    assert "Pod QOS Class may not change as a result of resizing" in answer.body["message"]

@@ -36,6 +36,7 @@ class Container:
     image: str = ""
     image_id: str = ""
     user: Mapping[str, Any] = field(default_factory=dict, compare=False)
+    recursive_read_only: tuple[str, ...] = ()
 
     @property
     def is_running(self) -> bool:

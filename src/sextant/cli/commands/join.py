@@ -1,0 +1,73 @@
+"""``sextant join``: this machine as a further node."""
+
+import os
+import re
+import socket
+from pathlib import Path
+
+import click
+
+from sextant.cli.cluster import DEFAULT_PORT, ClusterSettings, load_settings, save_settings, supervisor_pid
+from sextant.cli.layout import Layout, data_dir_option
+from sextant.cli.nodeaddress import checked_address
+
+
+@click.command()
+@click.argument("server", metavar="HOST:PORT")
+@click.option("--token", required=True, envvar="SEXTANT_TOKEN", help="A bootstrap token; also $SEXTANT_TOKEN.")
+@click.option(
+    "--discovery-token-ca-cert-hash",
+    "pins",
+    required=True,
+    multiple=True,
+    metavar="sha256:HEX",
+    help="The hash of the cluster's authority.",
+)
+@click.option("--node-name", default="", help="The node's name.  [default: the host's name]")
+@click.option(
+    "--advertise-address",
+    callback=checked_address,
+    help="Where the other machines reach this one.  [default: its address on the way to the server]",
+)
+@data_dir_option
+def join(
+    server: str, token: str, pins: tuple[str, ...], node_name: str, advertise_address: str | None, data_dir: Path
+) -> int:
+    """Make this machine a node of a cluster that runs elsewhere; 'sextant down' and 'up' stop and start it afterwards.
+
+    \b
+    Examples:
+      sextant token create --print-join-command       on the cluster's first machine
+      sextant join 192.0.2.1:6443 --token abcdef.0123456789abcdef --discovery-token-ca-cert-hash sha256:...
+    """
+    import asyncio
+
+    from sextant.cli import requirements, starting
+    from sextant.cli.joining import enrol
+
+    place = re.fullmatch(r"(?:https://)?([\w.-]+)(?::(\d{1,5}))?/?", server)
+    if place is None or (port := int(place[2] or DEFAULT_PORT)) > 65535:
+        raise click.BadParameter(f"{server!r} is not HOST:PORT")
+    if os.geteuid() != 0 or not requirements.can_run_node():
+        raise click.ClickException("joining needs root and a machine that can run containers: see 'sextant doctor'")
+    layout = Layout(data_dir.absolute()).create()
+    last = load_settings(layout)
+    if supervisor_pid(layout) is not None or any(layout.store.iterdir()) or (last is not None and not last.joined):
+        raise click.ClickException(f"{layout.root} holds a cluster or a running node: choose another --data-dir")
+    own = advertise_address or _own_address(place[1], port)
+    settings = ClusterSettings(
+        node_name=node_name or socket.gethostname().lower(), advertise_address=own, joined=f"https://{place[1]}:{port}"
+    )
+    requirements.require_ports(layout, settings)
+    settings = asyncio.run(enrol(layout, settings, token.strip(), pins))
+    save_settings(layout, settings)
+    return starting.start_detached(layout, settings)
+
+
+def _own_address(host: str, port: int) -> str:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.connect((host, port))  # chooses a route, and sends nothing
+        except OSError as error:
+            raise click.ClickException(f"there is no way to {host}: {error.strerror}") from error
+        return str(probe.getsockname()[0])

@@ -1,0 +1,151 @@
+"""``sextant token``: bootstrap tokens, and the objects that give them their meaning, as kubeadm makes them."""
+
+import base64
+import secrets
+import string
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import click
+
+from sextant.cli import exit_codes
+from sextant.cli.cluster import load_settings
+from sextant.cli.durations import Duration
+from sextant.cli.layout import Layout, data_dir_option
+from sextant.cli.tables import format_table
+
+_GROUP = "system:bootstrappers:sextant:default-node-token"
+_TYPE = "bootstrap.kubernetes.io/token"
+_RBAC = "rbac.authorization.k8s.io"
+_GRANTS = {
+    "kubelet-bootstrap": (_GROUP, "system:node-bootstrapper"),
+    "node-autoapprove-bootstrap": (_GROUP, "system:certificates.k8s.io:certificatesigningrequests:nodeclient"),
+    "node-autoapprove-rotation": (
+        "system:nodes",
+        "system:certificates.k8s.io:certificatesigningrequests:selfnodeclient",
+    ),
+}
+
+
+@click.group()
+def token() -> None:
+    """Make and revoke the tokens that let machines join.
+
+    \b
+    Examples:
+      sextant token create --print-join-command
+      sextant token delete abcdef
+    """
+
+
+@token.command()
+@click.option("--ttl", type=Duration(), default="24h", show_default=True, help="How long it is good; 0 is for ever.")
+@click.option("--print-join-command", is_flag=True, help="Print the whole command for the other machine.")
+@data_dir_option
+def create(ttl: float, print_join_command: bool, data_dir: Path) -> int:
+    """Make a token. Whoever has it can become any node."""
+    from cryptography import x509
+
+    from sextant.apimachinery.meta import rfc3339
+    from sextant.client.resources import SECRETS
+    from sextant.node.machine.enrolment import pin_of
+
+    layout = Layout(data_dir.absolute())
+    settings = load_settings(layout)
+    if settings is None or settings.joined or not (settings.advertise_address and settings.node):
+        raise click.ClickException(
+            "machines join a cluster that was started here with a node and 'sextant up --advertise-address ADDRESS'"
+        )
+    server, authority = f"{settings.advertise_address}:{settings.port}", (layout.pki / "ca.crt").read_bytes()
+    name, secret = ("".join(secrets.choice(string.ascii_lowercase + string.digits) for _ in range(n)) for n in (6, 16))
+
+    async def make(client: Any) -> None:
+        for kind, obj in _standing_objects(f"https://{server}", authority):
+            await client.apply(kind, obj, field_manager="sextant", force=True)
+        data = {"token-id": name, "token-secret": secret, "auth-extra-groups": _GROUP}
+        data |= {"usage-bootstrap-authentication": "true", "usage-bootstrap-signing": "true"}
+        data |= {"expiration": rfc3339(client.clock.now() + ttl)} if ttl else {}
+        await client.create(
+            SECRETS, {"metadata": {"name": f"bootstrap-token-{name}"}, "type": _TYPE, "stringData": data}, "kube-system"
+        )
+
+    _as_admin(data_dir, make)
+    pin = f"--discovery-token-ca-cert-hash {pin_of(x509.load_pem_x509_certificates(authority)[0])}"
+    click.echo(f"sextant join {server} --token {name}.{secret} {pin}" if print_join_command else f"{name}.{secret}")
+    return exit_codes.OK
+
+
+@token.command("list")
+@data_dir_option
+def list_tokens(data_dir: Path) -> int:
+    """List the tokens, without their secret parts."""
+    from sextant.client.resources import SECRETS
+
+    found = [
+        one
+        for one in _as_admin(data_dir, lambda client: client.list(SECRETS, "kube-system"))["items"]
+        if one["type"] == _TYPE
+    ]
+    rows = [
+        [base64.b64decode(one.get("data", {}).get(key, "")).decode() or "<none>" for key in ("token-id", "expiration")]
+        for one in found
+    ]
+    click.echo(format_table(["ID", "EXPIRES"], rows))
+    return exit_codes.OK
+
+
+@token.command()
+@click.argument("name", metavar="TOKEN")
+@data_dir_option
+def delete(name: str, data_dir: Path) -> int:
+    """Revoke a token, given whole or by its id. Nodes that have joined stay."""
+    from sextant.client.resources import SECRETS
+
+    name = name.partition(".")[0]
+    _as_admin(data_dir, lambda client: client.delete(SECRETS, f"bootstrap-token-{name}", "kube-system"))
+    click.echo(f'bootstrap token "{name}" deleted')
+    return exit_codes.OK
+
+
+def _standing_objects(server: str, authority: bytes) -> list[tuple[Any, dict[str, Any]]]:
+    from sextant.client.resources import CLUSTERROLEBINDINGS, CONFIGMAPS, ROLEBINDINGS, ROLES
+    from sextant.foundation import yamlio
+
+    def binding(group: str, kind: str, role: str) -> dict[str, Any]:
+        return {
+            "subjects": [{"apiGroup": _RBAC, "kind": "Group", "name": group}],
+            "roleRef": {"apiGroup": _RBAC, "kind": kind, "name": role},
+        }
+
+    cluster = {"server": server, "certificate-authority-data": base64.b64encode(authority).decode()}
+    info = yamlio.dump({"apiVersion": "v1", "kind": "Config", "clusters": [{"name": "", "cluster": cluster}]})
+    public = {"metadata": {"name": "cluster-info", "namespace": "kube-public"}}
+    rule = {"apiGroups": [""], "resources": ["configmaps"], "resourceNames": ["cluster-info"], "verbs": ["get"]}
+    return [
+        (CONFIGMAPS, {**public, "data": {"kubeconfig": info}}),
+        (ROLES, {**public, "rules": [rule]}),
+        (ROLEBINDINGS, public | binding("system:unauthenticated", "Role", "cluster-info")),
+        *(
+            (CLUSTERROLEBINDINGS, {"metadata": {"name": f"sextant:{name}"}} | binding(group, "ClusterRole", role))
+            for name, (group, role) in _GRANTS.items()
+        ),
+    ]
+
+
+def _as_admin(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -> Any:
+    import asyncio
+
+    from sextant.client.endpoint import connect
+    from sextant.client.kubeconfig import load_file
+
+    config = load_file(Layout(data_dir.absolute()).kubeconfig).client_config()
+
+    async def run() -> Any:
+        client = connect(config, user_agent="sextant-cli")
+        try:
+            return await work(client)
+        finally:
+            await client.close()
+
+    return asyncio.run(run())

@@ -1,0 +1,101 @@
+"""Resizing a pod in place. Upstream counterpart: kubelet's allocation manager and ``doPodResizeAction``.
+
+Promises: a pod runs with its old sizes until the node has room for the new; its group is never narrower than a container's.
+"""
+
+import asyncio
+from dataclasses import replace
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.node.cri import RUNTIME, CRIError
+from sextant.node.lifecycle.shared import PodServices
+from sextant.node.observed import Container, Observed
+from sextant.node.pod.admission import lacking
+from sextant.node.pod.criconfig import linux_resources
+from sextant.node.pod.resize import IN_PROGRESS, PENDING, desired_sizes, needs_restart, reported_sizes, with_sizes
+from sextant.node.pod.spec import find_container
+
+
+class PodResizer:
+    """Knows what one pod has of the node, which may be less or more than its spec says."""
+
+    def __init__(self, services: PodServices, pod: JSONObject) -> None:
+        self._services = services
+        self._sizes = reported_sizes(pod)
+        self._reserved = self._sizes
+        self._outgrown: set[str] = set()
+        self._is_group_wide = False
+        self._obstacle: JSONObject = {}
+
+    def actual(self, pod: JSONObject) -> JSONObject:
+        return with_sizes(pod, self._sizes)
+
+    def reserved(self, pod: JSONObject) -> JSONObject:
+        """The pod as others must reckon with it."""
+        return with_sizes(pod, self._reserved)
+
+    def marked(self, observed: Observed) -> Observed:
+        """Runs that must restart for their new size look like those of a changed spec."""
+        containers = {
+            name: tuple(replace(run, spec_hash="outgrown") if run.id in self._outgrown else run for run in runs)
+            for name, runs in observed.containers.items()
+        }
+        return replace(observed, containers=containers)
+
+    def conditions(self, pod: JSONObject) -> list[JSONObject]:
+        if desired_sizes(pod) == self._sizes and not self._is_group_wide:
+            return []
+        generation = pod["metadata"].get("generation", 0)
+        return [{"type": IN_PROGRESS, "status": "True", "observedGeneration": generation, **self._obstacle}]
+
+    async def sync(self, pod: JSONObject, observed: Observed) -> bool:
+        """Go as far towards the spec as is possible now; returns whether sizes have changed."""
+        before, self._obstacle = self._sizes, {}
+        if observed.is_empty and not (pod.get("status") or {}).get("startTime"):
+            self._sizes = self._reserved = desired_sizes(pod)  # it has just been admitted with them
+        # after a failure some containers may have sizes that the spec has dropped since
+        if not desired_sizes(pod) == self._sizes == self._reserved and self._reserve(pod):
+            try:
+                await self._actuate(pod, observed)
+            except CRIError as error:
+                self._obstacle = {"reason": "Error", "message": str(error)}
+                self._services.event(pod, "Warning", "ResizeError", f"Pod resize error: {error}")
+        if (
+            self._is_group_wide
+            and not self._obstacle
+            and all(run.id not in self._outgrown for run in observed.running())
+        ):
+            await asyncio.to_thread(self._services.cgroups.make, pod)
+            self._is_group_wide = False
+            self._services.event(pod, "Normal", "ResizeCompleted", "Pod resize completed")
+        return self._sizes != before
+
+    def _reserve(self, pod: JSONObject) -> bool:
+        node = self._services.node()
+        for reason, others in (("Infeasible", []), ("Deferred", self._services.neighbours(pod))):
+            if rejection := lacking(pod, others, node):
+                self._obstacle = {"type": PENDING, "reason": reason, "message": rejection.message.partition(": ")[2]}
+                return False
+        self._reserved = desired_sizes(pod)
+        return True
+
+    async def _actuate(self, pod: JSONObject, observed: Observed) -> None:
+        self._is_group_wide = True
+        await asyncio.to_thread(self._services.cgroups.widen, self.actual(pod), pod)
+        running = [run for run in observed.running() if run.name in self._sizes]
+        outgrown = {run.id for run in running if needs_restart(find_container(pod, run.name), self._sizes[run.name])}
+        for run in running:
+            if run.id not in outgrown | self._outgrown:
+                await self._update(pod, run)
+        self._outgrown |= outgrown
+        self._sizes = self._reserved
+
+    async def _update(self, pod: JSONObject, run: Container) -> None:
+        cri, capacity, old = self._services.cri, self._services.memory_capacity, self.actual(pod)
+        before, after = (linux_resources(one, find_container(one, run.name), capacity) for one in (old, pod))
+        if (limit := after.get("memoryLimitInBytes")) and limit < before.get("memoryLimitInBytes", capacity):
+            stats = (await cri.call(RUNTIME, "ContainerStats", {"containerId": run.id})).get("stats", {})
+            if (used := stats.get("memory", {}).get("workingSetBytes", {}).get("value", 0)) >= limit:
+                text = f'attempting to set container "{run.name}" memory limit ({limit}) below current usage ({used})'
+                raise CRIError("FAILED_PRECONDITION", f"cannot decrease memory limits: {text}")
+        await cri.call(RUNTIME, "UpdateContainerResources", {"containerId": run.id, "linux": after})

@@ -1,0 +1,39 @@
+"""Ranges of the host's ids for pods with ``hostUsers: false``. Upstream counterpart: kubelet's ``userns`` manager."""
+
+import itertools
+from pathlib import Path
+
+import orjson
+
+from sextant.foundation.files import write_atomic
+from sextant.foundation.jsonio import JSONObject
+
+LENGTH = 65536
+FIRST = 1 << 30  # far above what /etc/subuid gives to users
+
+
+class UserNamespaces:
+    """A pod keeps its range, in a file as the kubelet writes it, for as long as its directory below ``root`` exists."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+
+    def applied(self, pod: JSONObject, config: JSONObject) -> JSONObject:
+        """A sandbox's or container's config, put into the pod's user namespace if it has one."""
+        if pod["spec"].get("hostUsers") is False:
+            maps = self._mappings(pod["metadata"]["uid"])
+            options = {"mode": "POD", "uids": maps["uidMappings"], "gids": maps["gidMappings"]}
+            config["linux"]["securityContext"]["namespaceOptions"]["usernsOptions"] = options
+            for mount in config.get("mounts", ()):
+                mount.update(maps)
+        return config
+
+    def _mappings(self, uid: str) -> JSONObject:
+        file = self._root / uid / "userns"
+        if not file.exists():
+            taken = {orjson.loads(one.read_bytes())["uidMappings"][0]["hostId"] for one in self._root.glob("*/userns")}
+            first = next(one for one in itertools.count(FIRST, LENGTH) if one not in taken)
+            ranges = [{"hostId": first, "containerId": 0, "length": LENGTH}]
+            file.parent.mkdir(parents=True, exist_ok=True)
+            write_atomic(file, orjson.dumps({"uidMappings": ranges, "gidMappings": ranges}))
+        return dict(orjson.loads(file.read_bytes()))

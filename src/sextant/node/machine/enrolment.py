@@ -1,0 +1,112 @@
+"""How a machine becomes a node: trust in the cluster's authority by its hash, then certificates by request.
+
+Promises: the token is shown only to a server that the pinned authority vouches for; private keys never leave the machine.
+Upstream counterparts: kubeadm's token discovery and kubelet's TLS bootstrap.
+"""
+
+import base64
+import hashlib
+from collections.abc import Collection
+from ipaddress import IPv4Address
+from typing import NamedTuple
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
+from cryptography.x509.oid import NameOID
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, NODES, ResourceType
+from sextant.client.response_status import is_already_exists
+from sextant.client.rest import RestClient
+from sextant.foundation import yamlio
+from sextant.foundation.errors import SextantError
+from sextant.node.net.tunnel import ADDRESS_ANNOTATION
+
+WAIT_SECONDS = 120.0
+_POLL_SECONDS = 0.2
+
+
+class EnrolmentError(SextantError):
+    """The cluster is not the one that was meant, or does not take this machine."""
+
+
+class Credential(NamedTuple):
+    """Both in PEM."""
+
+    certificate: bytes
+    key: bytes
+
+
+def pin_of(authority: x509.Certificate) -> str:
+    key = authority.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    return f"sha256:{hashlib.sha256(key).hexdigest()}"
+
+
+async def discover_authority(untrusted: RestClient, pins: Collection[str]) -> bytes:
+    """Those of the authorities in ``cluster-info`` that have one of the hashes."""
+    info = await untrusted.get(CONFIGMAPS, "cluster-info", "kube-public")
+    try:
+        cluster = yamlio.load(info["data"]["kubeconfig"].encode())["clusters"][0]["cluster"]
+        offered = x509.load_pem_x509_certificates(base64.b64decode(cluster["certificate-authority-data"]))
+    except (LookupError, TypeError, ValueError) as error:
+        raise EnrolmentError(f"cluster-info names no certificate authority: {error!r}") from error
+    pinned = [one for one in offered if pin_of(one) in {pin.lower() for pin in pins}]
+    if not pinned:
+        raise EnrolmentError(f"none of the cluster's public keys {', '.join(map(pin_of, offered))} are pinned")
+    return b"".join(one.public_bytes(Encoding.PEM) for one in pinned)
+
+
+async def request_certificate(client: RestClient, node: str, serving: str = "") -> Credential:
+    """A new key with a certificate: to serve at the address ``serving``, or else to call the API."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    subject = [
+        x509.NameAttribute(NameOID.ORGANIZATION_NAME, "system:nodes"),
+        x509.NameAttribute(NameOID.COMMON_NAME, f"system:node:{node}"),
+    ]
+    builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name(subject))
+    if serving:
+        builder = builder.add_extension(
+            x509.SubjectAlternativeName([x509.IPAddress(IPv4Address(serving))]), critical=False
+        )
+    spec = {
+        "request": base64.b64encode(builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)).decode(),
+        "signerName": "kubernetes.io/kubelet-serving" if serving else "kubernetes.io/kube-apiserver-client-kubelet",
+        "usages": ["digital signature", "server auth" if serving else "client auth"],
+    }
+    made = await client.create(CERTIFICATESIGNINGREQUESTS, {"metadata": {"generateName": "csr-"}, "spec": spec})
+    issued = await _wait_for(client, CERTIFICATESIGNINGREQUESTS, made["metadata"]["name"], "status", "certificate")
+    return Credential(base64.b64decode(issued), key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+
+
+async def claim_range(client: RestClient, node: str, address: str) -> str:
+    """Make the Node of the machine at ``address`` and return the pod range that it is given."""
+    try:
+        await client.create(NODES, {"metadata": {"name": node, "annotations": {ADDRESS_ANNOTATION: address}}})
+    except StatusError as error:
+        if not is_already_exists(error):
+            raise
+        if (await client.get(NODES, node))["metadata"].get("annotations", {}).get(ADDRESS_ANNOTATION) != address:
+            raise EnrolmentError(
+                f'another machine is the node "{node}": delete that Node, or give --node-name'
+            ) from error
+    return await _wait_for(client, NODES, node, "spec", "podCIDR")
+
+
+def renewal_time(certificate: bytes) -> float:
+    """The Unix time at which four fifths of its life are over."""
+    parsed = x509.load_pem_x509_certificate(certificate)
+    return 0.2 * parsed.not_valid_before_utc.timestamp() + 0.8 * parsed.not_valid_after_utc.timestamp()
+
+
+async def _wait_for(client: RestClient, kind: ResourceType, name: str, part: str, key: str) -> str:
+    deadline = client.clock.monotonic() + WAIT_SECONDS
+    while not (found := (await client.get(kind, name)).get(part) or {}).get(key):
+        for condition in found.get("conditions") or ():
+            if condition["type"] in ("Denied", "Failed"):
+                raise EnrolmentError(f"{kind.kind} {name}: {condition['type']}: {condition.get('message', '')}")
+        if client.clock.monotonic() > deadline:
+            raise EnrolmentError(f"{kind.kind} {name} has no {key} after {WAIT_SECONDS:.0f} s")
+        await client.clock.sleep(_POLL_SECONDS)
+    return str(found[key])

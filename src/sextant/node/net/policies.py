@@ -1,0 +1,111 @@
+"""Keeping the rules of network policies in step with the API.
+
+Promises: no container starts before the policies that are known hold for its pod; rules stay while the agent restarts. Other
+nodes' pods are only watched once there is a policy.
+"""
+
+import asyncio
+import logging
+from pathlib import Path
+from typing import Any
+
+from sextant.apimachinery import meta
+from sextant.client.cache.factory import CacheSyncTimeoutError, InformerFactory
+from sextant.client.cache.informer import EventHandler
+from sextant.client.resources import NAMESPACES, NETWORKPOLICIES, PODS
+from sextant.client.rest import RestClient
+from sextant.foundation.backoff import Backoff
+from sextant.foundation.component import Host
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.programs import ProgramError, output_of
+from sextant.foundation.tasks import guard
+from sextant.node.net.policyrules import REMOVAL, Cluster, member_of, ruleset
+
+SETTLE_SECONDS = 0.1
+LIST_SECONDS = 30.0
+
+logger = logging.getLogger("sextant.node.policies")
+
+
+class PolicyEnforcer:
+    """Does nothing until started."""
+
+    def __init__(self, client: RestClient, node_name: str, bridge: str) -> None:
+        self._node_name = node_name
+        self._bridge = bridge
+        self._informers = InformerFactory(client)
+        self._policies = self._informers.informer(NETWORKPOLICIES)
+        self._changed = asyncio.Event()
+        self._applying = asyncio.Lock()
+        self._handler = EventHandler(self._note, self._note, self._note)
+        self._starting: dict[str, JSONObject] = {}  # pods whose address the API may not have yet, by uid
+        self._written = ""
+
+    async def start(self, host: Host) -> None:
+        self._policies.add_handler(self._handler)
+        host.spawn(self._informers.run(), name="policy informers")
+        host.spawn(guard("policies", self._follow, host.clock, Backoff(0.5, 30.0), logger), name="policies")
+        try:
+            await self._informers.wait_synced(LIST_SECONDS)
+        except CacheSyncTimeoutError as error:
+            logger.warning("network policies are not enforced until this node may list them: %s", error)
+
+    async def isolate(self, pod: JSONObject) -> None:
+        """Return when the rules know the pod's address.
+
+        Raises:
+            OSError: a policy selects pods of its namespace, and the rules cannot be set.
+
+        """
+        if member_of(pod) and any(meta.namespace(one) == meta.namespace(pod) for one in self._policies.lister.list()):
+            self._starting[meta.uid(pod)] = pod
+            try:
+                await self._apply()
+            except (ProgramError, CacheSyncTimeoutError) as error:
+                raise OSError(f"network policies cannot be enforced: {error}") from error
+
+    def forget(self, uid: str) -> None:
+        if self._starting.pop(uid, None):
+            self._changed.set()
+
+    def _note(self, *_: Any) -> None:
+        self._changed.set()
+
+    async def _follow(self) -> None:
+        await self._policies.wait_synced()
+        while True:
+            self._changed.clear()
+            await self._apply()
+            await self._changed.wait()
+            await self._informers.client.clock.sleep(SETTLE_SECONDS)
+
+    async def _apply(self) -> None:
+        async with self._applying:
+            policies = self._policies.lister.list()
+            text = ruleset(policies, await self._cluster(), self._node_name, self._bridge) if policies else REMOVAL
+            if text != self._written:
+                if text != REMOVAL:
+                    _filter_bridged()
+                await output_of("nft", "-f", "-", stdin=text.encode())
+                self._written = text
+
+    async def _cluster(self) -> Cluster:
+        for kind in (PODS, NAMESPACES):
+            if self._informers.find(kind) is None:
+                self._informers.informer(kind).add_handler(self._handler)
+        await self._informers.wait_synced(LIST_SECONDS)
+        pods = {meta.uid(pod): pod for pod in self._informers.informer(PODS).lister.list()}
+        for uid, pod in list(self._starting.items()):
+            if pods.get(uid, {}).get("status", {}).get("podIP") == pod["status"]["podIP"]:
+                del self._starting[uid]
+        namespaces = {meta.name(one): meta.labels(one) for one in self._informers.informer(NAMESPACES).lister.list()}
+        return Cluster([member for pod in (pods | self._starting).values() if (member := member_of(pod))], namespaces)
+
+
+def _filter_bridged() -> None:
+    for name in ("iptables", "ip6tables"):
+        switch = Path(f"/proc/sys/net/bridge/bridge-nf-call-{name}")
+        if not switch.exists():
+            raise OSError("network policies need the kernel module br_netfilter: modprobe br_netfilter")
+        if switch.read_text().strip() != "1":
+            switch.write_text("1")

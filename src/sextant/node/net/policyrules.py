@@ -1,0 +1,139 @@
+"""Network policies as an nftables table. Pure.
+
+A pod that some policy selects has a chain for that direction, which drops what none of its policies accepts. Replies, and
+traffic between a pod and its own node, always pass. Addresses of services have been translated by then.
+"""
+
+import contextlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Network, collapse_addresses
+
+from sextant.apimachinery import meta
+from sextant.apimachinery.labels import selector_from_label_selector
+from sextant.foundation.jsonio import JSONObject
+from sextant.node.pod.actions import FINAL_PHASES
+from sextant.node.pod.spec import every_container
+
+TABLE = "inet sextant_policies"
+REMOVAL = f"table {TABLE}\ndelete table {TABLE}\n"
+_PROTOCOLS = {"TCP": "tcp", "UDP": "udp", "SCTP": "sctp"}
+# By direction: the selected pod's address in a packet, the peer's, and the key of the peers in a rule.
+_SIDES = {"Egress": ("saddr", "daddr", "to"), "Ingress": ("daddr", "saddr", "from")}
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """What policies can see of a pod. ``ports`` are the named ones by name and protocol."""
+
+    address: IPv4Network
+    namespace: str
+    node: str
+    labels: Mapping[str, str]
+    ports: Mapping[tuple[str, str], int]
+
+
+def member_of(pod: JSONObject) -> Member | None:
+    """None for a pod without an address of its own."""
+    status, spec = pod.get("status") or {}, pod["spec"]
+    addresses = _networks([status.get("podIP", "")])
+    if not addresses or spec.get("hostNetwork") or status.get("phase") in FINAL_PHASES:
+        return None
+    ports = {
+        (port["name"], port.get("protocol", "TCP")): int(port["containerPort"])
+        for container in every_container(pod)
+        for port in container.get("ports") or ()
+        if port.get("name")
+    }
+    return Member(addresses[0], meta.namespace(pod), spec.get("nodeName", ""), meta.labels(pod), ports)
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """All pods, and the labels of namespaces by name."""
+
+    members: Sequence[Member]
+    namespaces: Mapping[str, Mapping[str, str]]
+
+    def selected(self, peer: JSONObject, home: str) -> list[Member]:
+        spaces = {home}
+        if peer.get("namespaceSelector") is not None:
+            selector = selector_from_label_selector(peer["namespaceSelector"])
+            spaces = {name for name, labels in self.namespaces.items() if selector.matches(labels)}
+        selector = selector_from_label_selector(peer.get("podSelector") or {})
+        return [one for one in self.members if one.namespace in spaces and selector.matches(one.labels)]
+
+
+def ruleset(policies: Iterable[JSONObject], cluster: Cluster, node: str, bridge: str) -> str:
+    """The text for ``nft -f`` that replaces the table at once; no table where no pod of ``node`` is selected."""
+    chains: dict[str, list[str]] = {}
+    jumps: dict[str, dict[IPv4Network, list[str]]] = {way: {} for way in _SIDES}
+    for number, policy in enumerate(policies):
+        spec, home = policy.get("spec") or {}, meta.namespace(policy)
+        own = [one for one in cluster.selected(spec, home) if one.node == node]
+        ways = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
+        for way in (way for way in _SIDES if own and way in ways):
+            chains[f"{way}_policy_{number}"] = [
+                f"{peers} {ports} accept".strip()
+                for rule in spec.get(way.lower()) or ()
+                for peers in _peers(rule, way, cluster, home)
+                for ports in _ports(rule, own if way == "Ingress" else cluster.members)
+            ]
+            for member in own:
+                jumps[way].setdefault(member.address, []).append(f"jump {way}_policy_{number}")
+    if not chains:
+        return REMOVAL
+    for way, pods in jumps.items():
+        chains |= {f"{way}_{one.network_address}": [*rules, "drop"] for one, rules in pods.items()}
+        choices = ", ".join(f"{one.network_address} : goto {way}_{one.network_address}" for one in pods)
+        chains[f"{way}_all"] = [
+            "type filter hook forward priority 10",
+            "ct state established,related accept",
+            f'iifname "{bridge}" meta nfproto ipv6 drop',  # or link-local addresses would be a way round
+            *([f"ip {_SIDES[way][0]} vmap {{ {choices} }}"] if pods else []),
+        ]
+    body = "".join("\n  ".join([f" chain {name} {{", *rules]) + "\n }\n" for name, rules in chains.items())
+    return f"{REMOVAL}table {TABLE} {{\n{body}}}\n"
+
+
+def _peers(rule: JSONObject, way: str, cluster: Cluster, home: str) -> Iterator[str]:
+    _, side, key = _SIDES[way]
+    if not rule.get(key):
+        yield ""
+    for peer in rule.get(key) or ():
+        block = peer.get("ipBlock") or {}
+        wanted = _networks([block["cidr"]]) if block else [one.address for one in cluster.selected(peer, home)]
+        excepted = _networks(block.get("except") or ())
+        if wanted:
+            yield f"ip {side} {_set(wanted)}" + (f" ip {side} != {_set(excepted)}" if excepted else "")
+
+
+def _ports(rule: JSONObject, targets: Sequence[Member]) -> Iterator[str]:
+    if not rule.get("ports"):
+        yield ""
+    for entry in rule.get("ports") or ():
+        name, port = entry.get("protocol") or "TCP", entry.get("port")
+        if (protocol := _PROTOCOLS.get(name)) is None:
+            continue
+        if port is None:
+            yield f"meta l4proto {protocol}"
+        elif isinstance(port, int):
+            if 0 < port <= (last := int(entry.get("endPort") or port)) <= 65535:
+                yield f"{protocol} dport {port}" + (f"-{last}" if last > port else "")
+        else:
+            for number in sorted({one.ports[port, name] for one in targets if (port, name) in one.ports}):
+                serving = [one.address for one in targets if one.ports.get((port, name)) == number]
+                yield f"ip daddr {_set(serving)} {protocol} dport {number}"
+
+
+def _networks(texts: Iterable[str]) -> list[IPv4Network]:
+    """Those that are IPv4; nothing else gets into a rule."""
+    found = []
+    for text in texts:
+        with contextlib.suppress(ValueError):
+            found.append(IPv4Network(text, strict=False))
+    return found
+
+
+def _set(networks: Iterable[IPv4Network]) -> str:
+    return f"{{ {', '.join(map(str, collapse_addresses(networks)))} }}"

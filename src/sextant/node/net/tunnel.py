@@ -1,0 +1,111 @@
+"""The way between the pod networks of several nodes: VXLAN, with routes and neighbours taken from the Nodes.
+
+Promises: only the machines of known nodes are listened to. Does not: encrypt. Upstream counterpart: flannel's vxlan backend.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Iterable
+from ipaddress import IPv4Address, IPv4Network
+from typing import Any
+
+import orjson
+
+from sextant.apimachinery import meta
+from sextant.client.cache.informer import EventHandler, SharedInformer
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.programs import find_program, output_of
+
+ADDRESS_ANNOTATION = "sextant.dev/tunnel-address"
+LINK = "sextant-vx"
+PORT = 8472
+REMOVAL = "table ip sextant_tunnel\ndelete table ip sextant_tunnel\n"
+_HEADER_BYTES = 50
+_CLUSTER_PREFIX = 15
+"""All pod ranges lie in one network of this size: a node cannot draw other traffic to itself."""
+
+
+def peers_of(nodes: Iterable[JSONObject], own: IPv4Network) -> dict[IPv4Network, IPv4Address]:
+    """The other machines by their pod ranges; of two that overlap the older counts."""
+    peers: dict[IPv4Network, IPv4Address] = {}
+    for node in sorted(nodes, key=lambda node: node["metadata"].get("creationTimestamp", "")):
+        with contextlib.suppress(ValueError):  # a node without a tunnel, or without a range yet
+            machine = IPv4Address(meta.annotations(node).get(ADDRESS_ANNOTATION, ""))
+            pods = IPv4Network((node.get("spec") or {}).get("podCIDR", ""))
+            if pods.subnet_of(own.supernet(new_prefix=_CLUSTER_PREFIX)) and not any(map(pods.overlaps, (own, *peers))):
+                peers[pods] = machine
+    return peers
+
+
+class Tunnel:
+    """Of the machine at ``address`` whose pods have ``pod_cidr``. It stays while the agent restarts."""
+
+    def __init__(self, address: str, pod_cidr: str, nodes: SharedInformer) -> None:
+        self._address = address
+        self._own = IPv4Network(pod_cidr)
+        self._nodes = nodes
+        self._changed = asyncio.Event()
+        nodes.add_handler(EventHandler(self._note, self._note, self._note))
+
+    def _note(self, *_: Any) -> None:
+        self._changed.set()
+
+    async def run(self) -> None:
+        await self._nodes.wait_synced()
+        written = None
+        while True:
+            self._changed.clear()
+            if (peers := peers_of(self._nodes.lister.list(), self._own)) != written:
+                await self._admit(peers.values())
+                await self._make_link()
+                await self._route(peers)
+                written = peers
+            await self._changed.wait()
+
+    async def _admit(self, machines: Iterable[IPv4Address]) -> None:
+        known = ", ".join({self._address, *map(str, machines)})
+        # what a pod sends would leave with this machine's address, and be believed
+        text = f"""{REMOVAL}table ip sextant_tunnel {{
+ chain input {{ type filter hook input priority 0; udp dport {PORT} ip saddr != {{ {known} }} drop; }}
+ chain forward {{ type filter hook forward priority 0; udp dport {PORT} ip daddr {{ {known} }} drop; }}
+}}
+"""
+        await output_of("nft", "-f", "-", stdin=text.encode())
+
+    async def _make_link(self) -> None:
+        links = orjson.loads(await output_of("ip", "-json", "address"))
+        under = [one for one in links if any(entry.get("local") == self._address for entry in one["addr_info"])]
+        if not under:
+            raise OSError(f"no tunnel to other nodes: this machine does not have the address {self._address}")
+        lines = [
+            f"link add {LINK} address {_mac(self._own)} type vxlan id 1 local {self._address} dstport {PORT} nolearning"
+        ]
+        if any(one["ifname"] == LINK for one in links):
+            lines = []
+        lines += [
+            f"link set {LINK} mtu {under[0]['mtu'] - _HEADER_BYTES} up",
+            f"address replace {self._own[0]}/32 dev {LINK}",
+        ]
+        await _batch("ip", lines)
+
+    async def _route(self, peers: dict[IPv4Network, IPv4Address]) -> None:
+        present = orjson.loads(await output_of("ip", "-json", "route", "show", "dev", LINK))
+        lines = [f"route delete {one['dst']} dev {LINK}" for one in present if IPv4Network(one["dst"]) not in peers]
+        for pods in peers:
+            lines.append(f"neighbour replace {pods[0]} lladdr {_mac(pods)} dev {LINK} nud permanent")
+            lines.append(f"route replace {pods} via {pods[0]} dev {LINK} onlink")
+        await _batch(
+            "bridge",
+            [f"fdb replace {_mac(pods)} dev {LINK} dst {machine} self permanent" for pods, machine in peers.items()],
+        )
+        await _batch("ip", lines)
+
+
+async def _batch(program: str, lines: list[str]) -> None:
+    if lines:
+        await output_of(find_program(program) or program, "-batch", "-", stdin="\n".join([*lines, ""]).encode())
+
+
+def _mac(pods: IPv4Network) -> str:
+    """Every node can compute every other's."""
+    return (b"\x02\x53" + pods.network_address.packed).hex(":")

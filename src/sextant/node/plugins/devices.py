@@ -1,0 +1,190 @@
+"""Device plug-ins: their resources in the node's capacity, their devices in containers.
+
+Promises: a device belongs to one pod at a time, and a container keeps its devices, across restarts of it and of the agent.
+Upstream counterpart: kubelet's device manager.
+"""
+
+import asyncio
+import logging
+import re
+from collections.abc import Callable
+from contextlib import aclosing
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import orjson
+
+from sextant.foundation.component import Host
+from sextant.foundation.errors import SextantError
+from sextant.foundation.files import write_atomic
+from sextant.foundation.jsonio import JSONObject
+from sextant.node.plugins.protocols import DEVICE_PLUGIN, DEVICE_REGISTRATION, KUBELET, call, dialed
+from sextant.node.pod.criconfig import mount
+from sextant.node.pod.resources import amount
+from sextant.node.pod.spec import init_containers, is_sidecar
+from sextant.wire.grpc import GRPC_LIMITS, GrpcError, Services, Status
+from sextant.wire.grpc.stubs import serve_unary
+from sextant.wire.http.messages import Request, Response
+from sextant.wire.http.server import HttpServer, UnixListener
+
+VERSION = "v1beta1"
+_CALL_SECONDS = 30.0
+_RESOURCE = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}(?<!kubernetes\.io)/[A-Za-z0-9][\w.-]{0,62}", re.ASCII)
+
+logger = logging.getLogger("sextant.node.devices")
+
+
+class DeviceError(SextantError):
+    """A container cannot have its devices now."""
+
+
+@dataclass(slots=True)
+class _Plugin:
+    socket: Path
+    options: JSONObject = field(default_factory=dict)
+    is_healthy: dict[str, bool] = field(default_factory=dict)
+
+
+class DeviceManager:
+    """Serves ``kubelet.sock`` in ``directory``. ``is_active`` tells by a pod's uid whether it still needs its devices."""
+
+    def __init__(self, directory: Path, is_active: Callable[[str], bool], on_change: Callable[[], None]) -> None:
+        self._directory = directory
+        self._is_active = is_active
+        self._on_change = on_change
+        self._checkpoint = directory / "allocations.json"
+        kept = orjson.loads(self._checkpoint.read_bytes()) if self._checkpoint.exists() else {}
+        self._plugins = {name: _Plugin(directory) for name in kept.get("resources", ())}
+        self._allocations: list[JSONObject] = kept.get("allocations", [])
+        self._allocating = asyncio.Lock()
+        self._server: HttpServer | None = None
+
+    async def start(self, host: Host) -> None:
+        self._host = host
+        self._directory.mkdir(parents=True, exist_ok=True, mode=0o750)
+        for socket in filter(Path.is_socket, self._directory.iterdir()):
+            socket.unlink()  # which tells its plug-in to register again
+        services = Services()
+        serve_unary(services, KUBELET, DEVICE_REGISTRATION, "Register", self._on_register)
+        self._server = HttpServer(
+            _not_found, [UnixListener(str(self._directory / "kubelet.sock"))], GRPC_LIMITS, streams=services
+        )
+        try:
+            await self._server.start(host)
+        except (OSError, SextantError) as error:
+            logger.warning("device plug-ins cannot register: %s", error)
+
+    async def stop(self) -> None:
+        if self._server is not None:
+            await self._server.stop()
+
+    def resources(self) -> dict[str, tuple[int, int]]:
+        """How many devices each resource has, and how many of them are healthy."""
+        return {name: (len(one.is_healthy), sum(one.is_healthy.values())) for name, one in self._plugins.items()}
+
+    async def _on_register(self, request: JSONObject) -> JSONObject:
+        await self.register(request["resourceName"], self._directory / request["endpoint"], [request["version"]])
+        return {}
+
+    async def register(self, name: str, endpoint: Path, versions: list[str]) -> None:
+        if VERSION not in versions:
+            raise GrpcError(
+                Status.INVALID_ARGUMENT, f"requested API versions {versions} are not supported, {VERSION} is"
+            )
+        if not _RESOURCE.fullmatch(name):
+            raise GrpcError(
+                Status.INVALID_ARGUMENT, f'the ResourceName "{name}" is invalid: want vendor-domain/resource'
+            )
+        options = await call(endpoint, DEVICE_PLUGIN, "GetDevicePluginOptions", {}, _CALL_SECONDS)
+        self._plugins[name] = plugin = _Plugin(endpoint, options)
+        self._save()
+        self._host.spawn(self._follow(name, plugin), name=f"devices {name}")
+
+    async def deregister(self, name: str) -> None:
+        self._plugins[name] = _Plugin(self._directory)
+        self._on_change()
+
+    async def _follow(self, name: str, plugin: _Plugin) -> None:
+        try:
+            async with dialed(plugin.socket, DEVICE_PLUGIN) as stub, aclosing(stub.stream("ListAndWatch", {})) as lists:
+                async for listed in lists:
+                    plugin.is_healthy = {one["ID"]: one["health"] == "Healthy" for one in listed["devices"]}
+                    self._on_change()
+        except GrpcError as error:
+            logger.warning("the device plug-in of %s is gone: %s", name, error)
+        plugin.is_healthy = dict.fromkeys(plugin.is_healthy, False)
+        self._on_change()
+
+    async def equip(self, pod: JSONObject, container: JSONObject, config: JSONObject) -> None:
+        """Add to a CRI ContainerConfig what the plug-ins say of the container's devices.
+
+        Raises:
+            DeviceError: too few are free and healthy, or a plug-in fails.
+
+        """
+        for name, text in ((container.get("resources") or {}).get("limits") or {}).items():
+            if (plugin := self._plugins.get(name)) is None or not (count := amount(name, text)):
+                continue
+            try:
+                async with self._allocating:
+                    given = await self._allocation(pod, container["name"], name, count)
+                if plugin.options.get("preStartRequired"):
+                    await call(
+                        plugin.socket, DEVICE_PLUGIN, "PreStartContainer", {"devicesIds": given["ids"]}, _CALL_SECONDS
+                    )
+            except GrpcError as error:
+                raise DeviceError(f"the device plug-in of {name} failed: {error.message}") from error
+            _add(config, given["reply"])
+
+    async def _allocation(self, pod: JSONObject, container: str, name: str, count: int) -> JSONObject:
+        uid, plugin = pod["metadata"]["uid"], self._plugins[name]
+        self._allocations = [one for one in self._allocations if self._is_active(one["pod"])]
+        held = {(one["pod"], one["container"]): one for one in self._allocations if one["resource"] == name}
+        if (uid, container) in held:
+            return held[uid, container]
+        ended = {(uid, one["name"]) for one in init_containers(pod) if not is_sidecar(one)}
+        taken = {device for key, one in held.items() if key not in ended for device in one["ids"]}
+        free = [device for device, is_healthy in plugin.is_healthy.items() if is_healthy and device not in taken]
+        if len(free) < count:
+            raise DeviceError(
+                f"requested number of devices unavailable for {name}. Requested: {count}, Available: {len(free)}"
+            )
+        reused = [device for device in free if any(device in held[key]["ids"] for key in ended & held.keys())][:count]
+        preferred = []
+        if plugin.options.get("getPreferredAllocationAvailable"):
+            wish = {"availableDeviceIDs": free, "mustIncludeDeviceIDs": reused, "allocationSize": count}
+            preferred = [
+                one for one in (await _ask(plugin, "GetPreferredAllocation", wish))["deviceIDs"] if one in free
+            ]
+        ids = list(dict.fromkeys([*reused, *preferred, *free]))[:count]
+        reply = await _ask(plugin, "Allocate", {"devicesIds": ids})
+        self._allocations.append({"pod": uid, "container": container, "resource": name, "ids": ids, "reply": reply})
+        self._save()
+        return self._allocations[-1]
+
+    def _save(self) -> None:
+        write_atomic(
+            self._checkpoint,
+            orjson.dumps({"version": 1, "resources": list(self._plugins), "allocations": self._allocations}),
+        )
+
+
+async def _ask(plugin: _Plugin, method: str, request: JSONObject) -> JSONObject:
+    reply = await call(plugin.socket, DEVICE_PLUGIN, method, {"containerRequests": [request]}, _CALL_SECONDS)
+    if not reply["containerResponses"]:
+        raise GrpcError(Status.INTERNAL, f"{method} answered for no container")
+    return dict(reply["containerResponses"][0])
+
+
+def _add(config: JSONObject, reply: JSONObject) -> None:
+    config["envs"][:0] = [{"key": key, "value": value} for key, value in reply["envs"].items()]
+    config["mounts"] += [
+        mount(one["hostPath"], one["containerPath"], readonly=one["readOnly"]) for one in reply["mounts"]
+    ]
+    config["annotations"] = reply["annotations"] | config["annotations"]
+    config.setdefault("devices", []).extend(reply["devices"])
+    config.setdefault("CDIDevices", []).extend(reply["cdiDevices"])
+
+
+async def _not_found(_: Request) -> Response:
+    return Response(404)

@@ -1,0 +1,70 @@
+"""The CSI drivers that have registered here, and what the API is told of them. Upstream counterpart: ``nodeinfomanager``."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+import orjson
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import CSINODES, NODES
+from sextant.client.response_status import is_not_found
+from sextant.client.rest import RestClient
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+from sextant.node.plugins.protocols import CSI_NODE, call
+
+
+@dataclass(frozen=True, slots=True)
+class Driver:
+    """A driver's node service."""
+
+    socket: Path
+    capabilities: frozenset[str]
+
+    async def call(self, method: str, request: JSONObject) -> JSONObject:
+        return await call(self.socket, CSI_NODE, method, request)
+
+
+class CSIDrivers:
+    """Keeps the node's CSINode and topology labels in step with ``registered``."""
+
+    def __init__(self, client: RestClient, node_name: str) -> None:
+        self.registered: dict[str, Driver] = {}
+        self._client = client
+        self._node_name = node_name
+
+    async def register(self, name: str, endpoint: Path, versions: list[str]) -> None:
+        if not any(version.removeprefix("v").startswith("1.") for version in versions):
+            raise SextantError(f"CSI driver {name} speaks {versions}: want a version 1.x")
+        info = await call(endpoint, CSI_NODE, "NodeGetInfo", {})
+        able = (await call(endpoint, CSI_NODE, "NodeGetCapabilities", {}))["capabilities"]
+        topology = info.get("accessibleTopology", {}).get("segments", {})
+        entry = {"name": name, "nodeID": info["nodeId"], "topologyKeys": sorted(topology)}
+        if info["maxVolumesPerNode"] > 0:
+            entry["allocatable"] = {"count": info["maxVolumesPerNode"]}
+        await self._announce(name, [entry], topology)
+        self.registered[name] = Driver(endpoint, frozenset(one["rpc"]["type"] for one in able if "rpc" in one))
+
+    async def deregister(self, name: str) -> None:
+        self.registered.pop(name, None)
+        await self._announce(name, [], {})
+
+    async def _announce(self, name: str, entries: list[JSONObject], labels: JSONObject) -> None:
+        found = await self._csi_node()
+        drivers = [one for one in found["spec"].get("drivers") or () if one["name"] != name] + entries
+        ids = orjson.dumps({one["name"]: one["nodeID"] for one in drivers}).decode()
+        metadata = {"labels": labels, "annotations": {"csi.volume.kubernetes.io/nodeid": ids}}
+        await self._client.patch(NODES, self._node_name, {"metadata": metadata})
+        await self._client.update(CSINODES, {**found, "spec": {"drivers": drivers}})
+
+    async def _csi_node(self) -> JSONObject:
+        try:
+            return await self._client.get(CSINODES, self._node_name)
+        except StatusError as error:
+            if not is_not_found(error):
+                raise
+        uid = (await self._client.get(NODES, self._node_name))["metadata"]["uid"]
+        owner = {"apiVersion": "v1", "kind": "Node", "name": self._node_name, "uid": uid}
+        return await self._client.create(
+            CSINODES, {"metadata": {"name": self._node_name, "ownerReferences": [owner]}, "spec": {"drivers": []}}
+        )

@@ -1,0 +1,48 @@
+"""The sizes of a pod and its containers, and what a change of them asks for. Pure."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.node.pod.resources import amount
+from sextant.node.pod.spec import app_containers, init_containers
+
+Sizes = dict[str, JSONObject]
+"""``resources`` by container; those of the pod as a whole stand under ``WHOLE``."""
+
+WHOLE = ""
+PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
+
+
+def desired_sizes(pod: Mapping[str, Any]) -> Sizes:
+    sizes = {one["name"]: one.get("resources") or {} for one in (*init_containers(pod), *app_containers(pod))}
+    return {WHOLE: pod["spec"].get("resources") or {}, **sizes}
+
+
+def reported_sizes(pod: Mapping[str, Any]) -> Sizes:
+    """What an earlier agent has said that the pod has; what the spec says where it has not."""
+    status = pod.get("status") or {}
+    told = [{**status, "name": WHOLE}, *status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
+    return desired_sizes(pod) | {one["name"]: one["resources"] for one in told if "resources" in one}
+
+
+def with_sizes(pod: JSONObject, sizes: Sizes) -> JSONObject:
+    if desired_sizes(pod) == sizes:
+        return pod
+    spec = {**pod["spec"], "resources": sizes[WHOLE]}
+    for key in spec.keys() & {"initContainers", "containers"}:
+        spec[key] = [{**one, "resources": sizes.get(one["name"], {})} for one in spec[key]]
+    return {**pod, "spec": spec}
+
+
+def needs_restart(container: Mapping[str, Any], before: JSONObject) -> bool:
+    """Whether a resource has changed that the container cannot adapt to while it runs."""
+    after = container.get("resources") or {}
+    fixed = [
+        one["resourceName"] for one in container.get("resizePolicy") or () if one["restartPolicy"] == "RestartContainer"
+    ]
+    return any(
+        amount(name, (before.get(which) or {}).get(name, 0)) != amount(name, (after.get(which) or {}).get(name, 0))
+        for name in fixed
+        for which in ("requests", "limits")
+    )

@@ -1,0 +1,111 @@
+"""Three machines, each a network namespace. ``SEXTANT_LONG=1`` cuts one off too, which takes over a minute."""
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from clusters import CHECKOUT, IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
+
+pytestmark = [*needs_node, *needs_kubectl, pytest.mark.timeout(900)]
+
+
+def succeed(machine: Cluster, command: str, *arguments: str) -> str:
+    done = machine.sextant(command, *arguments, timeout=200)
+    assert done.code == 0, done.err + machine.logs()
+    return done.out
+
+
+@pytest.fixture
+def machines(tmp_path: Path) -> Iterator[list[Cluster]]:
+    with ExitStack() as stack:
+        switch = stack.enter_context(network_namespace())
+        if subprocess.run(
+            [*switch, "ip", "link", "add", "probe", "type", "vxlan", "id", "9", "dstport", "9"], check=False
+        ).returncode:
+            pytest.skip("this kernel has no VXLAN")
+        subprocess.run([*switch, "ip", "link", "add", "lan", "up", "type", "bridge"], check=True)
+        found = []
+        for number in (1, 2, 3):
+            machine = Cluster(tmp_path / str(number), stack.enter_context(network_namespace()))
+            machine.root.mkdir()
+            cable = f"ip link add port{number} master lan up type veth peer name eth0 netns {machine.prefix[1].split('/')[2]}"
+            subprocess.run([*switch, *cable.split()], check=True)
+            assert (
+                machine.run(["sh", "-c", f"ip address add 192.0.2.{number}/24 dev eth0 && ip link set eth0 up"]).code
+                == 0
+            )
+            stack.callback(succeed, machine, "down")
+            found.append(machine)
+        yield found
+
+
+def test_machines_join_and_their_pods_reach_each_other(machines: list[Cluster], tmp_path: Path) -> None:
+    first, second, third = machines
+    first.start("--only", "node", "--node-name", "n1", "--advertise-address", "192.0.2.1")
+    words = succeed(first, "token create", "--print-join-command").split()[2:]
+    assert "are pinned" in second.sextant("join", *words[:-1], "sha256:" + "0" * 64, timeout=100).err
+    succeed(second, "join", *words, "--node-name", "n2")
+    succeed(third, "join", *words, "--node-name", "n3")
+    assert words[2][:6] in succeed(first, "token list")
+    succeed(first, "token delete", words[2])
+    subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", tmp_path / "hello.tar"], check=True)
+    kubectl = Kubectl(first, "default")
+    for number, machine in enumerate(machines, 1):
+        succeed(machine, "image load", str(tmp_path / "hello.tar"))
+        run_server(kubectl, f"p{number}", f"n{number}")
+    kubectl.ok("create service clusterip web --tcp 80")
+    kubectl.ok("wait --for=condition=Ready pod --all --timeout=100s", timeout=120)
+    addresses = kubectl.path("pods", "{.items[*].status.podIP}").split()
+    asked = "; ".join(f"timeout 10 wget -qO- {address}" for address in addresses)
+    assert kubectl.ok("exec p2 -- sh -c", asked).split() == ["p1", "p2", "p3"]
+    assert addresses[1] in kubectl.ok("logs p3"), "the source address is kept"
+    assert int(kubectl.ok("exec p3 -- sh -c", f"timeout 20 wget -qO- {addresses[0]}/big | wc -c")) == 1 << 20
+    until(lambda: served_by(kubectl) == {"p1", "p2", "p3"}, 60)
+    kubectl.ok("exec p3 -- nc -w 10 kubernetes 443 -e true")
+    if os.environ.get("SEXTANT_LONG"):
+        cut_off_and_bring_back(kubectl, third)
+
+
+def run_server(kubectl: Kubectl, name: str, node: str) -> None:
+    script = "cd /tmp; hostname >index.html; head -c 1048576 /dev/zero >big; exec httpd -fv"
+    impatient = {
+        "key": "node.kubernetes.io/unreachable",
+        "operator": "Exists",
+        "effect": "NoExecute",
+        "tolerationSeconds": 1,
+    }
+    spec = {"nodeName": node, "terminationGracePeriodSeconds": 1, "tolerations": [impatient]}
+    kubectl.ok(
+        f"run {name} --image {IMAGE} -l app=web --overrides",
+        json.dumps({"spec": spec}),
+        "--command",
+        "--",
+        "sh",
+        "-c",
+        script,
+    )
+
+
+def served_by(kubectl: Kubectl) -> set[str]:
+    return set(
+        kubectl(
+            "exec p2 -- sh -c", "for i in $(seq 20); do timeout 5 wget -qO- web || { echo lost; break; }; done"
+        ).lines
+    )
+
+
+def cut_off_and_bring_back(kubectl: Kubectl, machine: Cluster) -> None:
+    machine.run(["ip", "link", "set", "eth0", "down"])
+    kubectl.ok("wait pod/p3 --for=jsonpath={.metadata.deletionTimestamp} --timeout=180s", timeout=200)
+    until(lambda: served_by(kubectl) == {"p1", "p2"}, 60)
+    machine.run(["ip", "link", "set", "eth0", "up"])
+    kubectl.ok("wait pod/p3 --for=delete --timeout=180s", timeout=200)
+    until(lambda: "unreachable" not in kubectl.path("node n3", "{.spec.taints}"), 120)
+    run_server(kubectl, "p4", "n3")
+    until(lambda: served_by(kubectl) == {"p1", "p2", "p4"}, 120)
