@@ -118,7 +118,6 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.runtime.keyed": "sextant.runtime.system.keyed",
     "sextant.runtime.monitor_link": "sextant.runtime.tasks.monitor_link",
     "sextant.runtime.mounts": "sextant.runtime.system.mounts",
-    "sextant.runtime.probe": "sextant.runtime.system.probe",
     "sextant.runtime.records": "sextant.runtime.system.records",
     "sextant.runtime.runc": "sextant.runtime.tasks.runc",
     "sextant.runtime.sandboxes": "sextant.runtime.pods.sandboxes",

@@ -48,11 +48,11 @@ class Daemon:
         self.process: subprocess.Popen[bytes] | None = None
 
     @contextmanager
-    def up(self, runc: str = "runc") -> Iterator[Cri]:
+    def up(self, runc: str = "runc", source: Path | None = None) -> Iterator[Cri]:
         """Start it; the block ends with kill -9."""
         bridge = self.config.network
         argv = [sys.executable, "-c", DAEMON, str(self.config.data_dir), bridge.name, bridge.pod_cidr, runc]
-        process = subprocess.Popen(argv, stdout=subprocess.PIPE)
+        process = subprocess.Popen(argv, stdout=subprocess.PIPE, cwd=source)
         try:
             assert process.stdout is not None
             assert process.stdout.readline() == b"ready\n"
@@ -195,3 +195,18 @@ async def test_a_container_whose_sandbox_is_lost_does_not_keep_the_runtime_from_
         record.unlink()
     with daemon.up() as cri:
         assert (await cri.call("ListContainers")) == {"containers": []}
+
+
+async def test_containers_of_the_last_release_are_taken_over(daemon: Daemon, tmp_path: Path, release: Path) -> None:
+    with daemon.up(source=release / "src") as cri:
+        with pytest.raises(CRICallError, match="not implemented"):
+            await cri.call("ListPlugins")
+        await load(cri, tmp_path)
+        sandbox = await cri.sandbox("p")
+        old = await cri.run(sandbox, "old", ["sleep", "1000"])
+        await cri.exec(old, "sh", "-c", "echo kept >/file")
+    with daemon.up() as cri:
+        assert (await cri.exec(old, "cat", "/file"))[0] == "kept\n"
+        assert (await cri.finished(await cri.run(sandbox, "new", ["sh", "-c", "exit 4"])))["exitCode"] == 4
+        await cri.call("StopContainer", containerId=old)
+        assert (await cri.status(old))["exitCode"] == 137

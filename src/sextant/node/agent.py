@@ -138,13 +138,12 @@ class NodeAgent:
             await self._network.stop()
         if self._host is not None:
             await self._services.images.stop()
-        await self._devices.stop()
         await self._channel.close()
 
     async def _start_extensions(self, host: Host) -> None:
         """What pods may depend on from their first moment: plug-ins, policies, the way to other nodes."""
         config = self._config
-        await self._devices.start(host)
+        host.spawn(self._devices.serve(host), name="device plug-ins")
         watcher = PluginWatcher(
             config.data_dir / "plugins_registry",
             {"CSIPlugin": self._drivers, "DevicePlugin": self._devices},

@@ -11,7 +11,7 @@ from sextant.foundation.registry import Registry
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.plugins.builtin import loaders
 from sextant.runtime.plugins.graph import Context, Plugins, start_plugins
-from sextant.runtime.system.probe import Findings, probe
+from sextant.runtime.probe import Findings, probe
 
 
 class RuntimeServer:

@@ -69,7 +69,7 @@ async def test_a_claim_without_a_volume_is_waited_for(tmp_path: Path, volume: An
             persistent(csi={"driver": "d.example"}),
             "driver name d.example not found in the list of registered CSI drivers",
         ),
-        (persistent(nfs={"server": "s"}), "type 'nfs' is not supported by this node, only hostPath and local are"),
+        (persistent(nfs={"server": "s"}), "type 'nfs' is not supported by this node, only csi, hostPath and local are"),
         (persistent("other", local={"path": "/"}), 'NodeAffinity check failed for volume "pv" : no matching'),
         (persistent(local={"path": "/"}, volumeMode="Block"), 'volume "pv" has volumeMode Block'),
         (persistent(local={"path": "/no/where"}), 'path "/no/where" does not exist'),

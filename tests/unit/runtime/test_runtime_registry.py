@@ -5,6 +5,7 @@ import gzip
 import hashlib
 import io
 import os
+import runpy
 import tarfile
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
@@ -15,17 +16,21 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.images.content import ContentStore
+from sextant.images.errors import VerificationError
 from sextant.images.oci.manifest import OCI_CONFIG, OCI_INDEX, OCI_LAYER, OCI_MANIFEST, Descriptor, digest_of
 from sextant.images.oci.platform import host_platform
 from sextant.images.oci.reference import parse_reference
 from sextant.images.remote.auth import parse_challenges
 from sextant.images.remote.client import Credentials, Registry, is_loopback
 from sextant.images.remote.hosts import hosts_of
+from sextant.images.remote.repository import Repository
 from sextant.runtime.errors import ImageError, NotFoundError, PermissionDeniedError, UnavailableError
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import ImageStore
 from sextant.runtime.image.transfer import Transfer
+from sextant.runtime.image.verification import BindirVerifier, Verifiers
 from sextant.runtime.system.records import RecordStore
+from sextant.testing.runtime_conformance import check_verifier
 from sextant.wire.http.messages import Reply, Request, Response
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.proxies import proxy_for
@@ -524,3 +529,53 @@ async def test_a_pull_goes_by_the_proxy(registry: FakeRegistry, monkeypatch: pyt
     assert found[1] == b"{}"
     assert registry.requests[0].headers.get("host") == "registry.invalid"
     assert registry.requests[0].headers.get("proxy-authorization") == "Basic dXNlcjp3b3Jk"
+
+
+def verified(store: ImageStore, tmp_path: Path, running: dict, failures: dict) -> Transfer:
+    verifiers = Verifiers(running, failures, SystemClock())
+    return Transfer(store, ContentStore(tmp_path / "content"), host_platform(), FastClock(), (), (), verifiers)
+
+
+@pytest.mark.parametrize("reason", ["exit code 1.: no", "No such file", "did not start: broken"])
+async def test_verifiers_fail_closed(registry: FakeRegistry, store: ImageStore, tmp_path: Path, reason: str) -> None:
+    image(registry, {"f": b"content"})
+    if "exit" in reason:
+        (tmp_path / "bin").mkdir()
+        (tmp_path / "bin/judge").write_text("#!/bin/sh\ngrep -q $4 && echo no; exit 1")
+        (tmp_path / "bin/judge").chmod(0o755)
+    pull = verified(
+        store,
+        tmp_path,
+        {"bindir": BindirVerifier(str(tmp_path / "bin"))},
+        {"other": "broken"} if "start" in reason else {},
+    )
+    with pytest.raises(VerificationError, match=reason):
+        await pull.pull(str(reference(registry)), {})
+    assert [path for path in (tmp_path / "content").rglob("*") if path.is_file()] == store.all() == []
+
+
+@pytest.mark.root
+@needs_root
+async def test_what_was_verified_is_pulled(registry: FakeRegistry, store: ImageStore, tmp_path: Path) -> None:
+    class MovesTheTag:
+        async def verify(self, *_) -> None:
+            image(registry, {"f": b"changed"})
+
+    async def collect(_: Request) -> None:
+        store.collect()
+
+    manifest, registry.override = image(registry, {"f": b"content"}), collect
+    pulled = await verified(store, tmp_path, {"mover": MovesTheTag()}, {}).pull(str(reference(registry)), {})
+    assert pulled.manifest == digest_of(manifest)
+    assert store.is_whole(pulled)
+
+
+async def test_the_example_verifier(registry: FakeRegistry, client: Registry) -> None:
+    example = runpy.run_path(str(Path(__file__).parents[3] / "examples/runtime-plugins/edge_plugins.py"))
+    repository, candidates = Repository(reference(registry), [client]), []
+    for size in (1, 200_000):
+        image(registry, {"f": os.urandom(size)})
+        top = await repository.resolve()
+        registry.manifests[top.digest] = registry.manifests["v1"]
+        candidates.append((reference(registry), top, repository))
+    await check_verifier(example["SizeLimit"](0.1), *candidates)

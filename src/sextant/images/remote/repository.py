@@ -68,6 +68,10 @@ class Repository:
         digest, data, kind = await self._first(needed, lambda one: one.manifest(self.reference, target))
         return Descriptor(parse_manifest(data, kind).media_type, digest, len(data)), data
 
+    async def claimed_digest(self) -> str:
+        """Return the digest that the registry gives for the reference, "" if none. Asking does not count as a pull."""
+        return await self._first(PULL if self.reference.digest else RESOLVE, lambda one: one.resolve(self.reference))
+
     async def resolve(self) -> Descriptor:
         """Return what the reference names now. The digest is computed here, whatever the registry says."""
         descriptor, _ = await self.manifest(self.reference.target)

@@ -57,26 +57,25 @@ class DeviceManager:
         self._plugins = {name: _Plugin(directory) for name in kept.get("resources", ())}
         self._allocations: list[JSONObject] = kept.get("allocations", [])
         self._allocating = asyncio.Lock()
-        self._server: HttpServer | None = None
 
-    async def start(self, host: Host) -> None:
+    async def serve(self, host: Host) -> None:
+        """Take registrations until cancelled."""
         self._host = host
         self._directory.mkdir(parents=True, exist_ok=True, mode=0o750)
         for socket in filter(Path.is_socket, self._directory.iterdir()):
             socket.unlink()  # which tells its plug-in to register again
         services = Services()
         serve_unary(services, KUBELET, DEVICE_REGISTRATION, "Register", self._on_register)
-        self._server = HttpServer(
+        server = HttpServer(
             _not_found, [UnixListener(str(self._directory / "kubelet.sock"))], GRPC_LIMITS, streams=services
         )
         try:
-            await self._server.start(host)
+            await server.start(host)
+            await asyncio.Event().wait()
         except (OSError, SextantError) as error:
             logger.warning("device plug-ins cannot register: %s", error)
-
-    async def stop(self) -> None:
-        if self._server is not None:
-            await self._server.stop()
+        finally:
+            await server.stop()
 
     def resources(self) -> dict[str, tuple[int, int]]:
         """How many devices each resource has, and how many of them are healthy."""

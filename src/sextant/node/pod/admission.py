@@ -3,7 +3,7 @@
 Upstream counterpart: kubelet's ``lifecycle`` predicate admit handler.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -35,7 +35,7 @@ def admit(pod: JSONObject, others: Iterable[JSONObject], node: JSONObject) -> Re
     return lacking(pod, others, node)
 
 
-def lacking(pod: JSONObject, others: list[JSONObject], node: JSONObject) -> Rejection | None:
+def lacking(pod: JSONObject, others: Sequence[JSONObject], node: JSONObject) -> Rejection | None:
     allocatable = (node.get("status") or {}).get("allocatable") or {}
     used: dict[str, int] = {"pods": len(others)}
     for other in others:

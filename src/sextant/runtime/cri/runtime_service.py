@@ -19,8 +19,8 @@ from sextant.runtime.pods.containers import ContainerService
 from sextant.runtime.pods.execs import ExecService
 from sextant.runtime.pods.sandboxes import SandboxService
 from sextant.runtime.pods.state import READY, RUNNING, Container, Sandbox, State
+from sextant.runtime.probe import Findings
 from sextant.runtime.streaming.server import StreamingServer
-from sextant.runtime.system.probe import Findings
 
 RUNTIME_NAME = "sextant"
 Message = dict[str, Any]

@@ -21,9 +21,9 @@ from sextant.images.oci.manifest import (
 from sextant.images.oci.platform import Platform, select
 from sextant.images.oci.reference import Reference, parse_reference
 from sextant.images.remote.client import Credentials, Registry, is_loopback
-from sextant.images.remote.hosts import PULL, RESOLVE, hosts_of
+from sextant.images.remote.hosts import hosts_of
+from sextant.images.remote.repository import Repository
 from sextant.runtime.errors import CRIError, ImageError, UnavailableError
-from sextant.runtime.image.fetcher import Fetcher
 from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.verification import Verifiers
 from sextant.runtime.system.keyed import KeyedLocks
@@ -67,7 +67,7 @@ class Transfer:
                 stack.push_async_callback(one.close)
             try:
                 async with self._references.hold(str(reference)):
-                    return await self._pull(Fetcher(registries, reference), reference)
+                    return await self._pull(Repository(reference, registries), reference)
             except BaseExceptionGroup as problems:
                 raise problems.exceptions[0] from None
 
@@ -88,36 +88,35 @@ class Transfer:
             for server in servers
         ]
 
-    async def _pull(self, fetcher: Fetcher, reference: Reference) -> Image:
+    async def _pull(self, repository: Repository, reference: Reference) -> Image:
         """A tag is resolved once: all that follows goes by digest."""
-        needed = {PULL} if reference.digest else {PULL, RESOLVE}
-        claimed = await fetcher.ask(lambda one: one.resolve(reference), needed)
+        claimed = await repository.claimed_digest()
         target = reference.digest or claimed
         if target and not self._verifiers and (known := await self._known(reference, target)):
             return known
-        top, data, kind = await fetcher.manifest(reference, target or reference.target)
+        top, data = await repository.manifest(target or reference.target)
         if self._verifiers:
-            await self._verifiers.verify(reference, Descriptor(kind.partition(";")[0], top, len(data)), fetcher)
-        digest, document = top, parse_manifest(data, kind)
+            await self._verifiers.verify(reference, top, repository)
+        digest, document = top.digest, parse_manifest(data, top.media_type)
         if isinstance(document, Index):
             chosen = self._select(document)
-            digest, data, _ = await fetcher.manifest(reference, chosen.digest)
-            document = parse_manifest(data, chosen.media_type)
+            _, data = await repository.manifest(chosen.digest)
+            digest, document = chosen.digest, parse_manifest(data, chosen.media_type)
         if not isinstance(document, Manifest):
             raise UnavailableError(f'failed to pull image "{reference}": its index points at another index')
         async with self._images.lease([digest, document.config.digest, *(one.digest for one in document.layers)]):
             limit = asyncio.Semaphore(_PARALLEL_BLOBS)
-            await self._blob(fetcher, reference, document.config, limit)
+            await self._blob(repository, document.config, limit)
             config = parse_config(self._content.read(document.config.digest), len(document.layers))
             self._images.check_platform(config)
             async with self._images.lease(chain_ids(config.diff_ids)):
                 async with asyncio.TaskGroup() as group:
                     for blob in {one.digest: one for one in document.layers}.values():
-                        group.create_task(self._blob(fetcher, reference, blob, limit), name=f"fetch {blob.digest}")
+                        group.create_task(self._blob(repository, blob, limit), name=f"fetch {blob.digest}")
                     group.create_task(self._unpack_early(document, config), name="unpack")
                 await self._images.unpack_layers(document, config)
                 self._content.put(data, digest)
-                return self._images.add(digest, [str(reference), str(reference.with_digest(top))])
+                return self._images.add(digest, [str(reference), str(reference.with_digest(top.digest))])
 
     async def _known(self, reference: Reference, digest: str) -> Image | None:
         """The image, if what the registry has under this name is here already."""
@@ -144,6 +143,6 @@ class Transfer:
         except ImageError as problem:  # a mirror may have sent wrong bytes, and the next server send the right ones
             logger.info("layers are unpacked again once they are verified: %s", problem)
 
-    async def _blob(self, fetcher: Fetcher, reference: Reference, blob: Descriptor, limit: asyncio.Semaphore) -> None:
+    async def _blob(self, repository: Repository, blob: Descriptor, limit: asyncio.Semaphore) -> None:
         async with limit, self._blobs.hold(blob.digest):
-            await fetcher.ask(lambda one: one.blob(reference, blob, self._content))
+            await repository.download(blob, self._content)

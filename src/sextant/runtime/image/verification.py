@@ -19,7 +19,7 @@ from sextant.foundation.programs import run_program
 from sextant.images.errors import VerificationError
 from sextant.images.oci.manifest import Descriptor
 from sextant.images.oci.reference import Reference
-from sextant.runtime.image.fetcher import Fetcher
+from sextant.images.remote.repository import Fetcher
 
 VERIFY_SECONDS = 120.0
 _REASON_BYTES = 1 << 15

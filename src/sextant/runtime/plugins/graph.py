@@ -22,7 +22,7 @@ from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Factory
 from sextant.runtime.config import RuntimeConfig
-from sextant.runtime.system.probe import Findings
+from sextant.runtime.probe import Findings
 
 KIND_PREFIX = "runtime."
 Loader = Callable[[], Factory[Any, Any]]

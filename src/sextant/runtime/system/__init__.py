@@ -1,1 +1,1 @@
-"""What the other packages need of the machine: mounts, descriptors, records on disk, locks, and a probe of it."""
+"""What the other packages need of the machine: mounts, descriptors, records on disk, locks."""

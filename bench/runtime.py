@@ -1,0 +1,81 @@
+"""The runtime beside containerd, through the CRI, with the same runc and images. Needs root and a static busybox.
+
+The peer is ``$SEXTANT_CONTAINERD`` or ``containerd`` on the path; ``$SEXTANT_BENCH_PODS`` changes the 50 pods.
+"""
+
+import asyncio
+import os
+import sysconfig
+from collections.abc import Awaitable, Iterable
+from pathlib import Path
+
+from bench import Result, Scenario
+from bench._machine import CLOCK
+from bench._runtimes import OURS, PEER, Images, Machine, machine
+from sextant.foundation.cgroups import CgroupTree
+from sextant.images.oci.layout import FileEntry
+from sextant.node.cri import CRIClient, channel_to
+
+PODS = int(os.environ.get("SEXTANT_BENCH_PODS", "50"))
+GROUP = f"/sextant-bench-{os.getpid()}"
+SMALL, LARGE = "registry.k8s.io/sandbox:1", "registry.k8s.io/large:1"
+FIGURES = {
+    "idle memory": ("MiB", "proportional set size after the start"),
+    "pull and unpack": ("images/s", "Python's library in two layers, from loopback into memory"),
+    "pod start": ("pods/s", "sandbox and one container, ten in turn"),
+    "pods at once": ("pods/s", f"{PODS} of them together"),
+    "memory with pods": ("MiB", "everything, with all those pods running"),
+}
+
+
+async def start_pods(cri: CRIClient, *names: str) -> None:
+    linux = {"securityContext": {"namespaceOptions": {"pid": "CONTAINER"}}}
+    for name in names:
+        pod = {"metadata": {"name": name, "namespace": "bench", "uid": name}, "linux": {**linux, "cgroupParent": GROUP}}
+        container = {"metadata": {"name": "main"}, "image": {"image": SMALL}, "linux": linux}
+        await cri.start_container(await cri.create_container(await cri.run_sandbox(pod), container, pod))
+
+
+async def figures(where: Machine) -> list[tuple[float, float | None]]:
+    """Each of ``FIGURES`` with its processor seconds."""
+
+    async def timed(count: int, *works: Awaitable[object]) -> tuple[float, float]:
+        cpu, start = where.cpu_seconds(), CLOCK.monotonic()
+        await asyncio.gather(*works)
+        return count / (CLOCK.monotonic() - start), where.cpu_seconds() - cpu
+
+    channel = channel_to(where.socket)
+    cri, idle = CRIClient(channel), where.megabytes()
+    try:
+        await cri.pull(SMALL)
+        await start_pods(cri, "warm")
+        return [
+            (idle, None),
+            await timed(1, cri.pull(LARGE)),
+            await timed(10, start_pods(cri, *(f"turn-{number}" for number in range(10)))),
+            await timed(PODS, *(start_pods(cri, f"crowd-{number}") for number in range(PODS))),
+            (where.megabytes(), None),
+        ]
+    finally:
+        for sandbox in await cri.sandboxes():
+            await cri.remove_sandbox(sandbox["id"])
+        await channel.close()
+        CgroupTree().remove(GROUP)
+
+
+def measure() -> Iterable[Result]:
+    images = Images()
+    tops = [top for top in Path(sysconfig.get_path("stdlib")).iterdir() if top.name != "site-packages"]
+    files = sorted(path for top in tops for path in top.rglob("*") if path.is_file())
+    images.add("large:1", *({str(path): FileEntry(path.read_bytes()) for path in files[half::2]} for half in (0, 1)))
+    runs = []
+    for command in (OURS, *([[PEER]] if PEER else [])):
+        with machine(command, images) as where:
+            runs.append(asyncio.run(figures(where)))
+    for (name, (unit, how)), (ours, cpu), *peers in zip(FIGURES.items(), *runs, strict=True):
+        peer, peer_cpu = peers[0] if peers else (None, None)
+        yield Result(name, ours, unit, how, peer, cpu, peer_cpu)
+
+
+def scenarios() -> Iterable[Scenario]:
+    yield Scenario("cri", "pulling, starting pods, and memory", measure)

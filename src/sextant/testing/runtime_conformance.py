@@ -1,0 +1,152 @@
+"""What a plug-in of the container runtime must do. Each check raises ``AssertionError`` for a promise that is broken.
+
+``check_runtime`` holds every type to its part in the life of a pod; the others go into the corners of one type.
+"""
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
+
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.lifecycle import running
+from sextant.foundation.registry import Registry
+from sextant.images.content import ContentStore
+from sextant.images.errors import ImageError, NotFoundError, VerificationError
+from sextant.images.oci.layout import FileEntry, write_layer
+from sextant.images.oci.manifest import Descriptor, digest_of
+from sextant.images.oci.reference import Reference
+from sextant.images.remote.repository import Fetcher
+from sextant.node.cri import IMAGES, RUNTIME, CRIClient
+from sextant.runtime.config import RuntimeConfig
+from sextant.runtime.image.differ import Differ
+from sextant.runtime.image.snapshots import Snapshotter
+from sextant.runtime.image.verification import ImageVerifier
+from sextant.runtime.server import RuntimeServer
+from sextant.wire.http.client import HttpClient
+
+Candidate = tuple[Reference, Descriptor, Fetcher]
+
+
+@contextmanager
+def _raising(kind: type[Exception], case: str) -> Iterator[None]:
+    try:
+        yield
+    except kind:
+        return
+    raise AssertionError(f"{case} must raise {kind.__name__}")
+
+
+def check_content(store: ContentStore) -> None:
+    digest = digest_of(b"whole")
+    with store.ingest(digest) as writer:
+        writer.write(b"who")
+    assert not store.has(digest), "a blob is not there before its commit"
+    with store.ingest(digest) as writer:
+        writer.write(b"whole"[writer.offset :])
+        writer.commit(digest, 5)
+    assert store.path(digest).read_bytes() == store.read(digest) == b"whole", "an ingest is resumed"
+    with _raising(ImageError, "content under another digest"):
+        store.put(b"other", digest)
+    store.delete(digest)
+    with _raising(NotFoundError, "reading what was deleted"):
+        store.read(digest)
+
+
+async def check_differ(differ: Differ, directory: Path) -> None:
+    """``directory`` is an empty one."""
+    layer, blob, good, bad = (
+        write_layer({"a/b": FileEntry(b"text", 0o4750)}),
+        directory / "blob",
+        directory / "good",
+        directory / "bad",
+    )
+    blob.write_bytes(layer)
+    good.mkdir()
+    bad.mkdir()
+    applied = await differ.apply(blob, good, digest_of(layer))
+    assert ((good / "a/b").read_bytes(), (good / "a/b").stat().st_mode & 0o7777) == (b"text", 0o4750)
+    assert "a" in applied["implied"], "directories that the layer leaves out are named"
+    with _raising(ImageError, "a layer of another digest"):
+        await differ.apply(blob, bad, digest_of(b""))
+
+
+def check_snapshotter(open_snapshotter: Callable[[], Snapshotter]) -> None:
+    """Every call of ``open_snapshotter`` is a restart on the same directory."""
+    snapshotter = open_snapshotter()
+    for name, parent in (("lower", ""), ("upper", "lower")):
+        layer = snapshotter.new_layer()
+        for file in (name, "both"):
+            (layer / "fs" / file).write_text(name)
+        snapshotter.commit_layer(layer, name, parent, {"implied": [], "size": 10})
+    try:
+        first, second = (snapshotter.prepare(key, "upper") for key in ("first", "second"))
+        assert {one.name: one.read_text() for one in first.iterdir()} == {
+            "lower": "lower",
+            "upper": "upper",
+            "both": "upper",
+        }
+        (first / "lower").write_text("changed")
+        assert (second / "lower").read_text() == "lower", "what one container writes no other sees"
+        assert all(snapshotter.usage("first")), "what is written is counted"
+        snapshotter = open_snapshotter()
+        assert (snapshotter.mount("first") / "lower").read_text() == "changed", "a restart loses nothing"
+        with _raising(NotFoundError, "a parent that does not exist"):
+            snapshotter.prepare("third", "absent")
+    finally:
+        for key in ("first", "second", "first"):
+            snapshotter.remove(key)
+    assert not first.exists(), "nothing stays of a snapshot"
+    assert {one.key for one in open_snapshotter().all()} == {"lower", "upper"}
+
+
+async def check_verifier(verifier: ImageVerifier, allowed: Candidate, refused: Candidate) -> None:
+    """Both are asked for twice in turn: one verdict must not colour the next."""
+    for _ in range(2):
+        await verifier.verify(*allowed)
+        with _raising(VerificationError, f"verifying {refused[0]}"):
+            await verifier.verify(*refused)
+
+
+async def check_runtime(config: RuntimeConfig, plugins: Registry, image: Path | str, handler: str = "") -> None:
+    """Run a pod through a restart of the runtime. ``image``, an archive or a name to pull, has a shell. Needs root."""
+    logs, linux = config.data_dir / "logs", {"securityContext": {"namespaceOptions": {"pid": "CONTAINER"}}}
+    pod = {"metadata": {"name": "kit", "uid": "kit"}, "hostname": "kit", "logDirectory": str(logs), "linux": linux}
+    script = "trap 'echo bye; exit 7' TERM; echo kept >/file; while :; do sleep 1 & wait; done"
+    try:
+        async with _serving(config, plugins) as cri:
+            listed = (await cri.call(RUNTIME, "ListPlugins", {}))["plugins"]
+            assert not [one for one in listed if one["status"] == "error"], listed
+            await (cri.pull(image) if isinstance(image, str) else cri.call(IMAGES, "ImportImage", {"path": str(image)}))
+            (found,) = await cri.images()
+            sandbox = await cri.run_sandbox(pod, handler)
+            wanted = {"metadata": {"name": "main"}, "image": {"image": found["id"]}, "command": ["sh", "-c", script]}
+            container = await cri.create_container(sandbox, {**wanted, "logPath": "0.log", "linux": linux}, pod)
+            await cri.start_container(container)
+            await cri.remove_image(found["id"])
+        async with _serving(config, plugins) as cri:
+            seen = await cri.exec_sync(container, ["sh", "-c", "until [ -s /file ]; do :; done; cat /file; exit 3"], 60)
+            assert seen == (b"kept\n", 3), f"a container outlives the runtime and its image: {seen}"
+            await cri.call(RUNTIME, "UpdateContainerResources", {"containerId": container, "linux": {"cpuShares": 512}})
+            await cri.stop_container(container, 60)
+            observed = await cri.observe("")
+            assert observed.sandboxes[0].addresses, "a pod has an address"
+            assert [run.exit_code for run in observed.runs()] == [7], "the stop signal and the exit code get through"
+            assert "stdout F bye" in (logs / "0.log").read_text(), "the last words are in the log"
+    finally:
+        async with _serving(config, plugins) as cri:
+            await cri.call(RUNTIME, "StopAll", {})
+    assert not _is_mounted_below(config.root), "no mount is left"
+
+
+def _is_mounted_below(directory: Path) -> bool:
+    return f"{directory}/" in Path("/proc/self/mounts").read_text()
+
+
+@asynccontextmanager
+async def _serving(config: RuntimeConfig, plugins: Registry) -> AsyncIterator[CRIClient]:
+    async with running({"runtime": RuntimeServer(config, SystemClock(), plugins)}):
+        transport = HttpClient(f"unix://{config.socket_path}")
+        try:
+            yield CRIClient(transport)
+        finally:
+            await transport.close()

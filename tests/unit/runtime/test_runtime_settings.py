@@ -1,0 +1,102 @@
+"""containerd's configuration file and flags; what AppArmor and CDI make of a container's config; gzip in any pieces."""
+
+import gzip
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from sextant.foundation import logs
+from sextant.runtime.config import HandlerConfig
+from sextant.runtime.errors import InvalidArgumentError
+from sextant.runtime.program import containerd
+from sextant.runtime.spec import apparmor, cdi
+from sextant.runtime.unpack.stream import decompress
+
+CONFIG = """
+version = 2
+imports = ["*.toml"]
+[plugins."io.containerd.grpc.v1.cri".containerd]
+snapshotter = "native"
+runtimes.runc = { runtime_type = "io.containerd.runc.v2", options = { BinaryName = "/opt/runc", SystemdCgroup = true } }
+[plugins."io.containerd.image-verifier.v1.bindir"]
+bin_dir = "/opt/verifiers"
+"""
+
+
+@pytest.fixture(autouse=True)
+def keep_logging(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(logs, "configure", lambda *_: None)
+
+
+def served(*arguments):
+    return containerd(list(map(str, arguments)), lambda systems, **_: systems["runtime"])
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_file_with_its_imports_under_the_flags(tmp_path: Path, capsys, caplog, encoding: str) -> None:
+    (tmp_path / "config.toml").write_text(CONFIG, encoding, newline="\r\n")
+    (tmp_path / "more.toml").write_text(
+        'root = "/a"\nplugins."io.containerd.cri.v1.runtime".containerd.runtimes.kata.runtime_type = "io.containerd.kata.v2"'
+    )
+    flags = ("-c", tmp_path / "config.toml", "--root", tmp_path)
+    config = served(*flags)
+    assert (config.data_dir, config.snapshotter, config.runc) == (tmp_path, "native", "/opt/runc")
+    assert config.handlers == {"kata": HandlerConfig(shim="io.containerd.kata.v2")}
+    assert caplog.messages == ["these settings are without effect: cri.runtimes.runc.options.SystemdCgroup"]
+    assert served(*flags, "config", "dump") == 0
+    (tmp_path / "dump").write_text(capsys.readouterr().out)
+    assert served("-c", tmp_path / "dump") == config
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("root = 1", "root: 1 is not"),
+        ("version = 1", "version 1"),
+        ("root =", "failed to load TOML"),
+        ('plugins."io.containerd.cri.v1.runtime".enable_selinux = true', "not supported: cri.enable_selinux"),
+    ],
+)
+def test_what_cannot_be_obeyed_is_refused(tmp_path: Path, capsys, text: str, message: str) -> None:
+    (tmp_path / "config.toml").write_text(text)
+    assert served("-c", tmp_path / "config.toml") == 1
+    assert message in capsys.readouterr().err
+
+
+def test_apparmor_profiles(tmp_path: Path) -> None:
+    def name(**context) -> str:
+        return apparmor.profile_name(context, is_supported=True, loaded=tmp_path / "profiles")
+
+    (tmp_path / "profiles").write_text("strict (enforce)\n")
+    assert name() == name(apparmor={}) == apparmor.DEFAULT_NAME
+    assert name(privileged=True) == name(apparmor={"profileType": "Unconfined"}) == ""
+    assert name(apparmorProfile="localhost/strict") == "strict"
+    with pytest.raises(InvalidArgumentError, match="profile not found other"):
+        name(apparmor={"profileType": "Localhost", "localhostRef": "other"})
+
+
+def test_cdi_devices(tmp_path: Path) -> None:
+    device = "{name: a, containerEdits: {deviceNodes: [{path: /dev/a, hostPath: /dev/null, permissions: r}]}}"
+    (tmp_path / "vendor.yaml").write_text(
+        f"{{kind: example.com/w, containerEdits: {{env: [W=1]}}, devices: [{device}]}}"
+    )
+    spec = {
+        "process": {"env": ["W=0"], "user": {"additionalGids": []}},
+        "linux": {"devices": [], "resources": {"devices": []}},
+    }
+    cdi.inject(spec, ["example.com/w=a"], [tmp_path])
+    assert spec["process"]["env"] == ["W=1"]
+    assert spec["linux"]["resources"]["devices"] == [
+        {"allow": True, "access": "r", "type": "c", "major": 1, "minor": 3}
+    ]
+    with pytest.raises(InvalidArgumentError, match="unresolvable"):
+        cdi.inject(spec, ["example.com/w=b"], [tmp_path])
+
+
+@settings(max_examples=30)
+@given(st.lists(st.sampled_from([0, 5, 1 << 20, 3 << 20]), min_size=1, max_size=3), st.integers(2, 9000))
+def test_gzip_members_in_any_pieces(sizes: list[int], step: int) -> None:
+    packed = b"".join(gzip.compress(bytes(size), mtime=0) for size in sizes) + bytes(9)
+    assert sum(map(len, decompress(packed[at : at + step] for at in range(0, len(packed), step)))) == sum(sizes)
