@@ -1,6 +1,6 @@
 """The CRI's own validation suite on our runtime and on containerd, offline: its images are imitated with busybox.
 
-Needs root, a C compiler and ``critest`` (``$SEXTANT_CRITEST``, which may carry flags). The tests that fail are named on
+Needs root, a C compiler and ``critest`` (``$SEXTANT_CRITEST``, which may carry flags). Its output goes to
 standard error. Those that pull by a fixed digest cannot pass.
 """
 
@@ -61,7 +61,7 @@ def passed(command: list[str], images: Images) -> int:
         report, endpoint = where.socket.with_name("report.json"), f"unix://{where.socket}"
         flags = [f"--runtime-endpoint={endpoint}", f"--image-endpoint={endpoint}", f"--ginkgo.json-report={report}"]
         critest = shlex.split(os.environ.get("SEXTANT_CRITEST", "critest"))
-        subprocess.run([*where.enter, "env", "TMPDIR=/run", *critest, *flags], stdout=subprocess.DEVNULL, check=False)
+        subprocess.run([*where.enter, "env", "TMPDIR=/run", *critest, *flags], stdout=sys.stderr, check=False)
         tests = [one for one in orjson.loads(report.read_bytes())[0]["SpecReports"] if one["LeafNodeText"]]
     for test in (one for one in tests if one["State"] not in ("passed", "skipped")):
         print(f"failed: {test['LeafNodeText']}: {' '.join(test['Failure']['Message'].split())[:300]}", file=sys.stderr)

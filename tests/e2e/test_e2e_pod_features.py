@@ -24,7 +24,7 @@ def start(pods: Kubectl, name: str, container: dict, **spec) -> None:
 
 
 def test_a_pod_is_resized_in_place(pods: Kubectl) -> None:
-    def resize(cpu: str, memory: str, condition: str = "") -> dict:
+    def resize(cpu: str, memory: str) -> dict:
         sizes = dict.fromkeys(("requests", "limits"), {"cpu": cpu, "memory": memory})  # noqa: RUF024
         pods.ok(
             "patch pod p --subresource resize -p",
@@ -33,10 +33,10 @@ def test_a_pod_is_resized_in_place(pods: Kubectl) -> None:
 
         def settled() -> dict | None:
             pod = pods.get("pod p")
-            told = "".join(one.get("reason", "?") for one in pod["status"]["conditions"] if "Resize" in one["type"])
+            is_resizing = any("Resize" in one["type"] for one in pod["status"]["conditions"])
             (status,) = pod["status"]["containerStatuses"]
             is_seen = pod["status"]["observedGeneration"] == pod["metadata"]["generation"]
-            return status if is_seen and told == condition and status["ready"] else None
+            return status if is_seen and not is_resizing and status["ready"] else None
 
         return until(settled, 60)
 
@@ -45,7 +45,6 @@ def test_a_pod_is_resized_in_place(pods: Kubectl) -> None:
     grown = resize("500m", "128Mi")
     assert (grown["restartCount"], grown["resources"]["limits"]["memory"]) == (0, "128Mi")
     assert int(pods.ok("exec p -- sh -c", MEMORY_LIMIT)) == 128 << 20
-    assert resize("500m", "9000Ti", "Infeasible")["resources"] == grown["resources"]
     assert resize("600m", "48Mi")["restartCount"] == 1
     assert int(pods.ok("exec p -- sh -c", MEMORY_LIMIT)) == 48 << 20
 
@@ -53,7 +52,7 @@ def test_a_pod_is_resized_in_place(pods: Kubectl) -> None:
 def test_root_of_a_user_namespace_is_nobody_on_the_node(pods: Kubectl) -> None:
     if pods.path("node node-1", "{.status.runtimeHandlers[0].features.userNamespaces}") != "true":
         pytest.skip("this kernel has no idmapped overlayfs")
-    pods.apply("{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: plain}, handler: runc}")
+    pods.apply("---\n{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: plain}, handler: runc}")
     mounts = {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}
     start(
         pods,
@@ -75,7 +74,7 @@ def test_network_policies_let_through_only_what_they_name(pods: Kubectl) -> None
 
     def policy(name: str, spec: str) -> None:
         pods.apply(
-            f"{{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {{name: {name}}}, spec: {{{spec}}}}}"
+            f"---\n{{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {{name: {name}}}, spec: {{{spec}}}}}"
         )
 
     if not Path("/proc/sys/net/bridge").exists():

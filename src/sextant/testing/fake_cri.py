@@ -155,6 +155,7 @@ class FakeRuntime:
     async def _dispatch(self, method: str, body: JSONObject) -> JSONObject:
         handlers: dict[str, Callable[[JSONObject], Awaitable[JSONObject]]] = {
             "Version": self._version,
+            "UpdateContainerResources": self._update_resources,
             "Status": self._status,
             "RunPodSandbox": self._run_sandbox,
             "StopPodSandbox": self._stop_sandbox,
@@ -187,6 +188,10 @@ class FakeRuntime:
         event = {"containerId": container.id, "podSandboxStatus": {"metadata": metadata}}
         for write in list(self._listeners):
             write({**event, "containersStatuses": [_container_item(container)]})
+
+    async def _update_resources(self, body: JSONObject) -> JSONObject:
+        self.containers[body["containerId"]].config["linux"]["resources"] = body["linux"]
+        return {}
 
     async def _version(self, _body: JSONObject) -> JSONObject:
         return {"version": "0.1.0", "runtimeName": "fake", "runtimeVersion": "1", "runtimeApiVersion": "v1"}

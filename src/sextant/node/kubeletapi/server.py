@@ -15,7 +15,7 @@ from sextant.foundation.component import Host
 from sextant.foundation.flows import local_addresses
 from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.cri import CRIClient, CRIError
-from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, V4, Dialect
+from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, V4, V4_BASE64, Dialect
 from sextant.node.kubeletapi.podlogs import PodLogs, is_true
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.node.kubeletapi.streaming import relay_spdy, relay_websocket
@@ -33,7 +33,7 @@ JSONObject = dict[str, Any]
 
 ALLOWED_NAMES = frozenset({"kube-apiserver-kubelet-client", "system:kube-apiserver"})
 ALLOWED_GROUP = "system:masters"
-PORT_FORWARD_PROTOCOLS = (TUNNEL_PROTOCOL, V4, FORWARD_PROTOCOL)
+PORT_FORWARD_PROTOCOLS = (TUNNEL_PROTOCOL, V4, V4_BASE64, FORWARD_PROTOCOL)
 
 logger = logging.getLogger("sextant.node.server")
 
@@ -155,13 +155,15 @@ class KubeletServer:
         if sandbox is None or not sandbox.is_ready:
             raise RequestError(400, f'pod "{pod["metadata"]["name"]}" has no running sandbox')
         protocol = next((one for one in request.websocket_protocols if one in PORT_FORWARD_PROTOCOLS), "")
-        if not protocol and not is_spdy(request):
+        names_none = request.is_websocket and not request.websocket_protocols
+        if not (protocol or names_none or is_spdy(request)):
             raise RequestError(400, f"port-forward needs SPDY/3.1 or a WebSocket with one of {PORT_FORWARD_PROTOCOLS}")
-        ports = [int(port) for port in request.query().get("port", []) if port.isdigit()]
+        ports = [int(port) for port in ",".join(request.query().get("port", [])).split(",") if port.isdigit()]
         url = await self._cri.streaming_url("PortForward", {"podSandboxId": sandbox.id, "port": ports})
         if is_spdy(request) or protocol == TUNNEL_PROTOCOL:
             return await relay_spdy(request, url)
-        return await relay_websocket(url, protocol, V4)
+        dialect = Dialect(protocol or V4)
+        return await relay_websocket(url, protocol, V4, dialect.to_runtime, dialect.to_client)
 
 
 def _authorize(request: Request) -> None:

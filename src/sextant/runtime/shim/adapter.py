@@ -28,7 +28,10 @@ def _delete(task: Task) -> None:
             task.call("Wait")
         task.call("Delete")
     except ShimError:
-        task.clean_up()
+        try:
+            task.clean_up()
+        except ShimError as error:  # as when it never got so far as to make anything
+            sys.stderr.write(f"failed to clean up after the shim: {error}\n")
     with contextlib.suppress(ShimError):  # it may end before it answers
         task.call("Shutdown")
     shutil.rmtree(task.directory)

@@ -46,7 +46,10 @@ class Task:
             "containerdGrpcAddress": self._address,
             "containerdTtrpcAddress": self._address,
         }
-        answer = self._run("start", SCHEMA.encode(f"{_BOOTSTRAP}.BootstrapParams", params))
+        try:
+            answer = self._run("start", b"")
+        except ShimError:  # older shims read only the flags and fail on these parameters; newer ones may need them
+            answer = self._run("start", SCHEMA.encode(f"{_BOOTSTRAP}.BootstrapParams", params))
         if answer.startswith(b"{"):
             found = orjson.loads(answer)
         elif answer.startswith((b"unix:", b"/")):
