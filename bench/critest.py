@@ -1,7 +1,7 @@
 """The CRI's own validation suite on our runtime and on containerd, offline: its images are imitated with busybox.
 
 Needs root, a C compiler and ``critest`` (``$SEXTANT_CRITEST``, which may carry flags). Its output goes to
-standard error. Those that pull by a fixed digest cannot pass.
+standard error. Those that pull by a fixed digest, or mask a command of the shell, cannot pass.
 """
 
 import os
@@ -27,8 +27,12 @@ def suite_images() -> Images:
     images = Images()
     for name in ("latest:latest", "tag:test", "tag:all", "1:latest", "2:latest", "3:latest"):
         images.add(f"test-image-{name}")
-    for name in ("busybox:1.29-2", "pause:3.9"):
-        images.add(name)
+    images.add("pause:3.9")
+    missing = {
+        "bin/pgrep": b'pidof "$1"',
+        "bin/ipcs": b"awk 'NR > 1 { print $2 }' /proc/sysvipc/shm",
+    }  # in Debian's build
+    images.add("busybox:1.29-2", {name: FileEntry(b"#!/bin/sh\n" + text, 0o755) for name, text in missing.items()})
     for tag in "123":
         images.add(f"test-image-tags:{tag}", Labels={})
     for name, user in {

@@ -108,7 +108,7 @@ def has_ended(pod: JSONObject, observed: Observed) -> bool:
         run = observed.latest(init["name"])
         if not is_sidecar(init) and run is not None and run.has_failed and not _restarts(pod, init, run):
             return True
-    return all(_is_done(pod, container, observed.latest(container["name"])) for container in app_containers(pod))
+    return all(is_done(pod, container, observed.latest(container["name"])) for container in app_containers(pod))
 
 
 def lost_exit_code(pod: JSONObject, name: str) -> int | None:
@@ -122,7 +122,7 @@ def lost_exit_code(pod: JSONObject, name: str) -> int | None:
     return None
 
 
-def _is_done(pod: JSONObject, container: JSONObject, run: Container | None) -> bool:
+def is_done(pod: JSONObject, container: JSONObject, run: Container | None) -> bool:
     """Whether a container has run and is not to run again, even where only the API remembers."""
     if run is not None:
         return run.is_over and not _restarts(pod, container, run)

@@ -9,7 +9,7 @@ from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
 from sextant.node.observed import Container, Observed, State
-from sextant.node.pod.actions import LOST_EXIT_CODE, NO_PROBES, Plan, Probes, backoff_seconds, has_ended
+from sextant.node.pod.actions import LOST_EXIT_CODE, NO_PROBES, Plan, Probes, backoff_seconds, has_ended, is_done
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
 
 JSONObject = dict[str, Any]
@@ -149,6 +149,8 @@ class _ContainerView:
             return {"running": {"startedAt": rfc3339(run.started_at)}}
         if run is not None and run.is_over and name in view.plan.waiting:
             return {"waiting": {"reason": "CrashLoopBackOff", "message": self._backoff_text(run)}}
+        if run is not None and is_done(self.pod, self.spec, run):
+            return {"terminated": self._terminated(run)}
         trouble = view.troubles.get(name)
         if trouble is not None and not view.is_ending and (run is None or not run.is_running):
             return {"waiting": {"reason": trouble.reason, "message": trouble.message}}
