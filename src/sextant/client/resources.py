@@ -87,6 +87,10 @@ NETWORKPOLICIES = ResourceType("networking.k8s.io", "v1", "networkpolicies", "Ne
 PODDISRUPTIONBUDGETS = ResourceType("policy", "v1", "poddisruptionbudgets", "PodDisruptionBudget")
 PRIORITYCLASSES = ResourceType("scheduling.k8s.io", "v1", "priorityclasses", "PriorityClass", namespaced=False)
 PODGROUPS = ResourceType("scheduling.k8s.io", "v1beta1", "podgroups", "PodGroup")
+SCHEDULERPROFILES = ResourceType(
+    "scheduler.sextant.dev", "v1", "schedulerprofiles", "SchedulerProfile", namespaced=False
+)
+HORIZONTALPODAUTOSCALERS = ResourceType("autoscaling", "v2", "horizontalpodautoscalers", "HorizontalPodAutoscaler")
 CSIDRIVERS = ResourceType("storage.k8s.io", "v1", "csidrivers", "CSIDriver", namespaced=False)
 CSINODES = ResourceType("storage.k8s.io", "v1", "csinodes", "CSINode", namespaced=False)
 CSISTORAGECAPACITIES = ResourceType("storage.k8s.io", "v1", "csistoragecapacities", "CSIStorageCapacity")

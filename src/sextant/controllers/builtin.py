@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from sextant.controllers.accounttokens import TokenSecretController
+from sextant.controllers.autoscaling.controller import HorizontalAutoscaler
 from sextant.controllers.certificates import CertificateSigner
 from sextant.controllers.context import Controller, ControllerContext
 from sextant.controllers.cronjob.controller import CronJobController
@@ -53,6 +54,7 @@ CONTROLLERS: dict[str, Callable[[ControllerContext], Controller]] = {
     "job-controller": JobController,
     "ttl-after-finished-controller": TTLAfterFinishedController,
     "pod-garbage-collector-controller": PodGarbageCollector,
+    "horizontal-pod-autoscaler-controller": HorizontalAutoscaler,
     "disruption-controller": DisruptionController,
     "resourcequota-controller": ResourceQuotaController,
     "persistentvolume-binder-controller": VolumeBinder,
@@ -82,6 +84,7 @@ SERVICE_ACCOUNTS: dict[str, str] = {
     "garbage-collector-controller": "generic-garbage-collector",
     "node-lifecycle-controller": "node-controller",
     "taint-eviction-controller": "node-controller",
+    "horizontal-pod-autoscaler-controller": "horizontal-pod-autoscaler",
     "daemonset-controller": "daemon-set-controller",
     "pod-garbage-collector-controller": "pod-garbage-collector",
     "certificatesigningrequest-signing-controller": "certificate-controller",

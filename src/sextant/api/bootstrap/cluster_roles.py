@@ -53,6 +53,7 @@ AGGREGATED_PARTS: dict[str, tuple[str, tuple[str, ...]]] = {
             f"{WRITE} | resource.k8s.io | resourceclaims resourceclaimtemplates",
         ),
     ),
+    "system:resource-metrics-reader": ("aggregate-to-view", (f"{READ} | metrics.k8s.io | nodes pods",)),
     "system:aggregate-to-view": (
         "aggregate-to-view",
         (

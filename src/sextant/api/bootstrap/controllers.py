@@ -198,6 +198,7 @@ CONTROLLERS: dict[str, tuple[str, ...]] = {
         "list watch | core | nodes",
         EVENTS,
     ),
+    "resource-metrics": ("list | core | nodes pods", "get | core | nodes/proxy"),
     "statefulset-controller": (
         "list watch | core | pods",
         f"{READ} | apps | statefulsets",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, ClassVar
 
 from sextant.api.strategies import checks
+from sextant.api.strategies.autoscaling import check_autoscaling
 from sextant.api.strategies.generic import METADATA, SPEC, Strategy, unchanged
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import Path, quote
@@ -28,9 +29,9 @@ class HorizontalPodAutoscalerStrategy(Strategy):
     def check(self, obj: JSONObject) -> list[FieldError]:
         spec = obj.get("spec") or {}
         low, high = spec.get("minReplicas"), spec.get("maxReplicas") or 0
-        errors: list[FieldError] = []
-        if low is not None and low < 1:
-            errors.append(field.invalid(SPEC.child("minReplicas"), low, "must be greater than or equal to 1"))
+        errors = list(check_autoscaling(spec, SPEC))
+        if low is not None and low < 0:
+            errors.append(field.invalid(SPEC.child("minReplicas"), low, "must be greater than or equal to 0"))
         if high < 1:
             errors.append(field.invalid(SPEC.child("maxReplicas"), high, "must be greater than 0"))
         if low is not None and high < low:

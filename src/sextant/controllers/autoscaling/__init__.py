@@ -1,0 +1,1 @@
+"""Autoscaling: the resource metrics API and HorizontalPodAutoscalers. Upstream counterparts: metrics-server, podautoscaler."""

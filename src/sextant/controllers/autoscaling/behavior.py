@@ -1,0 +1,77 @@
+"""How far and how fast an autoscaler follows its metrics: stabilization windows, rate policies, bounds. Pure."""
+
+import math
+from collections.abc import Iterable
+
+from sextant.apimachinery.quantity import Quantity
+from sextant.controllers.autoscaling.replicas import Tolerance
+from sextant.foundation.jsonio import JSONMapping
+
+DOWNSCALE_WINDOW_SECONDS = 300
+LONGEST_PERIOD_SECONDS = 1800
+
+
+class History:
+    """One autoscaler's recent recommendations and changes. The size that it finds counts as recommended."""
+
+    def __init__(self, uid: str, replicas: int, now: float) -> None:
+        self.uid = uid
+        self._recommendations = [(now, replicas)]
+        self._changes: list[tuple[float, int]] = []
+
+    def changed(self, by: int, now: float) -> None:
+        self._changes = [*_within(self._changes, LONGEST_PERIOD_SECONDS, now), (now, by)]
+
+    def stabilized(self, spec: JSONMapping, current: int, wanted: int, now: float) -> tuple[int, str]:
+        """Note a recommendation; return what the recent ones agree on, and the reason for ``AbleToScale``."""
+        up = _rules(spec, "scaleUp").get("stabilizationWindowSeconds", 0)
+        down = _rules(spec, "scaleDown").get("stabilizationWindowSeconds", DOWNSCALE_WINDOW_SECONDS)
+        lowest = min([wanted, *(count for _, count in _within(self._recommendations, up, now))])
+        highest = max([wanted, *(count for _, count in _within(self._recommendations, down, now))])
+        self._recommendations = [*_within(self._recommendations, max(up, down), now), (now, wanted)]
+        stable = min(max(current, lowest), highest) if spec.get("behavior") else highest
+        if stable == wanted:
+            return stable, "ReadyForNewScale"
+        return stable, "ScaleUpStabilized" if stable < wanted else "ScaleDownStabilized"
+
+    def limited(self, spec: JSONMapping, current: int, wanted: int, now: float) -> tuple[int, str]:
+        """Return what bounds and policies allow, and the reason for ``ScalingLimited``."""
+        least, most = spec.get("minReplicas", 1), spec["maxReplicas"]
+        floor, ceiling = 0, max(2 * current, 4)
+        if spec.get("behavior"):
+            floor = current - self._step(_rules(spec, "scaleDown"), current, -1, now)
+            ceiling = current + self._step(_rules(spec, "scaleUp"), current, 1, now)
+        if wanted < max(least, floor):
+            return (floor, "ScaleDownLimit") if floor > least else (least, "TooFewReplicas")
+        if wanted > min(most, ceiling):
+            return (max(ceiling, least), "ScaleUpLimit") if ceiling < most else (most, "TooManyReplicas")
+        return wanted, "DesiredWithinRange"
+
+    def _step(self, rules: JSONMapping, current: int, sign: int, now: float) -> int:
+        """How many replicas the policies of one direction still allow in their periods."""
+        if rules["selectPolicy"] == "Disabled":
+            return 0
+        steps: list[int] = []
+        for policy in rules["policies"]:
+            start = current - sum(by for _, by in _within(self._changes, policy["periodSeconds"], now))
+            limit = (
+                start + sign * policy["value"]
+                if policy["type"] == "Pods"
+                else start * (1 + sign * policy["value"] / 100)
+            )
+            steps.append(max(math.ceil(sign * limit) - sign * current, 0))
+        return min(steps) if rules["selectPolicy"] == "Min" else max(steps)
+
+
+def tolerance_of(spec: JSONMapping) -> Tolerance:
+    return Tolerance(
+        *(Quantity.parse(_rules(spec, way).get("tolerance", "0.1")).as_float() for way in ("scaleDown", "scaleUp"))
+    )
+
+
+def _rules(spec: JSONMapping, direction: str) -> JSONMapping:
+    return (spec.get("behavior") or {}).get(direction) or {}
+
+
+def _within(entries: Iterable[tuple[float, int]], seconds: float, now: float) -> list[tuple[float, int]]:
+    return [one for one in entries if one[0] > now - seconds]

@@ -1,0 +1,194 @@
+"""HorizontalPodAutoscalers: read the target's scale and the metrics, write the scale and the status."""
+
+from sextant.apimachinery.labels import NOTHING, Selector, SelectorError, parse_selector
+from sextant.apimachinery.meta import key_of, labels, rfc3339
+from sextant.apimachinery.status import StatusError
+from sextant.client.cache.indexer import split_key
+from sextant.client.controller.runner import Result, Runner
+from sextant.client.discovery import Discovery, UnknownResourceError
+from sextant.client.resources import HORIZONTALPODAUTOSCALERS, PODS
+from sextant.client.response_status import is_conflict
+from sextant.controllers import conditions
+from sextant.controllers.autoscaling.behavior import History, tolerance_of
+from sextant.controllers.autoscaling.replicas import MetricError, Workload
+from sextant.controllers.autoscaling.sources import MetricSources, Proposal, resource_of
+from sextant.controllers.context import ControllerContext
+from sextant.foundation.jsonio import JSONObject
+
+PERIOD_SECONDS = 15.0
+
+_MESSAGES = {
+    "SucceededGetScale": "the HPA controller was able to get the target's current scale",
+    "FailedGetScale": "the HPA controller was unable to get the target's current scale: {}",
+    "SucceededRescale": "the HPA controller was able to update the target scale to {}",
+    "FailedUpdateScale": "the HPA controller was unable to update the target scale: {}",
+    "ReadyForNewScale": "recommended size matches current size",
+    "ScaleUpStabilized": "recent recommendations were lower than current one, applying the lowest recent recommendation",
+    "ScaleDownStabilized": "recent recommendations were higher than current one, applying the highest recent recommendation",
+    "ScalingDisabled": "scaling is disabled since the replica count of the target is zero",
+    "ValidMetricFound": "the HPA was able to successfully calculate a replica count from {}",
+    "InvalidSelector": "the HPA target's scale has no usable selector: {}",
+    "AmbiguousSelector": "the pods are controlled by multiple HPAs: {}",
+    "DesiredWithinRange": "the desired count is within the acceptable range",
+    "ScaleUpLimit": "the desired replica count is increasing faster than the maximum scale rate",
+    "ScaleDownLimit": "the desired replica count is decreasing faster than the maximum scale rate",
+    "TooManyReplicas": "the desired replica count is more than the maximum replica count",
+    "TooFewReplicas": "the desired replica count is less than the minimum replica count",
+    "ScaledToZero": "the HPA controller scaled the workload to zero",
+    "NotScaledToZero": "the HPA controller did not scale the workload to zero",
+}
+_METRIC_FAILED = "the HPA was unable to compute the replica count: {}"
+
+
+class _BlockedError(Exception):
+    """The round ends without a change. Its arguments are the condition that is false, the reason and the detail."""
+
+
+class _Round:
+    """One look at one autoscaler, and the status that results."""
+
+    def __init__(self, autoscaler: JSONObject, now: float) -> None:
+        self.autoscaler, self.spec, self.now = autoscaler, autoscaler["spec"], now
+        self.namespace, self.name = split_key(key_of(autoscaler))
+        self.status: JSONObject = dict(autoscaler.get("status") or {})
+        if generation := autoscaler["metadata"].get("generation"):
+            self.status["observedGeneration"] = generation
+
+    def note(self, kind: str, reason: str, detail: object = "", *, holds: bool = True) -> None:
+        new = conditions.make(kind, str(holds), reason, _MESSAGES.get(reason, _METRIC_FAILED).format(detail), self.now)
+        old = conditions.find(self.autoscaler.get("status", {}).get("conditions"), kind)
+        if old and old["status"] == new["status"]:
+            new["lastTransitionTime"] = old.get("lastTransitionTime")
+        self.status["conditions"] = list(
+            {one["type"]: one for one in (*self.status.get("conditions", ()), new)}.values()
+        )
+
+
+class HorizontalAutoscaler:
+    def __init__(self, context: ControllerContext) -> None:
+        self._client, self._recorder, self._clock = context.client, context.recorder, context.clock
+        self._discovery = Discovery(context.client)
+        self._autoscalers, self._pods = (
+            context.informers.informer(HORIZONTALPODAUTOSCALERS),
+            context.informers.informer(PODS),
+        )
+        self._histories: dict[str, History] = {}
+        self._selectors: dict[str, Selector] = {}
+        name = "horizontalpodautoscaler"
+        self.runner = Runner(name, self.sync, context.clock, concurrency=context.concurrency(name))
+        self.runner.watch(self._autoscalers, when=lambda old, new: not old or not new or old["spec"] != new["spec"])
+
+    async def run(self) -> None:
+        await self._pods.wait_synced()
+        await self.runner.run()
+
+    async def sync(self, key: str) -> Result | None:
+        autoscaler = self._autoscalers.store.get(key)
+        if autoscaler is None:
+            self._histories.pop(key, None)
+            self._selectors.pop(key, None)
+            return None
+        look = _Round(autoscaler, self._clock.now())
+        try:
+            await self._scale(key, look)
+        except _BlockedError as blocked:
+            kind, reason, detail = blocked.args
+            look.note(kind, reason, detail, holds=False)
+            self._recorder.warning(autoscaler, reason, detail)
+        if look.status != autoscaler.get("status"):
+            # on the newest version: a conflict would lose ScaledToZero, and with it the way back from zero
+            newest = await self._client.get(HORIZONTALPODAUTOSCALERS, look.name, look.namespace)
+            if newest["metadata"]["uid"] == autoscaler["metadata"]["uid"]:
+                written = await self._client.update_status(HORIZONTALPODAUTOSCALERS, {**newest, "status": look.status})
+                await self._autoscalers.wait_for(written["metadata"]["resourceVersion"])
+        return Result(after=PERIOD_SECONDS)
+
+    async def _scale(self, key: str, look: _Round) -> None:
+        target, uid = look.spec["scaleTargetRef"], look.autoscaler["metadata"]["uid"]
+        try:
+            path = (await resource_of(target, self._discovery)).path(look.namespace, target["name"], "scale")
+            scale = await self._client.call("GET", path)
+        except (StatusError, UnknownResourceError) as error:
+            raise _BlockedError("AbleToScale", "FailedGetScale", str(error)) from error
+        look.note("AbleToScale", "SucceededGetScale")
+        current = look.status["currentReplicas"] = scale["spec"].get("replicas", 0)
+        if key not in self._histories or self._histories[key].uid != uid:
+            self._histories[key] = History(uid, current, look.now)
+        desired, why = await self._desired(look, scale, current, self._histories[key])
+        if desired != current:
+            await self._resize(path, desired)
+            self._histories[key].changed(desired - current, look.now)
+            self._recorder.normal(look.autoscaler, "SuccessfulRescale", f"New size: {desired}; reason: {why}")
+            look.note("AbleToScale", "SucceededRescale", desired)
+            look.note("ScaledToZero", "NotScaledToZero" if desired else "ScaledToZero", holds=not desired)
+            look.status["lastScaleTime"] = rfc3339(look.now)
+        look.status["desiredReplicas"] = desired
+
+    async def _resize(self, path: str, replicas: int) -> None:
+        """The scale is read again, as the target's status changes while metrics are fetched."""
+        try:
+            scale = await self._client.call("GET", path)
+            await self._client.call("PUT", path, body={**scale, "spec": {"replicas": replicas}})
+        except StatusError as error:
+            if is_conflict(error):
+                raise
+            raise _BlockedError("AbleToScale", "FailedUpdateScale", str(error)) from error
+
+    async def _desired(self, look: _Round, scale: JSONObject, current: int, history: History) -> tuple[int, str]:
+        """The next size, and why. A target that somebody else set to zero is left alone."""
+        least, most = look.spec.get("minReplicas", 1), look.spec["maxReplicas"]
+        look.status.pop("currentMetrics", None)
+        if not current and not conditions.is_true(look.status["conditions"], "ScaledToZero"):
+            look.note("ScalingActive", "ScalingDisabled", holds=False)
+            return 0, ""
+        if current > most:
+            return most, "Current number of replicas above Spec.MaxReplicas"
+        if current < least:
+            return least, "Current number of replicas below Spec.MinReplicas"
+        highest = await self._highest(look, scale.get("status") or {}, current)
+        look.note("ScalingActive", "ValidMetricFound", highest.description)
+        stable, reason = history.stabilized(look.spec, current, highest.replicas, look.now)
+        look.note("AbleToScale", reason)
+        desired, reason = history.limited(look.spec, current, stable, look.now)
+        look.note("ScalingLimited", reason, holds=desired != stable)
+        return desired, f"{highest.description} above target" if desired > current else "All metrics below target"
+
+    async def _highest(self, look: _Round, observed: JSONObject, current: int) -> Proposal:
+        """The proposal with the most replicas. While a metric fails, the others may scale up but not down."""
+        selector = observed.get("selector", "")
+        workload = Workload(
+            current, observed.get("replicas", 0), self._own_pods(look, selector), tolerance_of(look.spec), look.now
+        )
+        sources = MetricSources(self._client, self._discovery, look.namespace, selector)
+        proposals, failures, statuses = [], [], []
+        for metric in look.spec["metrics"]:
+            try:
+                proposals.append(await sources.propose(metric, workload))
+                statuses.append(proposals[-1].status)
+            except MetricError as error:
+                failures.append((f"FailedGet{metric['type']}Metric", str(error)))
+                statuses.append({"type": ""})
+        look.status["currentMetrics"] = statuses
+        highest = max(proposals, key=lambda one: one.replicas, default=None)
+        if highest is None or (failures and highest.replicas < current):
+            raise _BlockedError("ScalingActive", *failures[0])
+        for failure in failures:
+            self._recorder.warning(look.autoscaler, *failure)
+        return highest
+
+    def _own_pods(self, look: _Round, text: str) -> list[JSONObject]:
+        try:
+            selector = parse_selector(text)
+        except SelectorError as error:
+            raise _BlockedError("ScalingActive", "InvalidSelector", str(error)) from error
+        if selector.empty:
+            raise _BlockedError("ScalingActive", "InvalidSelector", "selector is required")
+        self._selectors[key_of(look.autoscaler)] = selector
+        pods = self._pods.lister.list(look.namespace, selector)
+        neighbours = map(key_of, self._autoscalers.lister.list(look.namespace))
+        claiming = [
+            key for key in neighbours if any(self._selectors.get(key, NOTHING).matches(labels(pod)) for pod in pods)
+        ]
+        if len(claiming) > 1:
+            raise _BlockedError("ScalingActive", "AmbiguousSelector", ", ".join(sorted(claiming)))
+        return pods

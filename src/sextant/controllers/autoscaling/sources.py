@@ -1,0 +1,126 @@
+"""An autoscaler's metrics, read from whoever serves the resource, custom and external metrics APIs."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+from urllib.parse import quote
+
+from sextant.apimachinery.cel.values import NANOS, EvaluationError, parse_duration
+from sextant.apimachinery.labels import selector_from_label_selector
+from sextant.apimachinery.meta import parse_rfc3339
+from sextant.apimachinery.status import StatusError
+from sextant.client.discovery import Discovery, UnknownResourceError
+from sextant.client.resources import ResourceType
+from sextant.client.response_status import is_not_found
+from sextant.client.rest import RestClient
+from sextant.controllers.autoscaling.replicas import MetricError, Reading, Workload, milli
+from sextant.foundation.clock import timeout
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import TransportError
+
+CUSTOM_VERSIONS = ("v1beta2", "v1beta1")
+READ_SECONDS = 30.0
+
+
+class Proposal(NamedTuple):
+    replicas: int
+    description: str
+    status: JSONObject
+
+
+class MetricSources:
+    """The metrics of the pods that ``selector`` finds in ``namespace``."""
+
+    def __init__(self, client: RestClient, discovery: Discovery, namespace: str, selector: str) -> None:
+        self._client, self._discovery, self._namespace, self._selector = client, discovery, namespace, selector
+
+    async def propose(self, metric: JSONObject, workload: Workload) -> Proposal:
+        """Raises ``MetricError``."""
+        kind = metric["type"]
+        member = kind[:1].lower() + kind[1:]
+        source = metric.get(member) or {}
+        description = _description(kind, source)
+        try:
+            async with timeout(self._client.clock, READ_SECONDS):
+                replicas, current = await self._measure(kind, source, workload)
+        except (StatusError, SextantError, TransportError, TimeoutError) as error:
+            raise MetricError(f"failed to get {description}: {one_sentence(error)}") from error
+        except (LookupError, TypeError, ValueError, ArithmeticError, EvaluationError) as error:
+            raise MetricError(f"failed to get {description}: malformed metric: {error!r}") from error
+        named = {key: value for key, value in source.items() if key != "target"}
+        return Proposal(replicas, description, {"type": kind, member: {**named, "current": current}})
+
+    async def _measure(self, kind: str, source: JSONObject, workload: Workload) -> tuple[int, JSONObject]:
+        target = source["target"]
+        if kind in ("Resource", "ContainerResource"):
+            resource, container = source["name"], source.get("container", "")
+            readings = await self._usage(resource, container)
+            if "averageValue" in target:
+                return workload.by_average(readings, milli(target["averageValue"]), resource)
+            return workload.by_utilization(readings, target["averageUtilization"], resource, container)
+        name, selector = source["metric"]["name"], str(selector_from_label_selector(source["metric"].get("selector")))
+        if kind == "Pods":
+            items = await self._custom(("pods", "*", name), labelSelector=self._selector, metricLabelSelector=selector)
+            readings = {one["describedObject"]["name"]: Reading(milli(one["value"])) for one in items}
+            return workload.by_average(readings, milli(target["averageValue"]))
+        if kind == "Object":
+            items = await self._custom(
+                (*await self._place_of(source["describedObject"]), name), metricLabelSelector=selector
+            )
+        else:
+            items = await self._items("external.metrics.k8s.io/v1beta1", (name,), labelSelector=selector)
+        total = sum(milli(one["value"]) for one in items)
+        if "value" not in target or target["type"] == "AverageValue":
+            return workload.by_share(total, milli(target["averageValue"]))
+        return workload.by_value(total, milli(target["value"]))
+
+    async def _usage(self, resource: str, container: str) -> dict[str, Reading]:
+        readings = {}
+        for pod in await self._items("metrics.k8s.io/v1beta1", ("pods",), labelSelector=self._selector):
+            usages = [one["usage"] for one in pod["containers"] or () if container in ("", one["name"])]
+            if usages and all(resource in one for one in usages):
+                since = parse_rfc3339(pod["timestamp"]) - parse_duration(pod["window"]).nanos / NANOS
+                readings[pod["metadata"]["name"]] = Reading(sum(milli(one[resource]) for one in usages), since)
+        return readings
+
+    async def _place_of(self, described: JSONObject) -> tuple[str, ...]:
+        """A Namespace is always the autoscaler's own."""
+        if described["kind"] == "Namespace":
+            return ("metrics",)
+        return (await resource_of(described, self._discovery)).group_resource, described["name"]
+
+    async def _custom(self, path: Sequence[str], **query: str) -> list[JSONObject]:
+        newer, older = (f"custom.metrics.k8s.io/{version}" for version in CUSTOM_VERSIONS)
+        try:
+            return await self._items(newer, path, **query)
+        except StatusError as error:
+            if not is_not_found(error):
+                raise
+        return await self._items(older, path, **query)
+
+    async def _items(self, api: str, path: Sequence[str], **query: str) -> list[JSONObject]:
+        target = f"/apis/{api}/namespaces/{self._namespace}/" + "/".join(quote(part, safe="*") for part in path)
+        items: list[JSONObject] = (await self._client.call("GET", target, [pair for pair in query.items() if pair[1]]))[
+            "items"
+        ]
+        if not items:
+            raise MetricError(f"no metrics returned from {api}")
+        return items
+
+
+async def resource_of(reference: JSONObject, discovery: Discovery) -> ResourceType:
+    """The resource of a CrossVersionObjectReference, whose version does not count."""
+    group, kind = reference.get("apiVersion", "").rpartition("/")[0], reference["kind"]
+    for _ in range(2):
+        for one in (await discovery.mapper()).resources:
+            if (one.type.group, one.type.kind) == (group, kind):
+                return one.type
+        discovery.invalidate()
+    raise UnknownResourceError(f'no matches for kind "{kind}" in group "{group}"')
+
+
+def _description(kind: str, source: JSONObject) -> str:
+    if "metric" in source:
+        return f"{source.get('describedObject', {}).get('kind', kind.lower())} metric {source['metric'].get('name')}"
+    relative = " utilization (percentage of request)" if "averageUtilization" in source.get("target", ()) else ""
+    return f"{source.get('name')} {'container ' if 'container' in source else ''}resource{relative}"

@@ -1,0 +1,61 @@
+"""CPU and memory in use, from two readings of a kubelet's ``/metrics/resource``. Pure."""
+
+import re
+from collections import defaultdict
+from typing import NamedTuple
+
+_SAMPLE = re.compile(
+    r"^((?:node|container)_\w+)(?:\{([^}\n]{0,1024})\})? (\d{1,30}(?:\.\d{1,30})?(?:e[-+]?\d\d?)?)(?: (\d{1,13}))?$",
+    re.MULTILINE,
+)
+_LABEL = re.compile(r'\b(\w+)="([^"]*)"')
+SHORTEST_WINDOW_SECONDS = 0.5
+
+
+class Subject(NamedTuple):
+    """A container; with all fields empty, the node."""
+
+    namespace: str = ""
+    pod: str = ""
+    container: str = ""
+
+
+class Counters(NamedTuple):
+    time: float
+    cpu_seconds: float
+    memory_bytes: float = 0.0
+    started: float = 0.0
+
+
+class Usage(NamedTuple):
+    time: float
+    window: float
+    quantities: dict[str, str]
+
+
+def read_counters(text: str, now: float) -> dict[Subject, Counters]:
+    """Samples without a timestamp count as taken ``now``."""
+    samples: defaultdict[Subject, dict[str, float]] = defaultdict(dict)
+    for name, pairs, value, stamp in _SAMPLE.findall(text):
+        named = dict(_LABEL.findall(pairs))
+        own = samples[Subject(*(named.get(key, "") for key in Subject._fields))]
+        own[name.partition("_")[2]] = float(value)
+        if name.endswith("_cpu_usage_seconds_total"):
+            own["time"] = int(stamp) / 1000 if stamp else now
+    needed = ("time", "cpu_usage_seconds_total", "memory_working_set_bytes")
+    return {
+        subject: Counters._make(own.get(key, 0.0) for key in (*needed, "start_time_seconds"))
+        for subject, own in samples.items()
+        if all(key in own for key in needed)
+    }
+
+
+def usage_between(before: Counters | None, after: Counters) -> Usage | None:
+    """A container that has started since ``before`` is measured from its start."""
+    if after.started and (before is None or after.started > before.started):
+        before = Counters(after.started, 0.0)
+    if before is None or after.cpu_seconds < before.cpu_seconds or after.time - before.time < SHORTEST_WINDOW_SECONDS:
+        return None
+    window = after.time - before.time
+    nanocores = round((after.cpu_seconds - before.cpu_seconds) / window * 1e9)
+    return Usage(after.time, window, {"cpu": f"{nanocores}n", "memory": f"{int(after.memory_bytes) // 1024}Ki"})
