@@ -83,7 +83,7 @@ def worker_configs(root_ca: str, signer: ClusterPKI | None = None) -> dict[str, 
     from sextant.controllers.context import ControllersConfig
 
     files = (str(signer.ca_file), str(signer.ca_key_file)) if signer else ("", "")
-    return {"controllers": ControllersConfig(("*",), root_ca, *files), "scheduler": None}
+    return {"controllers": ControllersConfig(("*",), root_ca, *files), "scheduler": None, "resource-metrics": None}
 
 
 def remote_controllers(path: Path) -> Stage:

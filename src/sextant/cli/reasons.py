@@ -6,19 +6,22 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
 import click
+import msgspec
 import orjson
 
 from sextant.apimachinery.meta import key_of
+from sextant.apimachinery.status import StatusError
 from sextant.cli import exit_codes
 from sextant.cli.manifests import read_manifests
 from sextant.cli.session import Session
 from sextant.cli.tables import format_table
-from sextant.client.resources import PODS
+from sextant.client.resources import PODS, SCHEDULERPROFILES
+from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler.config.file import read_configuration
 from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.scheduler.explain import whatif
 from sextant.scheduler.explain.picture import Picture, picture_of
-from sextant.scheduler.explain.verdicts import NodeVerdict, explain
+from sextant.scheduler.explain.verdicts import Explanation, NodeVerdict, explain
 from sextant.scheduler.explain.whatif import Move
 
 
@@ -28,14 +31,30 @@ def _picture(session: Session, config: Path | None) -> AbstractAsyncContextManag
 
 async def explain_pod(session: Session, name: str, output: str, config: Path | None) -> int:
     document = await session.client.get(PODS, name, session.namespace)
-    async with _picture(session, config) as picture:
-        found = await explain(document, picture.placer)
+    found = None if config else await _ask_scheduler(session, document)
+    if found is None:
+        async with _picture(session, config) as picture:
+            found = await explain(document, picture.placer)
     if output == "json":
         sys.stdout.buffer.write(orjson.dumps(found.verdicts, option=orjson.OPT_INDENT_2) + b"\n")
         return exit_codes.OK
     click.echo(f"pod {key_of(document)} {found.summary}")
     click.echo(_verdict_table(found.verdicts, found.node))
     return exit_codes.OK
+
+
+async def _ask_scheduler(session: Session, pod: JSONObject) -> Explanation | None:
+    """The running scheduler knows its own configuration; None where it cannot be asked."""
+    path = SCHEDULERPROFILES.path("", pod["spec"]["schedulerName"], "explain")
+    try:
+        answer = await session.client.call(
+            "GET", path, [("namespace", session.namespace), ("pod", pod["metadata"]["name"])]
+        )
+    except StatusError as error:
+        if error.code not in (403, 404, 503):
+            raise
+        return None
+    return msgspec.convert(answer, Explanation)
 
 
 def _verdict_table(verdicts: Sequence[NodeVerdict], node: str) -> str:

@@ -15,7 +15,7 @@ from sextant.foundation import config
 from sextant.foundation.frontend import Program
 from sextant.foundation.registry import Factory
 
-PARTS = frozenset({"store-server"})
+PARTS = frozenset({"resource-metrics", "store-server"})
 """Systems that have a command under another name."""
 
 _SCALARS = frozenset({str, int, float, bool, Path})

@@ -150,7 +150,9 @@ SYSTEMS = (
         is_optional=True,
     ),
 )
-_PROVIDED = frozenset({"store", "store-server", "apiserver", "controllers", "scheduler", "runtime"})
+_PROVIDED = frozenset(
+    {"store", "store-server", "apiserver", "controllers", "scheduler", "kube-scheduler", "resource-metrics", "runtime"}
+)
 """Systems that are parts of those above."""
 
 

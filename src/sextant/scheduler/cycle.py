@@ -163,6 +163,8 @@ def total_score(pod: PodInfo, columns: Columns, scores: Sequence[Plugin], feasib
 
 def best_slot(total: Numbers, feasible: Mask, tie_break: TieBreak) -> int:
     """One of the feasible slots with the highest total."""
-    candidates = np.where(feasible, total, -np.inf)
-    best = (candidates == candidates.max()).nonzero()[0]
+    top = total.argmax()
+    if not feasible[top]:
+        top = np.where(feasible, total, -np.inf).argmax()
+    best = ((total == total[top]) & feasible).nonzero()[0]
     return int(best[tie_break(len(best))])

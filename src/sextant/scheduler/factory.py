@@ -9,7 +9,7 @@ USER = "system:kube-scheduler"
 
 def create(config: SchedulerConfig, deps: Deps) -> Scheduler:
     endpoint: ApiEndpoint = deps["apiserver"]
-    return Scheduler(client_for(endpoint, USER), config)
+    return Scheduler(client_for(endpoint, USER), config, endpoint=endpoint)
 
 
 FACTORY: Factory[SchedulerConfig, Scheduler] = Factory("system", "scheduler", SchedulerConfig, create, ("apiserver",))

@@ -146,3 +146,11 @@ class Plugin:
     def score_at(self, pod: PodInfo, columns: Columns, at: Slots) -> Numbers:
         """The scores of these slots; asked only in ``Scope.LOCAL``."""
         return self.score(pod, columns, columns.live)[at]
+
+    def passes_on(self, pod: PodInfo, columns: Columns, slot: int) -> bool:
+        """``passes`` for one slot, where plain numbers are several times faster than arrays."""
+        return bool(self.passes(pod, columns, slice(slot, slot + 1))[0])
+
+    def score_on(self, pod: PodInfo, columns: Columns, slot: int) -> float:
+        """``score_at`` for one slot."""
+        return float(self.score_at(pod, columns, slice(slot, slot + 1))[0])

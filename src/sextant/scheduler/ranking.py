@@ -24,6 +24,7 @@ from sextant.scheduler.cycle import (
 from sextant.scheduler.framework import ALL_SLOTS, Plugin, Scope, Slots
 from sextant.scheduler.podinfo import PodInfo
 
+FEW_SLOTS = 4
 MAX_TEMPLATES = 256
 """Each costs about 20 bytes a node."""
 
@@ -88,17 +89,23 @@ class _Ranking:
             [(one, one.score_scope(pod, columns)) for one in scores]
         )
         self._allowed = self._passing(pod, node_filters, columns.live, ALL_SLOTS)
-        self._fits = np.empty(columns.capacity, dtype=np.bool_)
+        self._fits = np.zeros(columns.capacity, dtype=np.bool_)
         self._local_total = np.zeros(columns.capacity)
         self._node_total: tuple[bytes, Numbers] | None = None
-        self._mend(pod, ALL_SLOTS)
+        self._revision = columns.revision
+        is_narrow = np.count_nonzero(self._allowed) < columns.capacity // 4
+        self._mend(pod, self._allowed.nonzero()[0] if is_narrow else ALL_SLOTS)
 
     def feasible(self, pod: PodInfo) -> Mask:
         changed = self._columns.changed_since(self._revision)
         if changed is None:
             self._mend(pod, ALL_SLOTS)
-        elif changed:
+        elif len(changed) > FEW_SLOTS:
             self._mend(pod, np.array(changed))
+        else:
+            for slot in changed:
+                self._mend_one(pod, slot)
+        self._revision = self._columns.revision
         return self._passing(pod, self._cluster_filters, self._fits, ALL_SLOTS)
 
     def total(self, pod: PodInfo, feasible: Mask) -> Numbers:
@@ -116,7 +123,13 @@ class _Ranking:
     def _mend(self, pod: PodInfo, at: Slots) -> None:
         self._fits[at] = self._passing(pod, self._local_filters, self._allowed, at)
         self._local_total[at] = sum(one.weight * one.score_at(pod, self._columns, at) for one in self._local_scores)
-        self._revision: int = self._columns.revision
+
+    def _mend_one(self, pod: PodInfo, slot: int) -> None:
+        if self._allowed[slot]:
+            self._fits[slot] = all(one.passes_on(pod, self._columns, slot) for one in self._local_filters)
+            self._local_total[slot] = sum(
+                one.weight * one.score_on(pod, self._columns, slot) for one in self._local_scores
+            )
 
     def _passing(self, pod: PodInfo, filters: Sequence[Plugin], among: Mask, at: Slots) -> Mask:
         passing = among[at]

@@ -4,12 +4,15 @@ import asyncio
 import socket
 import uuid
 
+from sextant.client.endpoint import ApiEndpoint
 from sextant.client.leaderelection import LeaderElector
 from sextant.client.rest import RestClient
+from sextant.extension import Mounted, can_mount
 from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import TaskSet
 from sextant.scheduler.config.settings import SchedulerConfig
+from sextant.scheduler.explain.api import api_group
 from sextant.scheduler.live.dispatcher import Dispatcher
 from sextant.scheduler.live.placer import Placer
 from sextant.scheduler.podinfo import DEFAULT_NAME, FINAL_PHASES
@@ -19,13 +22,17 @@ __all__ = ["DEFAULT_NAME", "FINAL_PHASES", "JSONObject", "Scheduler", "Scheduler
 
 
 class Scheduler:
-    """Places the pods that name one of its profiles."""
+    """Places the pods that name one of its profiles. An ``endpoint`` in this process also serves its ``api``."""
 
-    def __init__(self, client: RestClient, config: SchedulerConfig | None = None) -> None:
+    def __init__(
+        self, client: RestClient, config: SchedulerConfig | None = None, *, endpoint: ApiEndpoint | None = None
+    ) -> None:
         self._client, self._config = client, config or SchedulerConfig()
         self._profiles = profiles_of(self._config, client)
-        self.placer: Placer | None = None
-        """There while this instance places pods."""
+        self._placer: Placer | None = None
+        self._candidacy: asyncio.Task[None] | None = None
+        self.api = api_group(self._profiles, lambda: self._placer)
+        self._mounted = Mounted(self.api, endpoint) if can_mount(endpoint) else None
 
     async def start(self, host: Host) -> None:
         working = asyncio.Event()
@@ -34,12 +41,20 @@ class Scheduler:
         else:
             host.spawn(self._work(host, working), name="scheduler")
             await working.wait()
+        if self._mounted:
+            await self._mounted.start(host)
 
     async def stop(self) -> None:
-        """Nothing is held back: bindings in flight are cancelled with the host's tasks and retried at the next start."""
+        """Give the lease back. Bindings in flight are cancelled, and retried by the next scheduler."""
+        if self._mounted:
+            await self._mounted.stop()
+        if self._candidacy:
+            self._candidacy.cancel()
+            await asyncio.wait([self._candidacy])
 
     async def _lead(self, host: Host, working: asyncio.Event) -> None:
         """The caches are filled after the election, so they show all that the last leader did."""
+        self._candidacy = asyncio.current_task()
         lease = self._config.configuration.leader_election.lease(f"{socket.gethostname()}_{uuid.uuid4()}")
         async with LeaderElector(self._client, lease).leading():
             await self._work(host, working)
@@ -50,11 +65,11 @@ class Scheduler:
         dispatcher = Dispatcher(self._client, host, tasks, self._config, self._profiles)
         try:
             await dispatcher.start()
-            self.placer = dispatcher.placer
+            self._placer = dispatcher.placer
             working.set()
             raise await failures.get()
         finally:
-            self.placer = None
+            self._placer = None
             working.set()
             await tasks.cancel()
             await dispatcher.placer.close()

@@ -3,8 +3,11 @@
 It reads the same documents as the API server stores, with upstream's words for what refuses a node.
 """
 
+import itertools
 import math
 from typing import Any
+
+from sextant.apimachinery.quantity import Quantity
 
 Doc = dict[str, Any]
 HOSTNAME = "kubernetes.io/hostname"
@@ -22,6 +25,8 @@ def selects(selector: Doc | None, labels: dict[str, str]) -> bool:
             "NotIn": value is None or value not in (one.get("values") or []),
             "Exists": value is not None,
             "DoesNotExist": value is None,
+            "Gt": one["operator"] == "Gt" and value is not None and int(value) > int(one["values"][0]),
+            "Lt": one["operator"] == "Lt" and value is not None and int(value) < int(one["values"][0]),
         }
         if not holds[one["operator"]]:
             return False
@@ -110,8 +115,7 @@ def affinity_scores(cluster: Cluster, pod: Doc, feasible: list[Doc]) -> list[int
 
 # ------------------------------------------------------------------------------------------------------------- even spread
 def node_allows(pod: Doc, node: Doc, constraint: Doc) -> bool:
-    selector = pod["spec"].get("nodeSelector") or {}
-    if constraint.get("nodeAffinityPolicy", "Honor") == "Honor" and not selector.items() <= labels_of(node).items():
+    if constraint.get("nodeAffinityPolicy", "Honor") == "Honor" and not is_selected(pod, node):
         return False
     hard = [one for one in node["spec"].get("taints") or [] if one["effect"] != "PreferNoSchedule"]
     tolerated = {one["key"] for one in pod["spec"].get("tolerations") or []}
@@ -195,3 +199,134 @@ def spread_scores(cluster: Cluster, pod: Doc, feasible: list[Doc]) -> list[int]:
         else:
             scores.append(int(100 * (high + low - raw[id(node)]) // high) if high else 100)
     return scores
+
+
+# --------------------------------------------------------------------------------------------------------------- resources
+def number(amounts: Doc, resource: str, default: str = "0") -> int:
+    quantity = Quantity.parse(amounts.get(resource, default))
+    return quantity.milli_value() if resource == "cpu" else quantity.value()
+
+
+def lasting(pod: Doc) -> list[Doc]:
+    return pod["spec"]["containers"] + [one for one in pod["spec"]["initContainers"] if "restartPolicy" in one]
+
+
+def requested(pods: list[Doc], resource: str, default: str = "0") -> int:
+    total = 0
+    for pod in pods:
+        inits = pod["spec"]["initContainers"]
+        stages = [lasting(pod)] + [
+            [one] + [earlier for earlier in inits[:at] if "restartPolicy" in earlier] for at, one in enumerate(inits)
+        ]
+        total += max(sum(number(one["resources"]["requests"], resource, default) for one in stage) for stage in stages)
+    return total
+
+
+def has_room(cluster: Cluster, pod: Doc, node: Doc) -> bool:
+    pods, has = [*cluster.on(node), pod], node["status"]["allocatable"]
+    return len(pods) <= number(has, "pods") and all(
+        requested(pods, one) <= number(has, one) for one in has if requested([pod], one)
+    )
+
+
+def on_line(shape: list[Doc], used: int) -> int:
+    points = [(one["utilization"], one["score"] * 10) for one in shape]
+    for (x0, y0), (x1, y1) in itertools.pairwise(points):
+        if x0 < used <= x1:
+            return y0 + int((y1 - y0) * (used - x0) / (x1 - x0))
+    return points[0 if used <= points[0][0] else -1][1]
+
+
+def fit_score(cluster: Cluster, pod: Doc, node: Doc, strategy: Doc) -> int:
+    defaults, shape = {"cpu": "100m", "memory": "200Mi"}, strategy.get("requestedToCapacityRatio", {}).get("shape")
+    total = weights = 0
+    for one in strategy.get("resources") or [{"name": name, "weight": 1} for name in defaults]:
+        has = number(node["status"]["allocatable"], one["name"])
+        if has and (one["name"] in defaults or requested([pod], one["name"])):
+            used = min(has, requested([*cluster.on(node), pod], one["name"], defaults.get(one["name"], "0")))
+            score = (has - used if strategy["type"] == "LeastAllocated" else used) * 100 // has
+            score = on_line(shape, score) if shape else score
+            if score or not shape:
+                total, weights = total + score * one["weight"], weights + one["weight"]
+    return int(total / weights + (0.5 if shape else 0)) if weights else 0
+
+
+def balance_score(cluster: Cluster, pod: Doc, node: Doc) -> int:
+    def balance(pods: list[Doc]) -> int:
+        cpu, memory = (
+            min(requested(pods, one) / number(node["status"]["allocatable"], one), 1) for one in ("cpu", "memory")
+        )
+        return int((1 - abs(cpu - memory) / 2) * 100)
+
+    if not requested([pod], "cpu") and not requested([pod], "memory"):
+        return 0
+    return 50 + (50 + balance([*cluster.on(node), pod]) - balance(cluster.on(node))) // 2
+
+
+# --------------------------------------------------------------------------------------------------- the others, and all
+def is_selected(pod: Doc, node: Doc) -> bool:
+    required = pod["spec"]["affinity"]["nodeAffinity"].get("requiredDuringSchedulingIgnoredDuringExecution")
+    if required and not any(selects(one, labels_of(node)) for one in required["nodeSelectorTerms"]):
+        return False
+    return pod["spec"].get("nodeSelector", {}).items() <= labels_of(node).items()
+
+
+def untolerated(pod: Doc, node: Doc, effect: str) -> int:
+    keys = {one["key"] for one in pod["spec"].get("tolerations", [])}
+    return sum(one["effect"] == effect and one["key"] not in keys for one in node["spec"].get("taints", []))
+
+
+def ports_clash(pod: Doc, other: Doc) -> bool:
+    pairs = itertools.product(
+        *([port for container in lasting(one) for port in container["ports"]] for one in (pod, other))
+    )
+    return any(
+        (a["hostPort"], a["protocol"]) == (b["hostPort"], b["protocol"]) and len({a["hostIP"], b["hostIP"]} - {""}) < 2
+        for a, b in pairs
+    )
+
+
+def image_score(cluster: Cluster, pod: Doc, node: Doc) -> int:
+    containers, total = pod["spec"]["containers"] + pod["spec"]["initContainers"], 0
+    for container, image in itertools.product(containers, node["status"]["images"]):
+        if {container["image"], f"{container['image']}:latest"} & set(image["names"]):
+            total += int(
+                image["sizeBytes"]
+                * (sum(image in one["status"]["images"] for one in cluster.nodes) / len(cluster.nodes))
+            )
+    least, most = 23 << 20, (1000 << 20) * len(containers)
+    return 100 * (min(max(total, least), most) - least) // (most - least)
+
+
+def scaled(raw: list[int]) -> list[int]:
+    return [100 * one // (max(raw) or 1) for one in raw]
+
+
+def refuser(cluster: Cluster, pod: Doc, node: Doc) -> str:
+    refusals = {
+        "NodeUnschedulable": node["spec"]["unschedulable"],
+        "TaintToleration": untolerated(pod, node, "NoSchedule"),
+        "NodeAffinity": not is_selected(pod, node),
+        "NodePorts": any(ports_clash(pod, other) for other in cluster.on(node)),
+        "NodeResourcesFit": not has_room(cluster, pod, node),
+        "PodTopologySpread": spread_refusal(cluster, pod, node),
+        "InterPodAffinity": affinity_refusal(cluster, pod, node),
+    }
+    return next((name for name, refuses in refusals.items() if refuses), "")
+
+
+def scores(cluster: Cluster, pod: Doc, feasible: list[Doc], strategy: Doc) -> dict[str, list[int]]:
+    wishes = terms(pod, "nodeAffinity", "preferred")
+    return {
+        "TaintToleration": [
+            100 - one for one in scaled([untolerated(pod, node, "PreferNoSchedule") for node in feasible])
+        ],
+        "NodeAffinity": scaled(
+            [sum(one["weight"] for one in wishes if selects(one["preference"], labels_of(node))) for node in feasible]
+        ),
+        "NodeResourcesFit": [fit_score(cluster, pod, node, strategy) for node in feasible],
+        "PodTopologySpread": spread_scores(cluster, pod, feasible),
+        "InterPodAffinity": affinity_scores(cluster, pod, feasible),
+        "NodeResourcesBalancedAllocation": [balance_score(cluster, pod, node) for node in feasible],
+        "ImageLocality": [image_score(cluster, pod, node) for node in feasible],
+    }

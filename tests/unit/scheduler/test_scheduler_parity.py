@@ -1,117 +1,32 @@
-"""Affinity and even spread on generated clusters: the vectors say of every node what the plain rules say.
+"""Generated clusters: the vectors say of every node what the plain rules say.
 
 ``SEXTANT_SCHEDULER_CLUSTERS`` asks for more of them than the quick form.
 """
 
 import os
-import random
-import sys
-from pathlib import Path
+from dataclasses import replace
 from typing import Any
 
+import msgspec
 import pytest
+from tests.unit.scheduler import reference
+from tests.unit.scheduler.generated import NAMESPACES, STRATEGIES, Maker
 
+from sextant.apimachinery.meta import key_of
 from sextant.scheduler.columns import Columns
-from sextant.scheduler.cycle import begin
+from sextant.scheduler.config.arguments import NodeResourcesFitArgs
+from sextant.scheduler.cycle import begin, schedule
+from sextant.scheduler.explain.verdicts import judge
+from sextant.scheduler.framework import Scope
+from sextant.scheduler.plugins import default_filters, default_scores
+from sextant.scheduler.plugins.balanced_allocation import BalancedAllocation
 from sextant.scheduler.plugins.inter_pod_affinity import InterPodAffinity
+from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from sextant.scheduler.plugins.topology_spread import TopologySpread
 from sextant.scheduler.podinfo import PodInfo
+from sextant.scheduler.ranking import Ranker
 
-sys.path.insert(0, str(Path(__file__).parent))
-import reference
-
-CLUSTERS = int(os.environ.get("SEXTANT_SCHEDULER_CLUSTERS", "250"))
-KEYS = (reference.HOSTNAME, "zone", "rack")
-NAMESPACES = {"blue": {"team": "a"}, "red": {"team": "b"}, "grey": {}}
-
-
-class Maker:
-    def __init__(self, seed: int) -> None:
-        self.random = random.Random(seed)
-        self.count = 0
-
-    def maybe(self, share: float) -> bool:
-        return self.random.random() < share
-
-    def node(self, number: int) -> dict[str, Any]:
-        labels = {reference.HOSTNAME: f"n{number}"}
-        for key, size in (("zone", 3), ("rack", 5)):
-            if self.maybe(0.85):
-                labels[key] = str(self.random.randrange(size))
-        taints = [{"key": "k", "effect": self.random.choice(["NoSchedule", "PreferNoSchedule"])}]
-        spec = {"taints": taints} if self.maybe(0.2) else {}
-        allocatable = {"cpu": "64", "memory": "64Gi", "pods": "110"}
-        return {
-            "metadata": {"name": f"n{number}", "labels": labels},
-            "spec": spec,
-            "status": {"allocatable": allocatable},
-        }
-
-    def selector(self) -> dict[str, Any]:
-        choice = self.random.randrange(5)
-        if choice == 0:
-            return {}
-        if choice == 1:
-            operator = self.random.choice(["In", "NotIn"])
-            return {"matchExpressions": [{"key": "app", "operator": operator, "values": ["x", "y"]}]}
-        if choice == 2:
-            return {"matchExpressions": [{"key": "tier", "operator": self.random.choice(["Exists", "DoesNotExist"])}]}
-        return {"matchLabels": {"app": self.random.choice("xyz")}}
-
-    def term(self) -> dict[str, Any]:
-        term: dict[str, Any] = {"topologyKey": self.random.choice(KEYS), "labelSelector": self.selector()}
-        if self.maybe(0.2):
-            term["namespaces"] = self.random.sample(list(NAMESPACES), 2)
-        if self.maybe(0.2):
-            term["namespaceSelector"] = self.random.choice([{}, {"matchLabels": {"team": "a"}}])
-        return term
-
-    def affinity(self, share: float) -> dict[str, Any]:
-        affinity: dict[str, Any] = {}
-        for kind in ("podAffinity", "podAntiAffinity"):
-            rules: dict[str, Any] = {}
-            if self.maybe(share):
-                required = [self.term() for _ in range(self.random.randint(1, 2))]
-                rules["requiredDuringSchedulingIgnoredDuringExecution"] = required
-            if self.maybe(share):
-                preferred = [{"weight": self.random.randint(1, 100), "podAffinityTerm": self.term()} for _ in range(2)]
-                rules["preferredDuringSchedulingIgnoredDuringExecution"] = preferred
-            affinity[kind] = rules
-        return affinity
-
-    def constraint(self) -> dict[str, Any]:
-        one: dict[str, Any] = {
-            "maxSkew": self.random.randint(1, 3),
-            "topologyKey": self.random.choice(KEYS),
-            "whenUnsatisfiable": self.random.choice(["DoNotSchedule", "ScheduleAnyway"]),
-            "labelSelector": self.selector(),
-        }
-        if one["whenUnsatisfiable"] == "DoNotSchedule" and self.maybe(0.3):
-            one["minDomains"] = self.random.randint(1, 5)
-        if self.maybe(0.3):
-            one["nodeAffinityPolicy"] = self.random.choice(["Honor", "Ignore"])
-        if self.maybe(0.3):
-            one["nodeTaintsPolicy"] = self.random.choice(["Honor", "Ignore"])
-        if self.maybe(0.3):
-            one["matchLabelKeys"] = ["version"]
-        return one
-
-    def pod(self, share: float, node: str = "") -> dict[str, Any]:
-        self.count += 1
-        labels = {"app": self.random.choice("xyz"), "version": self.random.choice("12")}
-        if self.maybe(0.5):
-            labels["tier"] = "front"
-        meta = {"namespace": self.random.choice(list(NAMESPACES)), "name": f"p{self.count}", "uid": str(self.count)}
-        if node and self.maybe(0.1):
-            meta["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-        spec: dict[str, Any] = {"containers": [], "affinity": self.affinity(share), "nodeName": node}
-        if self.maybe(0.2):
-            spec["nodeSelector"] = {"zone": "1"}
-        if self.maybe(0.2):
-            spec["tolerations"] = [{"key": "k", "operator": "Exists"}]
-        if self.maybe(0.7):
-            spec["topologySpreadConstraints"] = [self.constraint() for _ in range(self.random.randint(1, 2))]
-        return {"metadata": {**meta, "labels": labels}, "spec": spec}
+CLUSTERS = int(os.environ.get("SEXTANT_SCHEDULER_CLUSTERS", "150"))
 
 
 def columns_of(cluster: reference.Cluster) -> Columns:
@@ -136,6 +51,7 @@ def test_every_node_is_judged_as_by_the_plain_rules(seed: int) -> None:
         columns = columns_of(cluster)
         for _ in range(4):
             compare(cluster, columns, maker.pod(0.5), number)
+        compare_whole(cluster, columns, maker.pod(0.1), number)
 
 
 def compare(cluster: reference.Cluster, columns: Columns, pod: dict[str, Any], seed: int) -> None:
@@ -160,3 +76,49 @@ def compare(cluster: reference.Cluster, columns: Columns, pod: dict[str, Any], s
         scores = scorer.score(info, columns, mask)
         chosen = [int(scores[columns.slot_of[node["metadata"]["name"]]]) for node in feasible]
         assert chosen == plain_scores(cluster, pod, feasible), (seed, scorer.name, pod)
+
+
+def compare_whole(cluster: reference.Cluster, columns: Columns, pod: dict[str, Any], seed: int) -> None:
+    strategy = STRATEGIES[seed % len(STRATEGIES)]
+    fit = NodeResourcesFit(msgspec.convert({"scoringStrategy": strategy}, NodeResourcesFitArgs))
+    scores = [fit if one.name == fit.name else one for one in default_scores() if one.name != "VolumeBinding"]
+    verdicts = {one.node: one for one in judge(PodInfo.of(pod), columns, default_filters(), scores)}
+    assert [verdicts[key_of(node)].refused_by for node in cluster.nodes] == [
+        reference.refuser(cluster, pod, node) for node in cluster.nodes
+    ], seed
+    if feasible := [node for node in cluster.nodes if not verdicts[key_of(node)].refused_by]:
+        found = {
+            one.name: [verdicts[key_of(node)].scores[one.name] / one.weight for node in feasible] for one in scores
+        }
+        assert found == reference.scores(cluster, pod, feasible, strategy), seed
+        for one in (fit, BalancedAllocation()):
+            if one.score_scope(info := PodInfo.of(pod), columns) is Scope.LOCAL:
+                assert [one.score_on(info, columns, columns.slot_of[key_of(node)]) for node in feasible] == found[
+                    one.name
+                ], seed
+
+
+@pytest.mark.parametrize("seed", range(CLUSTERS // 50))
+def test_kept_scores_choose_as_a_whole_cycle_does(seed: int) -> None:
+    maker, placed = Maker(seed), []
+    columns = columns_of(reference.Cluster([maker.node(number) for number in range(30)], [], NAMESPACES))
+    ranker = Ranker(columns, default_filters(), default_scores())
+    templates = [PodInfo.of(maker.pod(0.1, wide_bans=False)) for _ in range(8)]
+    pod = templates[0]
+    for step in range(300):
+        pod = replace(pod if maker.maybe(0.6) else maker.random.choice(templates), uid=f"step{step}")
+        nominated = {"n1": {"rival": replace(templates[0], uid="rival")}} if maker.maybe(0.1) else {}
+        node = ranker.decide(pod, step.__mod__, nominated).node
+        assert (
+            node == schedule(pod, columns.fork(), default_filters(), default_scores(), step.__mod__, nominated).node
+        ), step
+        if node:
+            columns.add_pod(pod, node)
+            placed.append(pod.uid)
+        if placed and maker.maybe(0.6):
+            columns.remove_pod(placed.pop(maker.random.randrange(len(placed))))
+        if maker.maybe(0.03):
+            columns.set_node(maker.node(maker.random.randrange(40)))
+        if maker.maybe(0.01):
+            columns.remove_node(f"n{maker.random.randrange(40)}")
+    assert placed

@@ -14,9 +14,27 @@ config_option = click.option(
 )
 
 
-@click.group()
+class ExplainGroup(click.Group):
+    """Points those who mean kubectl's command of this name to it."""
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args[0] not in self.commands and not ctx.resilient_parsing:
+            ctx.fail(
+                f"this command explains decisions, as in 'sextant explain pod NAME'; for the fields of a resource, run 'kubectl explain {args[0]}'"
+            )
+        return super().resolve_command(ctx, args)
+
+
+@click.group(cls=ExplainGroup)
 def explain() -> None:
-    """Say why a decision was made."""
+    """Say why a decision was made.
+
+    \b
+    Examples:
+      sextant explain pod web-7d4b9c-x2x5k
+    """
 
 
 @explain.command(cls=ResourceCommand)
@@ -40,7 +58,14 @@ def pod(name: str, connection: Connection, output: str, config: Path | None) -> 
 
 @click.group()
 def whatif() -> None:
-    """Say what would happen, without doing it."""
+    """Say what would happen, without doing it.
+
+    \b
+    Examples:
+      sextant whatif drain node-3
+      sextant whatif add-nodes 3
+      sextant whatif apply app.yaml
+    """
 
 
 @whatif.command("drain", cls=ResourceCommand)
@@ -51,7 +76,7 @@ def drain(nodes: tuple[str, ...], connection: Connection, config: Path | None) -
     """Say where the pods of these nodes would go.
 
     \b
-    Example:
+    Examples:
       sextant whatif drain node-3
     """
     from sextant.cli import session
@@ -71,7 +96,7 @@ def add_nodes(count: int, connection: Connection, like: str, config: Path | None
     """Say which waiting pods would find a place on N more nodes.
 
     \b
-    Example:
+    Examples:
       sextant whatif add-nodes 3 --like node-1
     """
     from sextant.cli import session
@@ -89,7 +114,7 @@ def apply(paths: tuple[str, ...], connection: Connection, files: tuple[str, ...]
     """Say where the pods of manifests would go: of Pods, and of what makes pods from a template.
 
     \b
-    Example:
+    Examples:
       sextant whatif apply app.yaml
     """
     from sextant.cli import session

@@ -19,12 +19,13 @@ V = TypeVar("V")
 class ValueColumn(Generic[V]):
     """One small integer for each slot: the id of its value; ids are never given away again."""
 
-    __slots__ = ("_id_of", "_tables", "ids", "values")
+    __slots__ = ("_id_of", "_present", "_tables", "ids", "values")
 
     def __init__(self, capacity: int, missing: V) -> None:
         self.ids: NDArray[np.intp] = np.zeros(capacity, dtype=np.intp)
         self.values: list[V] = [missing]
         self._id_of: dict[V, int] = {missing: MISSING}
+        self._present: tuple[bytes, NDArray[np.bool_]] | None = None
         self._tables: dict[object, NDArray[np.float64]] = {}
 
     def set(self, slot: int, value: V) -> None:
@@ -32,10 +33,10 @@ class ValueColumn(Generic[V]):
         if number is None:
             number = self._id_of[value] = len(self.values)
             self.values.append(value)
-        self.ids[slot] = number
+        self.ids[slot], self._present = number, None
 
     def clear(self, slot: int) -> None:
-        self.ids[slot] = MISSING
+        self.ids[slot], self._present = MISSING, None
 
     def grow(self, added: int) -> None:
         self.ids = np.concatenate([self.ids, np.zeros(added, dtype=np.intp)])
@@ -50,6 +51,18 @@ class ValueColumn(Generic[V]):
         table = np.zeros(len(self.values), dtype=np.bool_)
         table[[self._id_of[value] for value in values if value in self._id_of]] = True
         return table[self.ids]
+
+    def sums(self, counts: NDArray[np.float64]) -> NDArray[np.float64]:
+        """Return the sum of ``counts`` for each id. Most slots count nothing, and are skipped."""
+        at = (counts > 0).nonzero()[0]
+        return np.bincount(self.ids[at], counts[at], len(self.values)).astype(np.float64, copy=False)
+
+    def present(self, slots: NDArray[np.bool_]) -> NDArray[np.bool_]:
+        """Return for each id whether one of these slots has it. The last answer is kept."""
+        key = slots.tobytes()
+        if self._present is None or self._present[0] != key:
+            self._present = key, np.bincount(self.ids[slots], minlength=len(self.values)) > 0
+        return self._present[1]
 
     def judge(self, key: object, rule: Callable[[V], float]) -> NDArray[np.float64]:
         """Return ``rule(value)`` for every slot; ``key`` names the rule, whose verdicts are kept."""

@@ -40,6 +40,19 @@ class BalancedAllocation(Plugin):
                 after.append(np.minimum(used + pod.requests.get(resource, 0), allocatable) / divisor)
         return HALF + np.floor((HALF + _evenness(after, offered) - _evenness(before, offered)) * 0.5)
 
+    def score_on(self, pod: PodInfo, columns: Columns, slot: int) -> float:
+        if self._resources != RESOURCES:
+            return super().score_on(pod, columns, slot)
+        before = after = 0.0
+        for resource in RESOURCES:
+            allocatable = columns.column(columns.allocatable, resource).item(slot)
+            if not allocatable:
+                return HALF + HALF // 2
+            used = columns.column(columns.requested, resource).item(slot)
+            before = abs(before - min(used / allocatable, 1.0))
+            after = abs(after - min((used + pod.requests.get(resource, 0)) / allocatable, 1.0))
+        return HALF + (HALF + int((1.0 - after / 2) * MAX_NODE_SCORE) - int((1.0 - before / 2) * MAX_NODE_SCORE)) // 2
+
 
 def _evenness(fractions: Sequence[Numbers], offered: Sequence[Mask]) -> Numbers:
     """100 less the standard deviation, in percent, of the used fractions of the resources that a node has."""

@@ -9,6 +9,7 @@ import numpy as np
 
 from sextant.scheduler.columns import Columns, Mask, Numbers
 from sextant.scheduler.columns.census import Question, question_of
+from sextant.scheduler.columns.nodelabels import MISSING
 from sextant.scheduler.config.arguments import InterPodAffinityArgs
 from sextant.scheduler.framework import MAX_NODE_SCORE, Change, Event, Plugin, Rejection, Scope
 from sextant.scheduler.podinfo import PodInfo
@@ -99,10 +100,10 @@ def _far_from_friends(pod: PodInfo, columns: Columns) -> Mask:
     alone = np.zeros(columns.capacity, dtype=np.bool_)
     anywhere = False
     for key in {term.topology_key for term in pod.near}:
-        ids = columns.label(key).ids
-        lacking |= ids == 0
-        alone |= ~_domains_with(friends, key, columns)
-        anywhere = anywhere or bool(friends[ids > 0].any())
+        befriended = _domains_with(friends, key, columns)
+        lacking |= columns.label(key).ids == MISSING
+        alone |= ~befriended
+        anywhere = anywhere or bool(befriended.any())
     namespace_labels = columns.namespaces.labels_of(pod.namespace)
     is_own_friend = all(term.pods.matches(pod.namespace, namespace_labels, pod.labels) for term in pod.near)
     return lacking if is_own_friend and not anywhere else lacking | alone
@@ -116,10 +117,10 @@ def _matching(terms: Sequence[AffinityTerm], columns: Columns) -> Numbers:
 
 def _spread_out(counts: Numbers, key: str, columns: Columns) -> Numbers:
     """Return for each node how many pods its whole domain has; 0 without the label."""
-    ids = columns.label(key).ids
-    domains: Numbers = np.bincount(ids, weights=counts).astype(np.float64, copy=False)
-    domains[0] = 0
-    return domains[ids]
+    label = columns.label(key)
+    domains = label.sums(counts)
+    domains[MISSING] = 0
+    return domains.take(label.ids)
 
 
 def _domains_with(counts: Numbers, key: str, columns: Columns) -> Mask:

@@ -59,6 +59,13 @@ class NodeResourcesFit(Plugin):
             passing = passing & (used <= columns.column(columns.allocatable, resource)[at])
         return passing
 
+    def passes_on(self, pod: PodInfo, columns: Columns, slot: int) -> bool:
+        return all(
+            columns.column(columns.requested, resource).item(slot) + needed
+            <= columns.column(columns.allocatable, resource).item(slot)
+            for resource, needed in self.needs(pod).items()
+        )
+
     def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
         """Only if the pod fits that node now, or might after preemption."""
         slot = columns.slot_of.get(change.node)
@@ -85,6 +92,18 @@ class NodeResourcesFit(Plugin):
                 total, weights = total + weight * scores, weights + weight * counted
         mean: Numbers = total / np.maximum(weights, 1.0)
         return np.floor(mean if self._shape is None else mean + 0.5)
+
+    def score_on(self, pod: PodInfo, columns: Columns, slot: int) -> float:
+        if self._shape is not None:
+            return super().score_on(pod, columns, slot)
+        total = weights = 0.0
+        for resource, weight in self._weights.items():
+            if is_scored(resource, pod) and (allocatable := columns.column(columns.allocatable, resource).item(slot)):
+                table = columns.nonzero if resource in SCORED else columns.requested
+                used = min(columns.column(table, resource).item(slot) + pod.nonzero.get(resource, 0), allocatable)
+                total += weight * int((used if self._packs else allocatable - used) * 100.0 / allocatable)
+                weights += weight
+        return total // (weights or 1.0)
 
     def _of_resource(self, used: Numbers, allocatable: Numbers) -> tuple[Numbers, Mask]:
         """The scores, and where they count for the mean."""

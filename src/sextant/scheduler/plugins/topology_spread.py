@@ -3,15 +3,16 @@
 Hard constraints filter, soft ones score. A pod without constraints of its own is spread with those of its service and its controller.
 """
 
+import math
 from collections.abc import Sequence
 
 import msgspec
 import numpy as np
-from numpy.typing import NDArray
 
 from sextant.apimachinery.labels import Selector
 from sextant.scheduler.columns import Columns, Mask, Numbers
 from sextant.scheduler.columns.census import Question
+from sextant.scheduler.columns.nodelabels import MISSING
 from sextant.scheduler.config.arguments import DefaultConstraint, PodTopologySpreadArgs
 from sextant.scheduler.framework import MAX_NODE_SCORE, Change, Event, Plugin, Rejection, Scope
 from sextant.scheduler.plugins.node_affinity import eligible
@@ -22,7 +23,6 @@ from sextant.scheduler.selectors import SpreadConstraint, spread_constraint
 HOSTNAME = "kubernetes.io/hostname"
 ZONE = "topology.kubernetes.io/zone"
 UNEVEN = "node(s) didn't match pod topology spread constraints"
-Ids = NDArray[np.intp]
 UNLABELLED = f"{UNEVEN} (missing required label)"
 SYSTEM_DEFAULTS = (DefaultConstraint(3, HOSTNAME, "ScheduleAnyway"), DefaultConstraint(5, ZONE, "ScheduleAnyway"))
 
@@ -60,15 +60,15 @@ class TopologySpread(Plugin):
         unlabelled = np.zeros(columns.capacity, dtype=np.bool_)
         uneven = np.zeros(columns.capacity, dtype=np.bool_)
         for constraint in constraints:
-            ids = columns.label(constraint.topology_key).ids
+            label = columns.label(constraint.topology_key)
             counted = labelled & _included(constraint, pod, columns)
-            domains = _per_domain(constraint.selector, pod, columns, ids, counted)
-            present = np.bincount(ids[counted], minlength=len(domains)) > 0
+            domains = label.sums(_matching(constraint.selector, pod, columns) * counted)
+            present = label.present(counted)
             fewest = domains[present].min() if np.count_nonzero(present) >= constraint.min_domains else 0
             itself = constraint.selector.matches(pod.labels)
-            skewed = (domains + itself - fewest > constraint.max_skew)[ids]
+            skewed = (domains + itself - fewest > constraint.max_skew).take(label.ids)
             # of several faults a node tells the first
-            unlabelled |= (ids == 0) & ~uneven
+            unlabelled |= (label.ids == 0) & ~uneven
             uneven |= skewed & ~unlabelled
         return Rejection(UNLABELLED, unlabelled, resolvable=False), Rejection(UNEVEN, uneven)
 
@@ -97,17 +97,13 @@ class TopologySpread(Plugin):
 
 def _crowd(constraint: SpreadConstraint, pod: PodInfo, columns: Columns, labelled: Mask, scored: Mask) -> Numbers:
     """Return how crowded each node's domain is, weighed so that few large domains count no less than many small ones."""
-    ids = columns.label(constraint.topology_key).ids
+    label, counts = columns.label(constraint.topology_key), _matching(constraint.selector, pod, columns)
     if constraint.topology_key == HOSTNAME:
-        counts = _matching(constraint.selector, pod, columns)
-        size = int(np.count_nonzero(scored))
-    else:
-        candidates = np.bincount(ids[scored], minlength=1) > 0
-        size = int(np.count_nonzero(candidates))
-        counted = labelled & _included(constraint, pod, columns)
-        counts = _per_domain(constraint.selector, pod, columns, ids, counted)[ids]
-    crowded = counts * np.log(size + 2) + (constraint.max_skew - 1)
-    return np.where(ids > 0, crowded, 0.0)
+        return np.where(label.ids > 0, counts * math.log(np.count_nonzero(scored) + 2) + (constraint.max_skew - 1), 0.0)
+    domains = label.sums(counts * (labelled & _included(constraint, pod, columns)))
+    crowded = domains * math.log(np.count_nonzero(label.present(scored)) + 2) + (constraint.max_skew - 1)
+    crowded[MISSING] = 0
+    return crowded.take(label.ids)
 
 
 def _labelled(constraints: Sequence[SpreadConstraint], columns: Columns) -> Mask:
@@ -132,8 +128,3 @@ def _matching(selector: Selector, pod: PodInfo, columns: Columns) -> Numbers:
     if selector.empty or selector.nothing:
         return np.zeros(columns.capacity)
     return columns.census.per_node(Question(((frozenset({pod.namespace}), selector),), counts_leaving=False))
-
-
-def _per_domain(selector: Selector, pod: PodInfo, columns: Columns, ids: Ids, counted: Mask) -> Numbers:
-    """Return how many pods of the kind lie in each domain, by the id of the label's value."""
-    return np.bincount(ids, weights=_matching(selector, pod, columns) * counted).astype(np.float64, copy=False)

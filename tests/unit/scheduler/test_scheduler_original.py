@@ -1,0 +1,135 @@
+"""The real kube-scheduler, without sampling, places generated pods: each goes to one of our best nodes or fails in our words.
+
+``SEXTANT_KUBE_SCHEDULER`` names the program; ``SEXTANT_SCHEDULER_PLACEMENTS`` asks for more than one cluster's placements.
+"""
+
+import asyncio
+import os
+import random
+import shutil
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import pytest
+from tests.unit.scheduler.clusters import OPTIONS, bound, pod, told, until
+from tests.unit.scheduler.generated import NAMESPACES as TEAMS
+from tests.unit.scheduler.generated import STRATEGIES, Maker
+
+from sextant.client.resources import NAMESPACES, PODS, PRIORITYCLASSES, SERVICES
+from sextant.foundation import yamlio
+from sextant.foundation.clock import SystemClock
+from sextant.scheduler.config.file import API_VERSION, FILE_KIND, read_configuration
+from sextant.scheduler.config.settings import SchedulerConfig
+from sextant.scheduler.cycle import availability
+from sextant.scheduler.explain.picture import picture_of
+from sextant.scheduler.explain.verdicts import explain
+from sextant.scheduler.podinfo import PodInfo
+from sextant.testing.cluster import Cluster
+from sextant.testing.scheduling.documents import node_document, register_node
+
+ORIGINAL = os.environ.get("SEXTANT_KUBE_SCHEDULER") or shutil.which("kube-scheduler")
+PER_CLUSTER = 100
+PLACEMENTS = int(os.environ.get("SEXTANT_SCHEDULER_PLACEMENTS", PER_CLUSTER))
+
+pytestmark = [
+    pytest.mark.skipif(not ORIGINAL, reason="no kube-scheduler on this machine (SEXTANT_KUBE_SCHEDULER names one)"),
+    pytest.mark.timeout(300),
+]
+
+
+@asynccontextmanager
+async def beside_the_original(nodes, directory, strategy):
+    async with Cluster(replace(OPTIONS, scheduler=False, listen=True)) as cluster:
+        client, path = cluster.client(), directory / "scheduler.yaml"
+        for name, marks in TEAMS.items():
+            await client.create(NAMESPACES, {"metadata": {"name": name, "labels": marks}})
+            await client.create(
+                SERVICES, {"metadata": {"name": "x"}, "spec": {"selector": {"app": "x"}, "clusterIP": "None"}}, name
+            )
+        for node in nodes:
+            await register_node(client, node)
+        file = {
+            "apiVersion": API_VERSION,
+            "kind": FILE_KIND,
+            "percentageOfNodesToScore": 100,
+            "clientConnection": {"kubeconfig": str(cluster.kubeconfig), "qps": 5000},
+            "profiles": [{"pluginConfig": [{"name": "NodeResourcesFit", "args": {"scoringStrategy": strategy}}]}],
+        }
+        path.write_text(yamlio.dump(file))
+        flags = (
+            f"--config={path}",
+            "--leader-elect=false",
+            "--secure-port=0",
+            "--feature-gates=OpportunisticBatching=false",
+        )
+        process = await asyncio.create_subprocess_exec(ORIGINAL, *flags)
+        try:
+            async with picture_of(client, SchedulerConfig(configuration=read_configuration(path))) as picture:
+                yield client, picture.placer
+        finally:
+            process.kill()
+            await process.wait()
+
+
+async def decided(client, created):
+    while True:
+        found = await client.get(PODS, created["metadata"]["name"], created["metadata"]["namespace"])
+        if told(found) or found["spec"].get("nodeName"):
+            return found
+        await SystemClock().sleep(0.01)
+
+
+@pytest.mark.parametrize("seed", range(PLACEMENTS // PER_CLUSTER))
+async def test_the_original_chooses_among_our_best(seed, tmp_path):
+    maker = Maker(seed)
+    async with beside_the_original(
+        [maker.node(number) for number in range(40)], tmp_path, STRATEGIES[seed % len(STRATEGIES)]
+    ) as (client, placer):
+        columns = placer.snapshot.columns
+        while len(columns.census) < PER_CLUSTER:
+            created = await client.create(PODS, maker.pod(0.15, wide_bans=False))
+            verdicts = (await explain(created, placer)).verdicts
+            found = await decided(client, created)
+            if node := found["spec"].get("nodeName"):
+                chosen = next(one for one in verdicts if one.node == node)
+                assert (chosen.refused_by, chosen.total) == ("", verdicts[0].total), (
+                    chosen,
+                    verdicts[0],
+                    created["spec"],
+                )
+                columns.add_pod(PodInfo.of(found), node)
+            else:
+                info, decision = await placer.place(PodInfo.of(created))
+                outcome = await placer.victims(info, decision)
+                assert told(found).startswith(decision.message), created["spec"]
+                assert told(found).endswith(availability(outcome.node_count, outcome.reasons))
+                await client.delete(PODS, info.name, info.namespace)
+
+
+async def test_the_original_preempts_our_victims(tmp_path):
+    chance, preemptions = random.Random(1), 0
+    async with beside_the_original([node_document(f"n{number}") for number in range(6)], tmp_path, STRATEGIES[0]) as (
+        client,
+        placer,
+    ):
+        columns = placer.snapshot.columns
+        for number in range(50):
+            name = f"p{number}"
+            await client.create(PRIORITYCLASSES, {"metadata": {"name": name}, "value": number})
+            ports = [{"containerPort": 80, "hostPort": 80}] * (chance.random() < 0.3)
+            info, decision = await placer.place(
+                PodInfo.of(
+                    await client.create(
+                        PODS, pod(name, chance.choice(["500m", "1", "3"]), priorityClassName=name, ports=ports)
+                    )
+                )
+            )
+            victims = None if decision.node else (await placer.victims(info, decision)).victims
+            columns.add_pod(info, *await bound(client, name))
+            for victim in victims.pods if victims else ():
+                columns.remove_pod(victim.uid)
+                preemptions += 1
+            assert set(await until(client, bool)) == {
+                one.name for _, slot in columns.indexed_slots() for one in slot.pods.values()
+            }
+    assert preemptions > 20
