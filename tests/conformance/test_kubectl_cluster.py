@@ -150,9 +150,9 @@ def test_drain_evicts_and_a_disruption_budget_holds(kubectl: Kubectl, node: str)
     kubectl.fails("get pod bare")
 
 
-def test_top_says_that_there_are_no_metrics(kubectl: Kubectl) -> None:
-    assert kubectl.fails("top nodes") == "error: Metrics API not available\n"
-    assert kubectl.fails("top pods") == "error: Metrics API not available\n"
+def test_top_has_nothing_to_show_without_a_node(kubectl: Kubectl) -> None:
+    assert "metrics not available yet" in kubectl.fails("top nodes")
+    assert kubectl.ok("top pods") == ""
 
 
 # ------------------------------------------------------------------------------------------------------ custom resources

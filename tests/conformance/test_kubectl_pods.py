@@ -208,10 +208,6 @@ def test_raw_access_to_pods_services_and_the_node(talker: Kubectl) -> None:
     assert talker.ok("get --raw /api/v1/nodes/node-1/proxy/healthz") == "ok"
 
 
-def test_top_is_honest(talker: Kubectl) -> None:
-    assert "Metrics API not available" in talker.fails("top pods")
-
-
 def test_the_node(pods: Kubectl) -> None:
     row = pods.ok("get node node-1 --no-headers").split()
     assert row[:2] == ["node-1", "Ready"]

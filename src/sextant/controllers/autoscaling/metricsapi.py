@@ -14,7 +14,6 @@ from sextant.client.resources import NODES, PODS
 from sextant.client.rest import RestClient
 from sextant.controllers import conditions
 from sextant.controllers.autoscaling.usage import Counters, Subject, Usage, read_counters, usage_between
-from sextant.controllers.factory import GROUPS, NAMESPACE
 from sextant.extension import ApiGroup, Mounted, Object, can_mount
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
@@ -23,7 +22,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Factory
 from sextant.wire.http.messages import TransportError
 
-USER = f"system:serviceaccount:{NAMESPACE}:resource-metrics"
+USER = "system:serviceaccount:kube-system:resource-metrics"
 VERSIONS = ("v1", "v1beta1")
 FRESH_SECONDS = 10.0
 LONGEST_WINDOW_SECONDS = 60.0
@@ -142,7 +141,7 @@ class ResourceMetrics:
     """A component. An APIService of the same name, such as metrics-server's, takes its place."""
 
     def __init__(self, endpoint: ApiEndpoint) -> None:
-        collector = UsageCollector(client_for(endpoint, USER, GROUPS))
+        collector = UsageCollector(client_for(endpoint, USER))
         if not can_mount(endpoint):
             raise SextantError(
                 "resource metrics are served by the control plane's own process; elsewhere, run metrics-server"
