@@ -1,63 +1,35 @@
-"""Build src/sextant/mesh/assets/envoy.z, the message types of Envoy's configuration, from the PyPI package xds-protos.
+"""Build the mesh's generated assets. The same inputs give the same bytes.
 
-Run it in an environment of its own when the supported Envoy moves: that package brings grpcio and files of other packages. Kept are the
-types that generated configuration consists of, and what they refer to. The same package gives the same bytes.
+    python scripts/build_mesh_assets.py envoy                  # needs the PyPI package xds-protos, in an environment of its own
+    python scripts/build_mesh_assets.py definitions FILE...    # the CustomResourceDefinitions of Istio and the Gateway API
+
+``envoy.z`` has the message types of Envoy's configuration, ``definitions.z`` the definitions without their descriptions.
 """
 
-from __future__ import annotations
-
 import importlib
+import json
+import sys
 import zlib
 from pathlib import Path
 from typing import Any
 
+import yaml
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
 
-ASSET = Path(__file__).resolve().parent.parent / "src" / "sextant" / "mesh" / "assets" / "envoy.z"
-HTTP = "envoy.extensions.filters.http"
-NETWORK = "envoy.extensions.filters.network"
+ASSETS = Path(__file__).resolve().parent.parent / "src" / "sextant" / "mesh" / "assets"
 MODULES = (
-    "envoy.config.bootstrap.v3.bootstrap_pb2",
-    "envoy.config.cluster.v3.cluster_pb2",
-    "envoy.config.endpoint.v3.endpoint_pb2",
-    "envoy.config.listener.v3.listener_pb2",
-    "envoy.config.route.v3.route_pb2",
-    "envoy.extensions.access_loggers.file.v3.file_pb2",
-    "envoy.extensions.access_loggers.stream.v3.stream_pb2",
-    "envoy.extensions.compression.gzip.compressor.v3.gzip_pb2",
-    "envoy.extensions.filters.listener.http_inspector.v3.http_inspector_pb2",
-    "envoy.extensions.filters.listener.original_dst.v3.original_dst_pb2",
-    "envoy.extensions.filters.listener.proxy_protocol.v3.proxy_protocol_pb2",
-    "envoy.extensions.filters.listener.tls_inspector.v3.tls_inspector_pb2",
-    f"{HTTP}.buffer.v3.buffer_pb2",
-    f"{HTTP}.compressor.v3.compressor_pb2",
-    f"{HTTP}.cors.v3.cors_pb2",
-    f"{HTTP}.ext_authz.v3.ext_authz_pb2",
-    f"{HTTP}.fault.v3.fault_pb2",
-    f"{HTTP}.grpc_stats.v3.config_pb2",
-    f"{HTTP}.grpc_web.v3.grpc_web_pb2",
-    f"{HTTP}.header_to_metadata.v3.header_to_metadata_pb2",
-    f"{HTTP}.health_check.v3.health_check_pb2",
-    f"{HTTP}.jwt_authn.v3.config_pb2",
-    f"{HTTP}.local_ratelimit.v3.local_rate_limit_pb2",
-    f"{HTTP}.lua.v3.lua_pb2",
-    f"{HTTP}.ratelimit.v3.rate_limit_pb2",
-    f"{HTTP}.rbac.v3.rbac_pb2",
-    f"{HTTP}.router.v3.router_pb2",
-    f"{HTTP}.wasm.v3.wasm_pb2",
-    f"{NETWORK}.http_connection_manager.v3.http_connection_manager_pb2",
-    f"{NETWORK}.rbac.v3.rbac_pb2",
-    f"{NETWORK}.sni_cluster.v3.sni_cluster_pb2",
-    f"{NETWORK}.tcp_proxy.v3.tcp_proxy_pb2",
-    "envoy.extensions.transport_sockets.raw_buffer.v3.raw_buffer_pb2",
-    "envoy.extensions.transport_sockets.tls.v3.secret_pb2",
-    "envoy.extensions.transport_sockets.tls.v3.tls_pb2",
-    "envoy.extensions.upstreams.http.v3.http_protocol_options_pb2",
+    "envoy/config/**/v3/*_pb2.py",
+    "envoy/extensions/**/v3*/*_pb2.py",
+    "envoy/service/discovery/v3/*_pb2.py",
+    "envoy/service/load_stats/v3/*_pb2.py",
+    "envoy/service/runtime/v3/*_pb2.py",
+    "udpa/type/v1/*_pb2.py",
+    "xds/type/**/*_pb2.py",
 )
 
 
 def collect(file: Any, found: dict[str, FileDescriptorProto]) -> None:
-    """Add a file after those that it refers to."""
+    """Add a file after those that it imports."""
     if file.name in found:
         return
     for needed in file.dependencies:
@@ -67,13 +39,44 @@ def collect(file: Any, found: dict[str, FileDescriptorProto]) -> None:
     found[file.name] = description
 
 
-def main() -> None:
+def envoy_types() -> bytes:
+    root = Path(importlib.import_module("envoy").__path__[0]).parent
     found: dict[str, FileDescriptorProto] = {}
-    for name in MODULES:
-        collect(importlib.import_module(name).DESCRIPTOR, found)
-    encoded = FileDescriptorSet(file=found.values()).SerializeToString(deterministic=True)
-    ASSET.write_bytes(zlib.compress(encoded, 9))
-    print(f"{ASSET.name}: {len(found)} files, {ASSET.stat().st_size} bytes")
+    for path in sorted(path for pattern in MODULES for path in root.glob(pattern)):
+        collect(importlib.import_module(".".join(path.relative_to(root).with_suffix("").parts)).DESCRIPTOR, found)
+    return FileDescriptorSet(file=found.values()).SerializeToString(deterministic=True)
+
+
+def without_descriptions(value: Any) -> Any:
+    if isinstance(value, list):
+        return [without_descriptions(one) for one in value]
+    if isinstance(value, dict):
+        return {
+            key: without_descriptions(one)
+            for key, one in value.items()
+            if not (key == "description" and isinstance(one, str))
+        }
+    return value
+
+
+def definitions(files: list[str]) -> bytes:
+    documents = [one for file in files for one in yaml.load_all(Path(file).read_text(), yaml.CSafeLoader) if one]
+    found = {}
+    for one in documents:
+        if one["kind"] == "CustomResourceDefinition":
+            one.pop("status", None)
+            one["metadata"].pop("labels", None)
+            one["spec"]["versions"] = [version for version in one["spec"]["versions"] if version["served"]]
+            found[one["metadata"]["name"]] = without_descriptions(one)
+    return json.dumps(found, sort_keys=True, separators=(",", ":")).encode()
+
+
+def main() -> None:
+    if sys.argv[1:2] not in (["envoy"], ["definitions"]):
+        sys.exit(__doc__)
+    asset = ASSETS / f"{sys.argv[1]}.z"
+    asset.write_bytes(zlib.compress(envoy_types() if sys.argv[1] == "envoy" else definitions(sys.argv[2:]), 9))
+    print(f"{asset.name}: {asset.stat().st_size} bytes")
 
 
 if __name__ == "__main__":

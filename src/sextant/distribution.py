@@ -22,6 +22,7 @@ BUILTIN_FACTORIES: dict[tuple[str, str], str] = {
     ("system", "mesh"): "sextant.mesh.factory:FACTORY",
     ("system", "inference"): "sextant.inference.factory:FACTORY",
     ("system", "policies"): "sextant.policies.factory:FACTORY",
+    ("program", "pilot-discovery"): "sextant.mesh.program:FACTORY",
     ("system", "telemetry"): "sextant.telemetry.service:FACTORY",
     ("program", "otelcol"): "sextant.telemetry.program:FACTORY",
     ("telemetry.receiver", "file_log"): "sextant.telemetry.receivers.file_log.factory:FACTORY",

@@ -49,6 +49,7 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "promtool": ("promtool:promtool", "Check configurations and rules, and query metrics, in promtool's words."),
         "telemetry": ("telemetry:telemetry", "Write components for the telemetry collector."),
         "ctr": ("ctr:ctr", "List the container runtime's plug-ins, in ctr's words."),
+        "mesh": ("mesh:mesh", "Analyze and explain the service mesh, in istioctl's words."),
         "components": ("components:components", "List what this installation can run."),
     },
     "The command itself": {

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from sextant.cli.cluster import ClusterSettings
+from sextant.cli.cluster import GATEWAY, ClusterSettings
 from sextant.cli.installed import installed
 from sextant.cli.layout import Layout
 
@@ -68,7 +68,15 @@ def _metrics(layout: Layout) -> list[str]:
 
 
 def _mesh(layout: Layout) -> list[str]:
-    return ["run", "mesh", f"--directory={layout.root / 'mesh'}", f"--kubeconfig={layout.kubeconfig}"]
+    file = layout.root / "mesh" / "config.yaml"
+    return [
+        "run",
+        "mesh",
+        f"--directory={layout.root / 'mesh'}",
+        f"--kubeconfig={layout.kubeconfig}",
+        f"--bridge-address={GATEWAY}",
+        *(["--config", str(file)] if file.exists() else []),
+    ]
 
 
 def _registry(layout: Layout) -> list[str]:
@@ -102,7 +110,7 @@ SYSTEMS = (
         "mesh",
         "tells proxies where services are and who may reach them",
         ("istiod",),
-        ports=(15010, 15014),
+        ports=(15010, 15012, 15014, 15017),
         after=(CONTROL_PLANE,),
         factory=("system", "mesh"),
         arguments=_mesh,

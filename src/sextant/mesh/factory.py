@@ -1,41 +1,41 @@
-"""How the mesh's control plane is made: it requires somewhere to reach the API."""
+"""How the mesh's control plane is made."""
 
-from pathlib import Path
+import runpy
+from typing import Final
 
-import msgspec
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import load_client_config, load_file
+from sextant.foundation.config import ConfigError
+from sextant.foundation.registry import Deps, Factory, Registry
+from sextant.mesh.model.patches import Patch
+from sextant.mesh.server.config import MeshConfig
+from sextant.mesh.server.pilot import Pilot
 
-from sextant.client.endpoint import ApiEndpoint, client_for
-from sextant.foundation.registry import Deps, Factory
-from sextant.mesh.model.world import MeshSettings
-from sextant.mesh.pilot import Pilot
-
-USER = "system:serviceaccount:istio-system:istiod"
-GROUPS = ("system:masters",)
-
-
-class MeshConfig(msgspec.Struct, frozen=True):
-    """Where the control plane listens, and what counts for the whole mesh."""
-
-    directory: Path = Path("sextant-mesh")
-    """With the certificate authority's files; made if it does not exist."""
-    listen: str = "127.0.0.1:15010"
-    monitoring: str = "127.0.0.1:15014"
-    domain: str = "cluster.local"
-    trust_domain: str = "cluster.local"
-    root_namespace: str = "istio-system"
-    allows_any: bool = True
+PATCH_KIND: Final = "xds_patch"
 
 
-def create(config: MeshConfig, deps: Deps) -> Pilot:
-    endpoint: ApiEndpoint = deps["apiserver"]
-    settings = MeshSettings(
-        domain=config.domain,
-        trust_domain=config.trust_domain,
-        root_namespace=config.root_namespace,
-        allows_any=config.allows_any,
-    )
-    client = client_for(endpoint, USER, GROUPS)
-    return Pilot(client, settings, config.directory, config.listen, config.monitoring)
+def load_patch(name: str) -> Patch:
+    """Return the patch that another package has registered, or that of ``FILE.py:CLASS``."""
+    file, _, attribute = name.rpartition(":")
+    if file:
+        patch = runpy.run_path(file).get(attribute, object)()
+    else:
+        registry = Registry()
+        registry.load_entry_points()
+        factory = registry.get(PATCH_KIND, name)
+        patch = factory.create(factory.default_config(), {})
+    if not isinstance(patch, Patch):
+        raise ConfigError(f"{name} is not a subclass of sextant.mesh.Patch")
+    return patch
 
 
-FACTORY: Factory[MeshConfig, Pilot] = Factory("system", "mesh", MeshConfig, create, ("apiserver",))
+def create(config: MeshConfig, _deps: Deps) -> Pilot:
+    """The service mesh's control plane: xDS, certificates, injection and validation."""
+    patches = [load_patch(name) for name in config.patch]
+    if config.config_dir and not config.kubeconfig:
+        return Pilot(config, None, patches)
+    access = load_file(config.kubeconfig).client_config() if config.kubeconfig else load_client_config()
+    return Pilot(config, connect(access, user_agent="sextant-mesh"), patches)
+
+
+FACTORY: Final[Factory[MeshConfig, Pilot]] = Factory("system", "mesh", MeshConfig, create)

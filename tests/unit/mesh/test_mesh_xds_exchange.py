@@ -1,31 +1,54 @@
-"""The rules of the discovery protocol that servers get wrong, one test each."""
+"""The rules of the discovery protocol that servers get wrong, each as a transcript on the pure core and over a socket."""
 
 import random
 import sys
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
 
 import pytest
 
-from sextant.mesh.xds.exchange import WARMING_SECONDS, Exchange
-from sextant.mesh.xds.messages import Request
+from sextant.foundation.clock import SystemClock
+from sextant.mesh.xds.discovery import STALL_SECONDS, Discovery, server_limits
+from sextant.mesh.xds.exchange import WARMING_SECONDS
+from sextant.mesh.xds.messages import SCHEMA, Request
 from sextant.mesh.xds.planning import Planner
-from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, snapshot_of
+from sextant.mesh.xds.resources import (
+    CLUSTER,
+    ENDPOINTS,
+    EXTENSION,
+    LISTENER,
+    RUNTIME,
+    SECRET,
+    VIRTUAL_HOST,
+    Resource,
+    snapshot_of,
+)
+from sextant.wire.grpc.client import GrpcChannel
+from sextant.wire.grpc.framing import GrpcError
 
 sys.path.insert(0, str(Path(__file__).parent))
-from xds_client import RESPONSES, Client, cluster, endpoints, listener
+from xds_client import ADS, Client, WireClient, cluster, endpoints, listener
 
 
-@pytest.fixture
-def client() -> Client:
-    return Client()
+@pytest.fixture(params=[Client, WireClient])
+def client(request):
+    with closing(request.param()) as found:
+        yield found
+
+
+@pytest.fixture(params=[Client, WireClient])
+def state_client(request):
+    with closing(request.param(is_delta=False)) as found:
+        yield found
 
 
 def test_a_refused_response_is_not_repeated_until_it_changes(client: Client) -> None:
     client.serve(listener("a", "bad"))
     client.ask(LISTENER)
     client.acknowledge(LISTENER, error="a: no such filter")
-    assert client.refusals == [(LISTENER, "a: no such filter")]
-    assert client.heard() == [("Listener", ["a"], [])]
+    assert client.refusals == ["a"]
+    assert client.heard() == [("Listener", ["a"], []), ("Listener", [], ["a"])]
+    client.acknowledge(LISTENER)
     client.serve(listener("a", "good"))
     assert client.heard() == [("Listener", ["a"], [])]
 
@@ -43,7 +66,7 @@ def test_a_client_that_returns_gets_only_what_changed(client: Client) -> None:
     old = {one.name: one.version for one in (cluster("same"), cluster("changed", "old"), cluster("gone"))}
     client.serve(cluster("same"), cluster("changed", "new"), cluster("new"))
     client.ask(CLUSTER, has=old, nonce="of another stream")
-    assert client.heard() == [("Cluster", ["changed", "new"], [])] or client.heard() == []
+    assert client.heard() == [("Cluster", ["changed", "new"], [])]
     client.acknowledge(CLUSTER)
     assert client.heard() == [("Cluster", [], ["gone"])]
 
@@ -145,8 +168,7 @@ def test_nobody_waits_for_endpoints_for_ever(client: Client) -> None:
     client.serve(cluster("a"), endpoints("a"), listener("l"))
     client.acknowledge(CLUSTER)
     assert client.heard() == [("Cluster", ["a"], [])]
-    client.now += WARMING_SECONDS
-    client.take(client.exchange.changed(snapshot_of([cluster("a"), endpoints("a"), listener("l")]), client.now))
+    client.wait(WARMING_SECONDS)
     assert client.heard() == [("Listener", ["l"], [])]
 
 
@@ -189,26 +211,102 @@ def test_clients_in_the_same_state_get_the_same_bytes() -> None:
     assert sent[0] is sent[1]
 
 
-def state_names(framed: bytes) -> tuple[str, int]:
-    found = RESPONSES["State"].decode(framed[5:])
-    return found["nonce"], len(found.get("resources", ()))
+def test_state_of_the_world_follows_the_names_and_ignores_old_nonces(state_client: Client) -> None:
+    state_client.serve(endpoints("x"), endpoints("y"))
+    state_client.ask(ENDPOINTS, "x", nonce="of another stream")
+    state_client.ask(ENDPOINTS, "x", "y", nonce="0")
+    assert state_client.heard() == [("ClusterLoadAssignment", ["x"], [])]
+    state_client.acknowledge(ENDPOINTS, "x", "y")
+    assert state_client.heard() == [("ClusterLoadAssignment", ["x", "y"], [])]
 
 
-def test_state_of_the_world_follows_the_names_and_ignores_old_nonces() -> None:
-    exchange = Exchange(Planner(), lambda _plan, _why: None, is_delta=False)
-    exchange.changed(snapshot_of([endpoints("x"), endpoints("y")]), 0.0)
-    nonce, count = state_names(exchange.received(Request(ENDPOINTS, subscribe=["x"]), 0.0)[0])
-    assert count == 1
-    assert exchange.received(Request(ENDPOINTS, subscribe=["x", "y"], nonce="0"), 0.0) == []
-    assert state_names(exchange.received(Request(ENDPOINTS, subscribe=["x", "y"], nonce=nonce), 0.0)[0])[1] == 2
+def test_state_of_the_world_says_by_absence_that_a_cluster_is_gone(state_client: Client) -> None:
+    state_client.serve(cluster("a"), cluster("b"))
+    state_client.ask(CLUSTER)
+    state_client.acknowledge(CLUSTER)
+    state_client.serve(cluster("a"))
+    assert state_client.heard() == [("Cluster", ["a", "b"], []), ("Cluster", ["a"], [])]
 
 
-def test_state_of_the_world_says_by_absence_that_a_cluster_is_gone() -> None:
-    exchange = Exchange(Planner(), lambda _plan, _why: None, is_delta=False)
-    exchange.changed(snapshot_of([cluster("a"), cluster("b")]), 0.0)
-    nonce, _ = state_names(exchange.received(Request(CLUSTER), 0.0)[0])
-    exchange.received(Request(CLUSTER, nonce=nonce), 0.0)
-    assert state_names(exchange.changed(snapshot_of([cluster("a")]), 0.0)[0])[1] == 1
+def test_a_refusal_that_names_nothing_is_bisected(client: Client) -> None:
+    client.serve(*map(listener, "abcde"))
+    client.ask(LISTENER)
+    accepted = set()
+    while told := client.heard():
+        came = told[0][1]
+        accepted.update(() if "d" in came else came)
+        client.acknowledge(LISTENER, error="invalid" if "d" in came else "")
+    assert (client.refusals, accepted) == (["d"], set("abce"))
+
+
+def test_a_filters_configuration_is_never_removed(client: Client) -> None:
+    client.serve(Resource(EXTENSION, "f", b"f"))
+    client.ask(EXTENSION, "f")
+    client.acknowledge(EXTENSION)
+    client.serve()
+    assert client.heard() == [("TypedExtensionConfig", ["f"], [])]
+
+
+def test_a_secret_is_replaced_without_its_listener(client: Client) -> None:
+    client.serve(listener("l"), Resource(SECRET, "default", b"old"))
+    for type_url, name in ((LISTENER, "*"), (SECRET, "default")):
+        client.ask(type_url, name)
+        client.acknowledge(type_url)
+    client.heard()
+    client.serve(listener("l"), Resource(SECRET, "default", b"new"))
+    assert client.heard() == [("Secret", ["default"], [])]
+
+
+def test_what_is_asked_for_on_demand_is_denied_in_so_many_words(client: Client) -> None:
+    client.ask(VIRTUAL_HOST, "80/a")
+    client.ask(CLUSTER, "a")
+    assert client.heard() == [("VirtualHost", ["(80/a)"], ["80/a"]), ("Cluster", [], ["a"])]
+
+
+def test_a_resource_with_a_time_to_live_gets_heartbeats_under_its_canonical_name(client: Client) -> None:
+    client.serve(Resource(RUNTIME, "xdstp://x/r?a=1&b=2", b"r", ttl_seconds=9))
+    client.ask(RUNTIME, "xdstp://x/r?b=2&a=1")
+    client.acknowledge(RUNTIME)
+    client.wait(1)
+    assert [came for _, came, _ in client.heard()] == [["xdstp://x/r?a=1&b=2"], ["(xdstp://x/r?a=1&b=2)"]]
+
+
+@asynccontextmanager
+async def subscribed(discovery: Discovery, *type_urls: str, **options):
+    async with discovery.listening(**options) as (host, port):
+        channel = GrpcChannel(f"{host}:{port}", message_bytes=1 << 25)
+        async with channel.stream(ADS.format("Delta")) as call:
+            for type_url in type_urls:
+                await call.send(SCHEMA["DeltaDiscoveryRequest"].encode({"type_url": type_url}))
+            yield call
+        await channel.close()
+
+
+async def test_a_server_that_has_nothing_yet_turns_clients_away() -> None:
+    async with subscribed(Discovery(), CLUSTER) as call:
+        with pytest.raises(GrpcError, match="not ready"):
+            await call.receive()
+
+
+async def test_a_client_that_does_not_read_is_dropped() -> None:
+    discovery = Discovery()
+    discovery.set([cluster("a", "x" * 500_000), listener("l", "x" * 3_000_000)])
+    async with subscribed(discovery, CLUSTER, LISTENER):
+        while not discovery.clients:
+            await SystemClock().sleep(0.01)
+        now = 0
+        while discovery.clients:
+            now += STALL_SECONDS
+            discovery.clients[0].tick(SystemClock().monotonic() + now, has_ttl=False)
+            await SystemClock().sleep(0.01)
+
+
+async def test_a_connection_ends_with_age() -> None:
+    discovery = Discovery()
+    discovery.set([])
+    async with subscribed(discovery, CLUSTER, limits=server_limits(max_age_seconds=0.5)) as call:
+        with pytest.raises(GrpcError, match="UNAVAILABLE"):
+            [one async for one in call]
 
 
 def test_whatever_happens_a_client_that_answers_ends_with_what_is_served() -> None:

@@ -1,140 +1,129 @@
-"""The certificate authority of a mesh: its root, and certificates that say which workload somebody is."""
+"""The mesh's certificate authority. Times are Unix seconds."""
 
 import datetime as dt
-from dataclasses import dataclass
-from pathlib import Path
-from typing import Final, Self
+from collections.abc import Mapping, Sequence
+from ipaddress import ip_address
+from typing import Final, NamedTuple, Self
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from sextant.foundation.errors import SextantError
-from sextant.foundation.files import write_atomic
 
-ROOT_LIFE: Final = dt.timedelta(days=3650)
-DEFAULT_LIFE: Final = dt.timedelta(hours=24)
-LONGEST_LIFE: Final = dt.timedelta(days=90)
-SKEW: Final = dt.timedelta(minutes=2)
-"""Certificates count from a little before they are made: clocks differ."""
+FILES: Final = ("ca-key.pem", "ca-cert.pem", "cert-chain.pem", "root-cert.pem")
+DAY: Final = 86400.0
+ROOT_SECONDS: Final = 3650 * DAY
+LONGEST_SECONDS: Final = 90 * DAY
+SKEW_SECONDS: Final = 120.0
+PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey
 
 
 class AuthorityError(SextantError):
-    """A certificate cannot be made: the request is no request, or its key is too weak."""
+    """The authority's files, or a certificate request, cannot be used."""
 
 
-@dataclass(frozen=True, slots=True)
-class Identity:
-    """A certificate chain with its private key, as PEM, and when it ends."""
+class KeyPair(NamedTuple):
+    """A certificate chain and its private key, as PEM."""
 
-    chain: bytes
-    key: bytes
-    ends: dt.datetime
+    chain: str
+    key: str
 
 
 class Authority:
-    """A root certificate and its key. ``roots`` may have more of them, while one takes the place of another."""
+    """A root or an intermediate, from files with Istio's names. ``roots`` is all that members trust.
 
-    def __init__(self, certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey, roots: bytes = b"") -> None:
-        self._certificate = certificate
+    Raises:
+        AuthorityError: a file is missing or malformed, or the key is not the certificate's.
+
+    """
+
+    def __init__(self, files: Mapping[str, bytes]) -> None:
+        self.files = files
+        try:
+            self._certificate = x509.load_pem_x509_certificate(files["ca-cert.pem"])
+            key = load_pem_private_key(files["ca-key.pem"], None)
+            chain, roots = (
+                x509.load_pem_x509_certificates(files.get(name) or files["ca-cert.pem"]) for name in FILES[2:]
+            )
+        except (KeyError, ValueError, TypeError, UnsupportedAlgorithm) as error:
+            raise AuthorityError(
+                f"the certificate authority needs a valid ca-cert.pem and ca-key.pem: {error}"
+            ) from error
+        if (
+            not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey)
+            or key.public_key() != self._certificate.public_key()
+        ):
+            raise AuthorityError("ca-key.pem is not the RSA or ECDSA key of ca-cert.pem")
         self._key = key
-        own = certificate.public_bytes(serialization.Encoding.PEM)
-        self.roots = own if own in roots or not roots else own + roots
-        if own in roots:
-            self.roots = roots
+        self._intermediates = [_pem(one) for one in chain if one not in roots]
+        self.roots = "".join(map(_pem, roots))
 
     @classmethod
-    def create(cls, trust_domain: str, now: dt.datetime) -> Self:
-        """Make a new root."""
+    def create(cls, trust_domain: str, now: float) -> Self:
         key = ec.generate_private_key(ec.SECP256R1())
         name = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, trust_domain)])
         builder = (
-            x509.CertificateBuilder()
-            .subject_name(name)
-            .issuer_name(name)
-            .public_key(key.public_key())
-            .serial_number(x509.random_serial_number())
-            .not_valid_before(now - SKEW)
-            .not_valid_after(now + ROOT_LIFE)
-            .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-            .add_extension(_usage(is_authority=True), critical=True)
-            .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+            _builder(key.public_key(), now, now + ROOT_SECONDS, is_authority=True).subject_name(name).issuer_name(name)
         )
-        return cls(builder.sign(key, hashes.SHA256()), key)
+        return cls(
+            {"ca-key.pem": _private(key).encode(), "ca-cert.pem": _pem(builder.sign(key, hashes.SHA256())).encode()}
+        )
 
-    @classmethod
-    def open(cls, directory: Path, trust_domain: str, now: dt.datetime) -> Self:
-        """Load the root of a directory with Istio's file names, or make one there.
-
-        ``ca-cert.pem`` and ``ca-key.pem`` are the authority's own; ``root-cert.pem``, if it exists, has all that members trust.
-        """
-        certificate, key, roots = directory / "ca-cert.pem", directory / "ca-key.pem", directory / "root-cert.pem"
-        if not certificate.exists():
-            made = cls.create(trust_domain, now)
-            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            write_atomic(key, _private_bytes(made._key), mode=0o600)  # noqa: SLF001 - its own
-            write_atomic(certificate, made.roots, mode=0o600)
-            return made
-        loaded = serialization.load_pem_private_key(key.read_bytes(), password=None)
-        if not isinstance(loaded, ec.EllipticCurvePrivateKey):
-            raise AuthorityError(f"{key} has no key on an elliptic curve")
-        trusted = roots.read_bytes() if roots.exists() else b""
-        return cls(x509.load_pem_x509_certificate(certificate.read_bytes()), loaded, trusted)
-
-    def issue(self, spiffe_id: str, now: dt.datetime, life: dt.timedelta = DEFAULT_LIFE) -> Identity:
-        """Make a key and a certificate for an identity."""
+    def issue(self, names: Sequence[str], now: float, seconds: float = DAY) -> KeyPair:
+        """Make a key and a certificate for SPIFFE IDs, host names or addresses."""
         key = ec.generate_private_key(ec.SECP256R1())
-        certificate = self._sign(key.public_key(), spiffe_id, now, life)
-        return Identity(self._chain(certificate), _private_bytes(key), certificate.not_valid_after_utc)
+        return KeyPair("".join(self._chain(key.public_key(), names, now, seconds)), _private(key))
 
-    def sign(self, request: bytes, spiffe_id: str, now: dt.datetime, life: dt.timedelta = DEFAULT_LIFE) -> list[str]:
-        """Return the chain for the key of a certificate request. Whose certificate it is the caller says, never the request.
+    def sign(self, request: x509.CertificateSigningRequest, identity: str, now: float, seconds: float) -> list[str]:
+        """Return a chain that ends in the roots. Whose certificate it is the caller says, never the request.
 
         Raises:
-            AuthorityError: it is no request, or not signed by its own key.
+            AuthorityError: the request is not signed by its key, the key is weak, or the time too long.
 
         """
-        try:
-            found = x509.load_pem_x509_csr(request)
-            is_proven = found.is_signature_valid
-        except (ValueError, InvalidSignature) as error:
-            raise AuthorityError(f"this is no certificate request: {error}") from error
-        if not is_proven:
+        key = request.public_key()
+        if not request.is_signature_valid:
             raise AuthorityError("the certificate request is not signed by its own key")
-        certificate = self._sign(found.public_key(), spiffe_id, now, min(life, LONGEST_LIFE))
-        return [one.public_bytes(serialization.Encoding.PEM).decode() for one in (certificate, self._certificate)]
+        if not isinstance(key, PublicKey) or key.key_size < (2048 if isinstance(key, rsa.RSAPublicKey) else 256):
+            raise AuthorityError("the key must be RSA of at least 2048 bits or ECDSA of at least 256")
+        if seconds > LONGEST_SECONDS:
+            raise AuthorityError(
+                f"requested TTL {seconds:.0f}s is greater than the max allowed TTL {LONGEST_SECONDS:.0f}s"
+            )
+        return [*self._chain(key, [identity], now, seconds), self.roots]
 
-    def _sign(
-        self, key: CertificatePublicKeyTypes, spiffe_id: str, now: dt.datetime, life: dt.timedelta
-    ) -> x509.Certificate:
-        ends = min(now + life, self._certificate.not_valid_after_utc)
+    def _chain(self, key: PublicKey, names: Sequence[str], now: float, seconds: float) -> list[str]:
         uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
-        return (
-            x509.CertificateBuilder()
+        builder = (
+            _builder(
+                key, now, min(now + seconds, self._certificate.not_valid_after_utc.timestamp()), is_authority=False
+            )
             .subject_name(x509.Name([]))
             .issuer_name(self._certificate.subject)
-            .public_key(key)
-            .serial_number(x509.random_serial_number())
-            .not_valid_before(now - SKEW)
-            .not_valid_after(ends)
-            .add_extension(x509.SubjectAlternativeName([x509.UniformResourceIdentifier(spiffe_id)]), critical=True)
-            .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-            .add_extension(_usage(is_authority=False), critical=True)
+            .add_extension(x509.SubjectAlternativeName(map(_general_name, names)), critical=True)
             .add_extension(uses, critical=False)
-            .sign(self._key, hashes.SHA256())
         )
+        for one in self._certificate.extensions:
+            if isinstance(one.value, x509.SubjectKeyIdentifier):
+                builder = builder.add_extension(
+                    x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(one.value), critical=False
+                )
+        return [_pem(builder.sign(self._key, hashes.SHA256())), *self._intermediates]
 
-    def _chain(self, certificate: x509.Certificate) -> bytes:
-        return certificate.public_bytes(serialization.Encoding.PEM) + self._certificate.public_bytes(
-            serialization.Encoding.PEM
-        )
+
+def _general_name(name: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ip_address(name))
+    except ValueError:
+        return x509.UniformResourceIdentifier(name) if "://" in name else x509.DNSName(name)
 
 
-def _usage(*, is_authority: bool) -> x509.KeyUsage:
-    return x509.KeyUsage(
+def _builder(key: PublicKey, now: float, end: float, *, is_authority: bool) -> x509.CertificateBuilder:
+    usage = x509.KeyUsage(
         digital_signature=True,
         content_commitment=False,
         key_encipherment=not is_authority,
@@ -145,9 +134,21 @@ def _usage(*, is_authority: bool) -> x509.KeyUsage:
         encipher_only=False,
         decipher_only=False,
     )
-
-
-def _private_bytes(key: ec.EllipticCurvePrivateKey) -> bytes:
-    return key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    return (
+        x509.CertificateBuilder()
+        .public_key(key)
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(dt.datetime.fromtimestamp(now - SKEW_SECONDS, dt.UTC))
+        .not_valid_after(dt.datetime.fromtimestamp(end, dt.UTC))
+        .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
+        .add_extension(usage, critical=True)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
     )
+
+
+def _pem(certificate: x509.Certificate) -> str:
+    return certificate.public_bytes(Encoding.PEM).decode()
+
+
+def _private(key: ec.EllipticCurvePrivateKey) -> str:
+    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()

@@ -1,1 +1,1 @@
-"""From the world to a proxy's configuration: pure functions that return Envoy's configuration as JSON documents."""
+"""Envoy configuration from the model, with Istio's resource names. Pure."""

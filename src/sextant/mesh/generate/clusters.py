@@ -1,249 +1,244 @@
-"""Clusters and endpoints: where requests can go, and how connections there are kept."""
+"""Outbound clusters: one for each port and subset of each service, shaped by its DestinationRule."""
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
 
-from sextant.mesh.generate.envoy import ADS, duration, socket_address, typed
-from sextant.mesh.generate.tls import mutual_tls_matches, upstream_tls
-from sextant.mesh.model.configuration import Config
-from sextant.mesh.model.proxies import Proxy
-from sextant.mesh.model.services import Endpoint, Port, Protocol, Resolution, Service, cluster_name
-from sextant.mesh.model.world import Document, World
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.gatewayapi.listeners import gateways_of
+from sextant.mesh.gatewayapi.references import backend_tls_policy, client_certificate
+from sextant.mesh.generate import tls
+from sextant.mesh.generate.endpoints import load_assignment, locality_setting, takes_mtls
+from sextant.mesh.generate.envoy import (
+    ADS,
+    BLACK_HOLE,
+    PASSTHROUGH,
+    duration,
+    extension,
+    http_options,
+    provenance,
+    seconds,
+)
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.endpoints import endpoints_of, identities_of
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.policies import destination_rule, subsets_of, traffic_policy, visible_services
+from sextant.mesh.model.services import Port, Protocol, Service, cluster_name
+from sextant.mesh.model.workloads import PROXYLESS, ROUTER, SIDECAR, Workload
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.documents import resource
+from sextant.mesh.xds.resources import Resource
 
-PASSTHROUGH: Final = "PassthroughCluster"
-BLACK_HOLE: Final = "BlackHoleCluster"
-INBOUND_PASSTHROUGH: Final = "InboundPassthroughCluster"
-HTTP_OPTIONS: Final = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions"
-_POLICIES: Final = {
-    "ROUND_ROBIN": "ROUND_ROBIN",
-    "LEAST_CONN": "LEAST_REQUEST",
-    "LEAST_REQUEST": "LEAST_REQUEST",
-    "RANDOM": "RANDOM",
-    "UNSPECIFIED": "LEAST_REQUEST",
-}
-_KINDS: Final = {
-    Resolution.STATIC: "EDS",
-    Resolution.DNS: "STRICT_DNS",
-    Resolution.DNS_ROUND_ROBIN: "LOGICAL_DNS",
-    Resolution.NONE: "ORIGINAL_DST",
-}
-UNBOUNDED: Final = 4294967295
-
-
-def outbound_clusters(world: World, proxy: Proxy) -> Iterable[Document]:
-    """Return a cluster for each port of each service that the proxy may know, and one for each subset of those."""
-    for service in world.services_for(proxy):
-        rule = world.destination_rule(service, proxy)
-        for port in service.ports:
-            if port.protocol is Protocol.UDP:
-                continue
-            yield _cluster(world, service, port, rule, "", {})
-            for subset in (rule.spec.get("subsets") or ()) if rule is not None else ():
-                yield _cluster(world, service, port, rule, subset["name"], subset)
-    yield from standing_clusters(world)
+ORIGINAL_DESTINATION: Final = {"type": "ORIGINAL_DST", "lb_policy": "CLUSTER_PROVIDED"}
+_UNLIMITED: Final = 2**32 - 1
+_PLAIN: Final = extension("transport_sockets.raw_buffer.v3.RawBuffer")
+_DNS_TYPES: Final = {"DNS": "STRICT_DNS", "DNS_ROUND_ROBIN": "LOGICAL_DNS"}
 
 
-def standing_clusters(world: World) -> Iterable[Document]:
-    """Return the clusters of everything that the mesh does not know."""
-    yield {"name": BLACK_HOLE, "type": "STATIC", "connect_timeout": "10s"}
-    if world.settings.allows_any:
-        yield {"name": PASSTHROUGH, "type": "ORIGINAL_DST", "connect_timeout": "10s", "lb_policy": "CLUSTER_PROVIDED"}
+@derived
+def outbound_clusters(world: World, scope: Workload) -> Sequence[Resource]:
+    presented = (client_certificate(world, one) for one in (gateways_of(world, scope) if scope.type == ROUTER else ()))
+    certificate = next((one for one in presented if isinstance(one, str)), "")
+    own = [one for view in _views(world, scope) for one in _clusters(world, *view, certificate)]
+    if scope.type == PROXYLESS:
+        return own
+    fixed = [{"name": BLACK_HOLE, "type": "STATIC"}]
+    if scope.type == SIDECAR:
+        fixed.append({"name": PASSTHROUGH, **ORIGINAL_DESTINATION, **connection_pool(world, {}, Protocol.AUTO)})
+    return [*own, *(resource("Cluster", one) for one in fixed)]
 
 
-def outbound_endpoints(world: World, proxy: Proxy) -> Iterable[Document]:
-    """Return where the clusters of ``outbound_clusters`` lead, if the proxy asks us for it."""
-    for service in world.services_for(proxy):
-        if service.resolution is not Resolution.STATIC:
-            continue
-        rule = world.destination_rule(service, proxy)
-        subsets: list[Mapping[str, Any]] = [{"name": "", "labels": {}}]
-        subsets += (rule.spec.get("subsets") or ()) if rule is not None else ()
-        for port in service.ports:
-            for subset in subsets if port.protocol is not Protocol.UDP else ():
-                name = cluster_name("outbound", port.number, subset["name"], service.hostname)
-                yield _assignment(name, service, port, subset.get("labels") or {}, proxy)
+@derived
+def outbound_endpoints(world: World, scope: Workload) -> Sequence[Resource]:
+    return [one for view in _views(world, scope) for one in _assignments(world, *view)]
 
 
-def _cluster(
-    world: World, service: Service, port: Port, rule: Config | None, subset: str, policy: Mapping[str, Any]
-) -> Document:
-    name = cluster_name("outbound", port.number, subset, service.hostname)
-    kind = _KINDS[service.resolution]
-    cluster: Document = {
-        "name": name,
-        "type": kind,
-        "connect_timeout": "10s",
-        "lb_policy": "LEAST_REQUEST" if kind != "ORIGINAL_DST" else "CLUSTER_PROVIDED",
-        "circuit_breakers": {"thresholds": [_thresholds({})]},
-        "metadata": {"filter_metadata": {"istio": {"services": [_described(service)]}}},
-    }
-    if kind == "EDS":
-        cluster["eds_cluster_config"] = {"eds_config": ADS, "service_name": name}
-    elif kind != "ORIGINAL_DST":
-        cluster["dns_lookup_family"] = "V4_PREFERRED"
-        cluster["load_assignment"] = _assignment(name, service, port, policy.get("labels") or {}, None)
-    if port.protocol in (Protocol.HTTP2, Protocol.GRPC):
-        cluster["typed_extension_protocol_options"] = {HTTP_OPTIONS: _http2()}
-    merged = traffic_policy(rule, port.number, policy.get("trafficPolicy") or {})
-    _apply_policy(cluster, merged)
-    _apply_tls(cluster, merged.get("tls"), world, service)
-    return cluster
+@derived
+def _views(world: World, scope: Workload) -> Sequence[tuple[Workload, Service, Config | None]]:
+    """Each service with its rule and with as little of the client as matters, so that namespaces share clusters."""
+    anybody = Workload(scope.type, captures=scope.captures, has_agent=scope.has_agent)
+    located = replace(anybody, locality=scope.locality, label_items=scope.label_items)
+    plain = located if world.settings.locality_lb_setting else anybody
+    rules = ((service, destination_rule(world, scope, service)) for service in visible_services(world, scope))
+    return [(located if rule else plain, service, rule) for service, rule in rules]
 
 
-def _described(service: Service) -> Document:
-    return {"host": service.hostname, "name": service.hostname.partition(".")[0], "namespace": service.namespace}
+def _parts(client: Workload, service: Service, rule: Config | None) -> Iterator[tuple[Port, str]]:
+    for port in service.ports:
+        if port.protocol is not Protocol.UDP or client.type == ROUTER:
+            yield from ((port, subset) for subset in subsets_of(rule))
 
 
-def _http2() -> Document:
-    return typed(
-        "extensions.upstreams.http.v3.HttpProtocolOptions", explicit_http_config={"http2_protocol_options": {}}
-    )
+@derived
+def _assignments(world: World, client: Workload, service: Service, rule: Config | None) -> Sequence[Resource]:
+    parts = _parts(client, service, rule) if service.resolution not in _DNS_TYPES else ()
+    return [resource("ClusterLoadAssignment", load_assignment(world, client, service, rule, *part)) for part in parts]
 
 
-def traffic_policy(rule: Config | None, port: int, subset: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return what counts for a port: the subset's settings over the rule's, a port's own over general ones."""
-    merged: dict[str, Any] = {}
-    for policy in ((rule.spec.get("trafficPolicy") or {}) if rule is not None else {}, subset):
-        merged.update({key: value for key, value in policy.items() if key != "portLevelSettings"})
-        for own in policy.get("portLevelSettings") or ():
-            if (own.get("port") or {}).get("number") == port:
-                merged.update({key: value for key, value in own.items() if key != "port"})
-    return merged
-
-
-# --------------------------------------------------------------------------------------------------------- traffic policies
-def _apply_policy(cluster: Document, policy: Mapping[str, Any]) -> None:
-    balancer = policy.get("loadBalancer") or {}
-    if balancer.get("simple") == "PASSTHROUGH":
-        for key in ("eds_cluster_config", "load_assignment"):
-            cluster.pop(key, None)
-        cluster.update(type="ORIGINAL_DST", lb_policy="CLUSTER_PROVIDED")
-    elif "simple" in balancer:
-        cluster["lb_policy"] = _POLICIES.get(balancer["simple"], "LEAST_REQUEST")
-    elif "consistentHash" in balancer:
-        _apply_hash(cluster, balancer["consistentHash"])
-    pool = policy.get("connectionPool") or {}
-    tcp, http = pool.get("tcp") or {}, pool.get("http") or {}
-    if tcp.get("connectTimeout"):
-        cluster["connect_timeout"] = duration(tcp["connectTimeout"])
-    cluster["circuit_breakers"] = {"thresholds": [_thresholds(pool)]}
-    if http.get("maxRequestsPerConnection"):
-        options = cluster.setdefault("typed_extension_protocol_options", {}).setdefault(HTTP_OPTIONS, _http1())
-        options["common_http_protocol_options"] = {"max_requests_per_connection": http["maxRequestsPerConnection"]}
-    if policy.get("outlierDetection"):
-        cluster["outlier_detection"] = _outliers(policy["outlierDetection"])
-
-
-def _http1() -> Document:
-    return typed("extensions.upstreams.http.v3.HttpProtocolOptions", explicit_http_config={"http_protocol_options": {}})
-
-
-def _apply_hash(cluster: Document, settings: Mapping[str, Any]) -> None:
-    """Pick by a hash: which part of a request is hashed stands in its route."""
-    if "maglev" in settings:
-        cluster["lb_policy"] = "MAGLEV"
-        return
-    cluster["lb_policy"] = "RING_HASH"
-    smallest = (settings.get("ringHash") or {}).get("minimumRingSize") or settings.get("minimumRingSize") or 1024
-    cluster["ring_hash_lb_config"] = {"minimum_ring_size": int(smallest)}
-
-
-def _thresholds(pool: Mapping[str, Any]) -> Document:
-    tcp, http = pool.get("tcp") or {}, pool.get("http") or {}
-    return {
-        "max_connections": tcp.get("maxConnections") or UNBOUNDED,
-        "max_pending_requests": http.get("http1MaxPendingRequests") or UNBOUNDED,
-        "max_requests": http.get("http2MaxRequests") or UNBOUNDED,
-        "max_retries": http.get("maxRetries") or UNBOUNDED,
-        "track_remaining": True,
-    }
-
-
-def _outliers(settings: Mapping[str, Any]) -> Document:
-    found: Document = {
-        "consecutive_5xx": settings.get("consecutive5xxErrors", 5),
-        "enforcing_consecutive_5xx": 100 if settings.get("consecutive5xxErrors", 5) else 0,
-        "interval": duration(settings.get("interval") or "10s"),
-        "base_ejection_time": duration(settings.get("baseEjectionTime") or "30s"),
-        "max_ejection_percent": settings.get("maxEjectionPercent", 10),
-        "enforcing_success_rate": 0,
-    }
-    if settings.get("consecutiveGatewayErrors"):
-        found["consecutive_gateway_failure"] = settings["consecutiveGatewayErrors"]
-        found["enforcing_consecutive_gateway_failure"] = 100
+@derived
+def _clusters(
+    world: World, client: Workload, service: Service, rule: Config | None, certificate: str
+) -> Sequence[Resource]:
+    found = []
+    for port, subset in _parts(client, service, rule):
+        name, policy = cluster_name(service.hostname, port.number, subset), traffic_policy(rule, port.number, subset)
+        cluster = {
+            "name": name,
+            "metadata": provenance(rule, f"spec.subsets[{subset}]" if subset else "spec") if rule else None,
+            **connection_pool(world, policy.get("connectionPool", {}), port.protocol, policy.get("retryBudget")),
+            **_balancing(world, client, policy),
+        }
+        keeps_address = (
+            service.resolution == "NONE"
+            or service.is_headless
+            or policy.get("loadBalancer", {}).get("simple") == "PASSTHROUGH"
+        )
+        if service.resolution in _DNS_TYPES:
+            cluster |= {"type": _DNS_TYPES[service.resolution], "dns_lookup_family": "V4_PREFERRED"}
+            cluster |= {
+                "load_assignment": load_assignment(world, client, service, rule, port, subset),
+                "wait_for_warm_on_init": False,
+            }
+        elif keeps_address and client.type == SIDECAR and client.captures:
+            cluster = {
+                key: value for key, value in cluster.items() if not key.endswith("_lb_config")
+            } | ORIGINAL_DESTINATION
+        else:
+            cluster |= {"type": "EDS", "eds_cluster_config": {"eds_config": ADS, "service_name": name}}
+        if "tls" not in policy and (backend := backend_tls_policy(world, service.source, port.name)):
+            cluster["transport_socket"] = tls.to_backend(world, backend, certificate, _alpn(port))
+        else:
+            cluster |= _security(world, client, service, port, policy, cluster)
+        if "proxyProtocol" in policy:
+            inner = cluster.get("transport_socket", _PLAIN)
+            cluster["transport_socket"] = extension(
+                "transport_sockets.proxy_protocol.v3.ProxyProtocolUpstreamTransport",
+                config=policy["proxyProtocol"],
+                transport_socket=inner,
+            )
+        found.append(resource("Cluster", cluster))
     return found
 
 
-def _apply_tls(cluster: Document, settings: Mapping[str, Any] | None, world: World, service: Service) -> None:
-    """What the rule says counts; without it mesh members get mutual TLS wherever their endpoints take it."""
-    if settings is not None and settings.get("mode") not in (None, "ISTIO_MUTUAL"):
-        if settings["mode"] != "DISABLE":
-            cluster["transport_socket"] = upstream_tls(settings, service.hostname)
-        return
-    is_automatic = settings is None and world.settings.uses_mutual_tls and not service.is_external
-    if is_automatic and cluster["type"] == "EDS":
-        cluster["transport_socket_matches"] = mutual_tls_matches(cluster["name"], service)
-    elif settings is not None:
-        cluster["transport_socket"] = mutual_tls_matches(cluster["name"], service)[0]["transport_socket"]
+def _alpn(port: Port) -> list[str]:
+    return ["h2"] if port.protocol is Protocol.HTTP2 else []
 
 
-# ---------------------------------------------------------------------------------------------------------------- endpoints
-def _assignment(name: str, service: Service, port: Port, labels: Mapping[str, str], proxy: Proxy | None) -> Document:
-    places: dict[tuple[str, str, str], list[Endpoint]] = {}
-    for endpoint in service.endpoints:
-        if labels.items() <= endpoint.labels.items():
-            places.setdefault((endpoint.region, endpoint.zone, endpoint.sub_zone), []).append(endpoint)
-    localities = [
-        {
-            "locality": {"region": region, "zone": zone, "sub_zone": sub_zone},
-            "lb_endpoints": [_endpoint(one, port) for one in found],
-            "load_balancing_weight": sum(one.weight for one in found),
-            **_priority(proxy, region, zone),
-        }
-        for (region, zone, sub_zone), found in sorted(places.items())
-    ]
-    return {"cluster_name": name, "endpoints": _without_gaps(localities)}
+def _sni_of(cluster: str) -> str:
+    """Return the server name by which the mesh's TLS says where it is going."""
+    return cluster.replace("|", "_.")
 
 
-def _priority(proxy: Proxy | None, region: str, zone: str) -> Document:
-    """The own zone first, then the own region, then the rest; unless nobody knows where the proxy is."""
-    if proxy is None or not proxy.region:
+def _security(
+    world: World, client: Workload, service: Service, port: Port, policy: JSONMapping, cluster: JSONMapping
+) -> JSONObject:
+    """Without TLS settings, mutual TLS goes to exactly those endpoints that take it."""
+    settings = policy.get("tls", {})
+    mode = settings.get("mode", "DISABLE" if "tls" in policy or "proxyProtocol" in policy else "")
+    if mode in ("SIMPLE", "MUTUAL"):
+        settings = {"subjectAltNames": service.source.spec.get("subjectAltNames"), **settings}
+        return {"transport_socket": tls.originating(settings, service.hostname, _alpn(port))}
+    is_automatic = world.settings.enable_auto_mtls and not service.is_external and client.type != PROXYLESS
+    if mode == "DISABLE" or not (mode or is_automatic):
         return {}
-    return {"priority": 0 if (region, zone) == (proxy.region, proxy.zone) else 1 if region == proxy.region else 2}
-
-
-def _without_gaps(localities: Sequence[Document]) -> list[Document]:
-    """Envoy wants priorities to be 0, 1, 2, … without one left out."""
-    used = sorted({one.get("priority", 0) for one in localities})
-    return [{**one, "priority": used.index(one.get("priority", 0))} for one in localities]
-
-
-def _endpoint(endpoint: Endpoint, port: Port) -> Document:
-    number = endpoint.ports.get(port.name) or (
-        port.target if isinstance(port.target, int) and port.target else port.number
+    common = tls.mutual(world, client, settings.get("subjectAltNames") or identities_of(world, service))
+    http = ["istio-h2" if port.protocol is Protocol.HTTP2 else "istio-http/1.1"] if port.protocol.may_be_http else []
+    socket = tls.upstream(
+        common | {"alpn_protocols": [*http, "istio"]}, sni=settings.get("sni", _sni_of(cluster["name"])[:255])
     )
-    document: Document = {
-        "endpoint": {"address": socket_address(endpoint.address, number)},
-        "load_balancing_weight": endpoint.weight,
-        "health_status": "HEALTHY" if endpoint.is_healthy else "UNHEALTHY",
-    }
-    if endpoint.has_proxy:
-        document["metadata"] = {"filter_metadata": {"envoy.transport_socket_match": {"tlsMode": "istio"}}}
-    return document
+    if mode:
+        return {"transport_socket": socket}
+    if cluster["type"] == "ORIGINAL_DST":
+        takers = {takes_mtls(world, service, one, port) for one in endpoints_of(world, service)}
+        return {"transport_socket": socket} if takers == {True} else {}
+    mutual = {"name": "tlsMode-istio", "match": {"tlsMode": "istio"}, "transport_socket": socket}
+    return {"transport_socket_matches": [mutual, {"name": "tlsMode-disabled", "match": {}, "transport_socket": _PLAIN}]}
 
 
-# ------------------------------------------------------------------------------------------------------------------ inbound
-def inbound_clusters(endpoints: Mapping[int, tuple[str, int]]) -> Iterable[Document]:
-    """Return the way from a sidecar to its own workload: an address and port for each port that others ask."""
-    for port, (address, target) in endpoints.items():
-        name = cluster_name("inbound", port, "", "")
-        place = {"pipe": {"path": address}} if address.startswith("/") else socket_address(address, target)
-        assignment = {"cluster_name": name, "endpoints": [{"lb_endpoints": [{"endpoint": {"address": place}}]}]}
-        yield {"name": name, "type": "STATIC", "connect_timeout": "10s", "load_assignment": assignment}
-    yield {
-        "name": INBOUND_PASSTHROUGH,
-        "type": "ORIGINAL_DST",
-        "connect_timeout": "10s",
-        "lb_policy": "CLUSTER_PROVIDED",
-        "upstream_bind_config": {"source_address": {"address": "127.0.0.6", "port_value": 0}},
+def connection_pool(
+    world: World, pool: JSONMapping, protocol: Protocol, budget: JSONMapping | None = None
+) -> JSONObject:
+    """Return a cluster's limits, time-outs and HTTP version."""
+    tcp, http = pool.get("tcp", {}), pool.get("http", {})
+    limits = {
+        "max_connections": tcp.get("maxConnections") or _UNLIMITED,
+        "max_pending_requests": http.get("http1MaxPendingRequests") or _UNLIMITED,
+        "max_requests": http.get("http2MaxRequests") or _UNLIMITED,
+        "max_retries": http.get("maxRetries") or _UNLIMITED,
     }
+    if budget is not None:
+        limits["retry_budget"] = {
+            "budget_percent": {"value": budget.get("percent", 20)},
+            "min_retry_concurrency": budget.get("minRetryConcurrency"),
+        }
+    fields: JSONObject = {
+        "connect_timeout": duration(tcp.get("connectTimeout", world.settings.connect_timeout)),
+        "circuit_breakers": {"thresholds": [limits]},
+    }
+    if (alive := tcp.get("tcpKeepalive")) is not None:
+        times = {f"keepalive_{key}": int(seconds(alive[key])) for key in ("time", "interval") if key in alive}
+        fields["upstream_connection_options"] = {"tcp_keepalive": {"keepalive_probes": alive.get("probes"), **times}}
+    common = {
+        "idle_timeout": duration(http.get("idleTimeout") or tcp.get("idleTimeout")),
+        "max_requests_per_connection": http.get("maxRequestsPerConnection") or None,
+        "max_connection_duration": duration(tcp.get("maxConnectionDuration")),
+    }
+    http1: JSONObject = {"http_protocol_options": {}}
+    http2 = {"http2_protocol_options": {"max_concurrent_streams": http.get("maxConcurrentStreams") or None}}
+    is_http2 = protocol is Protocol.HTTP2 or http.get("h2UpgradePolicy") == "UPGRADE"
+    if http.get("useClientProtocol") or (protocol is Protocol.AUTO and not is_http2):
+        version = {"use_downstream_protocol_config": http1 | http2}
+    elif is_http2 or any(common.values()):
+        version = {"explicit_http_config": http2 if is_http2 else http1}
+    else:
+        return fields
+    return fields | {"typed_extension_protocol_options": http_options(common_http_protocol_options=common, **version)}
+
+
+def _balancing(world: World, client: Workload, policy: JSONMapping) -> JSONObject:
+    balancer, outliers = policy.get("loadBalancer", {}), policy.get("outlierDetection")
+    fields: JSONObject = {"common_lb_config": {}}
+    if outliers is not None:
+        fields["outlier_detection"] = _outlier_detection(outliers)
+        fields["common_lb_config"]["healthy_panic_threshold"] = {"value": outliers.get("minHealthPercent", 0)}
+    if locality_setting(world, policy) is not None:
+        fields["common_lb_config"]["locality_weighted_lb_config"] = {}
+    if (hashing := balancer.get("consistentHash")) is not None:
+        if "maglev" in hashing and client.type != PROXYLESS:
+            return fields | {
+                "lb_policy": "MAGLEV",
+                "maglev_lb_config": {"table_size": hashing["maglev"].get("tableSize") or None},
+            }
+        size = hashing.get("ringHash", hashing).get("minimumRingSize") or 1024
+        return fields | {"lb_policy": "RING_HASH", "ring_hash_lb_config": {"minimum_ring_size": size}}
+    simple = "ROUND_ROBIN" if client.type == PROXYLESS else balancer.get("simple")
+    fields["lb_policy"] = name = simple if simple in ("RANDOM", "ROUND_ROBIN") else "LEAST_REQUEST"
+    warmup = balancer.get("warmup", {"duration": balancer.get("warmupDurationSecs")})
+    if warmup["duration"] and name != "RANDOM":
+        slow_start = {
+            "slow_start_window": duration(warmup["duration"]),
+            "aggression": {"default_value": warmup.get("aggression", 1), "runtime_key": "istio.slowstart.aggression"},
+            "min_weight_percent": {"value": warmup.get("minimumPercent", 10)},
+        }
+        fields[f"{name.lower()}_lb_config"] = {"slow_start_config": slow_start}
+    return fields
+
+
+def _outlier_detection(spec: JSONMapping) -> JSONObject:
+    fields = {
+        "interval": duration(spec.get("interval")),
+        "base_ejection_time": duration(spec.get("baseEjectionTime")),
+        "max_ejection_percent": spec.get("maxEjectionPercent") or None,
+        "split_external_local_origin_errors": spec.get("splitExternalLocalOriginErrors"),
+        "enforcing_success_rate": 0,
+        "enforcing_local_origin_success_rate": 0,
+    }
+    counts = {
+        "5xx": spec.get("consecutive5xxErrors"),
+        "gateway_failure": spec.get("consecutiveGatewayErrors", spec.get("consecutiveErrors")),
+        "local_origin_failure": spec.get("consecutiveLocalOriginFailures"),
+    }
+    for name, count in counts.items():
+        if count is not None:
+            fields |= {f"consecutive_{name}": count, f"enforcing_consecutive_{name}": 100 if count else 0}
+    return fields

@@ -1,50 +1,98 @@
-"""Small parts of Envoy's configuration, and how whole ones become resources."""
+"""Small pieces of Envoy's configuration that all generators use. A field that is None is absent."""
 
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable
+from ipaddress import ip_network
 from typing import Any, Final
 
-from sextant.mesh.model.world import Document
-from sextant.mesh.xds.documents import DocumentError, resource
-from sextant.mesh.xds.resources import Resource
+from sextant.apimachinery.cel.values import parse_duration
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.kinds import KINDS
+from sextant.mesh.xds.resources import PREFIX
 
-TYPES: Final = "type.googleapis.com/"
-ADS: Final[Document] = {"ads": {}, "resource_api_version": "V3"}
-OUR_LISTENER: Final = "0.0.0.0"  # noqa: S104 - inside a proxy's own network
-
-
-def typed(name: str, **fields: Any) -> Document:
-    """Return a ``google.protobuf.Any`` in JSON; ``name`` is the message's, without ``envoy.`` in front."""
-    return {"@type": f"{TYPES}envoy.{name}", **fields}
-
-
-def socket_address(address: str, port: int, protocol: str = "TCP") -> Document:
-    return {"socket_address": {"address": address, "port_value": port, "protocol": protocol}}
+ADS: Final[JSONMapping] = {"ads": {}, "resource_api_version": "V3"}
+PASSTHROUGH: Final = "PassthroughCluster"
+BLACK_HOLE: Final = "BlackHoleCluster"
+OUTBOUND_PORT: Final = 15001
+INBOUND_PORT: Final = 15006
+INBOUND_SOURCE: Final = "127.0.0.6"
+"""Where a sidecar's connections to its own application come from."""
+PLAIN_HTTP: Final = ("http/1.0", "http/1.1", "h2c")
 
 
-def resources(documents: Mapping[str, Iterable[Document]]) -> list[Resource]:
-    """Return documents by kind as resources."""
-    return [resource(kind, document) for kind, found in documents.items() for document in found]
+def typed(type_name: str, /, **fields: Any) -> JSONObject:
+    return {"@type": f"{PREFIX}envoy.extensions.{type_name}", **fields}
+
+
+def extension(type_name: str, /, **fields: Any) -> JSONObject:
+    """Return a filter, a transport socket or the like under its canonical name."""
+    return {"name": f"envoy.{type_name.partition('.v3.')[0]}", "typed_config": typed(type_name, **fields)}
+
+
+ROUTER_FILTER: Final = extension("filters.http.router.v3.Router")
+TLS_INSPECTOR: Final = extension("filters.listener.tls_inspector.v3.TlsInspector")
+HTTP_INSPECTOR: Final = extension("filters.listener.http_inspector.v3.HttpInspector")
+
+
+def http_options(**fields: Any) -> JSONObject:
+    """Return a cluster's ``typed_extension_protocol_options``."""
+    name = "upstreams.http.v3.HttpProtocolOptions"
+    return {f"envoy.extensions.{name}": typed(name, **fields)}
+
+
+def address(host: str, port: int) -> JSONObject:
+    if host.startswith("unix://"):
+        return {"pipe": {"path": host.removeprefix("unix://")}}
+    return {"socket_address": {"address": host, "port_value": port}}
+
+
+def static_cluster(name: str, host: str, port: int, **fields: Any) -> JSONObject:
+    endpoints = [{"lb_endpoints": [{"endpoint": {"address": address(host, port)}}]}]
+    return {"name": name, "load_assignment": {"cluster_name": name, "endpoints": endpoints}, **fields}
+
+
+def cidr(text: str) -> JSONObject:
+    network = ip_network(text, strict=False)
+    return {"address_prefix": str(network.network_address), "prefix_len": network.prefixlen}
+
+
+def seconds(text: str) -> float:
+    """Read a duration as Go writes it: ``1m30s``."""
+    return parse_duration(text).nanos / 1e9
 
 
 def duration(text: str | None) -> str | None:
-    """Turn Go's form of a time (``1m30s``) into seconds as protobuf's JSON wants them."""
-    if not text:
-        return None
-    total, number = 0.0, ""
-    units = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001, "us": 1e-6, "ns": 1e-9}
-    place = 0
-    while place < len(text):
-        char = text[place]
-        if char.isdecimal() or char == ".":
-            number += char
-            place += 1
-            continue
-        unit = next((one for one in ("ms", "us", "ns", "h", "m", "s") if text.startswith(one, place)), None)
-        if unit is None or not number:
-            raise DocumentError(f"{text!r} is no duration")
-        total += float(number) * units[unit]
-        number = ""
-        place += len(unit)
-    if number:
-        raise DocumentError(f"{text!r} is no duration: the last number has no unit")
-    return f"{total:.9f}".rstrip("0").rstrip(".") + "s"
+    return None if text is None else f"{seconds(text):.9f}s"
+
+
+def fraction(percent: float) -> JSONObject:
+    return {"numerator": round(percent * 10_000), "denominator": "MILLION"}
+
+
+def regex(pattern: str) -> JSONObject:
+    return {"safe_regex": {"regex": pattern}}
+
+
+def glob(text: str, star: str = ".*") -> str:
+    """Return the regular expression for a text in which only ``*`` is special."""
+    return star.join(map(re.escape, text.split("*")))
+
+
+def header_values(pairs: Iterable[tuple[str, str]], *, append: bool) -> list[JSONObject]:
+    action = "APPEND_IF_EXISTS_OR_ADD" if append else "OVERWRITE_IF_EXISTS_OR_ADD"
+    return [{"header": {"key": key, "value": value}, "append_action": action} for key, value in pairs]
+
+
+def provenance(config: Config, field: str) -> JSONObject:
+    """Return metadata that names the object and the field behind a piece of configuration."""
+    kind = KINDS[config.kind]
+    dashed = re.sub(r"(?<=.)(?=[A-Z][a-z])", "-", kind.kind).lower()
+    path = f"/apis/{kind.api_version}/namespaces/{config.namespace}/{dashed}/{config.name}"
+    return {"filter_metadata": {"istio": {"config": path}, "sextant": {"origin": config.origin, "field": field}}}
+
+
+def origin_of(document: JSONMapping) -> tuple[str, str]:
+    """Return the object and the field that ``provenance`` has noted; empty texts for none."""
+    noted = document.get("metadata", {}).get("filter_metadata", {}).get("sextant", {})
+    return noted.get("origin", ""), noted.get("field", "")

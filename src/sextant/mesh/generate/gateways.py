@@ -1,177 +1,214 @@
-"""Gateways: where requests come into the mesh from outside, as Istio's Gateway objects say."""
+"""A gateway's listeners and routes, from Istio's Gateways and the Gateway API's alike."""
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from itertools import groupby
 
-from sextant.mesh.generate.clusters import BLACK_HOLE, outbound_clusters, outbound_endpoints
-from sextant.mesh.generate.envoy import OUR_LISTENER, socket_address
-from sextant.mesh.generate.listeners import TLS_INSPECTOR, from_discovery, http_manager, tcp_proxy
-from sextant.mesh.generate.policies import http_policy_filters, policies_for
-from sextant.mesh.generate.routes import destination_cluster, http_routes, virtual_host
-from sextant.mesh.generate.tls import ROOT_CERTIFICATE, downstream_tls, own_identity, secret
-from sextant.mesh.model.configuration import Config, matches_host
-from sextant.mesh.model.proxies import Proxy
-from sextant.mesh.model.world import Document, World
-
-PLAIN_HTTP: Final = frozenset({"HTTP", "HTTP2", "GRPC"})
-Server = tuple[Config, Mapping[str, Any]]
-
-
-def gateway_configuration(world: World, proxy: Proxy) -> Mapping[str, Iterable[Document]]:
-    """Return a gateway's whole configuration. Servers of several objects on one port are served together."""
-    ports: dict[int, list[Server]] = {}
-    for gateway in world.configuration.of("Gateway"):
-        if gateway.selects(proxy.labels):
-            for server in gateway.spec.get("servers") or ():
-                ports.setdefault(int(server["port"]["number"]), []).append((gateway, server))
-    listeners: list[Document] = []
-    routes: list[Document] = []
-    for number, servers in sorted(ports.items()):
-        plain = [one for one in servers if one[1]["port"]["protocol"].upper() in PLAIN_HTTP]
-        chains = _plain_chains(world, proxy, number) if plain else []
-        if plain:
-            routes.append(_routes(world, proxy, f"http.{number}", number, plain))
-        for gateway, server in servers:
-            if (gateway, server) not in plain:
-                chains += _tls_chains(world, proxy, number, gateway, server)
-                if _ends_tls(server):
-                    routes.append(
-                        _routes(world, proxy, _route_name(number, gateway, server), number, [(gateway, server)])
-                    )
-        listeners.append(_listener(number, chains, has_tls=len(plain) < len(servers)))
-    return {
-        "Cluster": list(outbound_clusters(world, proxy)),
-        "ClusterLoadAssignment": list(outbound_endpoints(world, proxy)),
-        "Listener": [one for one in listeners if one["filter_chains"]],
-        "RouteConfiguration": routes,
-    }
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.gatewayapi.attachment import hostnames, listener_routes
+from sextant.mesh.gatewayapi.listeners import Listener, gateways_of, listeners_of
+from sextant.mesh.generate import tls
+from sextant.mesh.generate.envoy import BLACK_HOLE, TLS_INSPECTOR, address, extension, provenance
+from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tcp_chain
+from sextant.mesh.generate.httproutes import forwarding, ranked_routes
+from sextant.mesh.generate.routes import EVERY_PATH, Site, forwardings, http_routes, route_configuration
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.hosts import covers, intersection, specificity, split_scoped
+from sextant.mesh.model.policies import hosts_of, own_ports, virtual_services
+from sextant.mesh.model.services import istio_port
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.documents import resource
+from sextant.mesh.xds.resources import Resource
 
 
-def _listener(port: int, chains: list[Document], *, has_tls: bool) -> Document:
-    return {
-        "name": f"{OUR_LISTENER}_{port}",
-        "address": socket_address(OUR_LISTENER, port),
-        "filter_chains": chains,
-        "traffic_direction": "OUTBOUND",
-        **({"listener_filters": [TLS_INSPECTOR]} if has_tls else {}),
-    }
+class _Layout:
+    """Collects chains by socket and virtual hosts by route configuration. Of rivals the first stays."""
+
+    def __init__(self, world: World, proxy: Workload) -> None:
+        self.world = world
+        self.proxy = proxy
+        self.datagram_listeners: list[JSONObject] = []
+        self._targets = {port.number: target for _, port, target in own_ports(world, proxy)}
+        self._chains: dict[tuple[str, int], list[JSONObject]] = {}
+        self._hosts: dict[str, dict[str, JSONObject]] = {}
+
+    def socket(self, port: int, bind: str = "") -> tuple[str, int]:
+        """A gateway's port is that of its Service; the proxy listens on the target port."""
+        return bind or self.proxy.bind, self._targets.get(port, port)
+
+    def add_http(self, socket: tuple[str, int], routes: str, fields: JSONMapping) -> None:
+        self._hosts.setdefault(routes, {})
+        manager = http_manager(self.world, self.proxy, f"outbound_{socket[0]}_{socket[1]}", routes)
+        self._chains.setdefault(socket, []).append({"filters": [manager], **fields})
+
+    def add_tcp(self, socket: tuple[str, int], where: Forwarding, transport: JSONObject | None) -> None:
+        self._chains.setdefault(socket, []).append(
+            tcp_chain(self.world, self.proxy, where) | {"transport_socket": transport}
+        )
+
+    def host(self, routes: str, domain: str, port: int) -> JSONObject:
+        fresh = {"name": f"{domain}:{port}", "domains": [domain], "routes": [], "include_request_attempt_count": True}
+        return self._hosts[routes].setdefault(domain, fresh)
+
+    def resources(self) -> Iterator[Resource]:
+        for (host, port), rivals in self._chains.items():
+            chains = list(distinct(rivals))
+            inspectors = (
+                [TLS_INSPECTOR]
+                if any("server_names" in one["filter_chain_match"] or one.get("transport_socket") for one in chains)
+                else []
+            )
+            listener = {"name": f"{host}_{port}", "address": address(host, port), "traffic_direction": "OUTBOUND"}
+            yield resource("Listener", listener | {"filter_chains": chains, "listener_filters": inspectors})
+        yield from (resource("Listener", one) for one in self.datagram_listeners)
+        for name, by_domain in self._hosts.items():
+            hosts = [by_domain[domain] for domain in sorted(by_domain)] or [
+                {"name": f"blackhole:{name.split('.')[1]}", "domains": ["*"]}
+            ]
+            yield resource("RouteConfiguration", route_configuration(name, hosts))
 
 
-def _manager(world: World, proxy: Proxy, name: str) -> Document:
-    filters = http_policy_filters(policies_for(world, proxy))
-    forwarded = {
-        "forward_client_cert_details": "SANITIZE_SET",
-        "set_current_client_cert_details": {"subject": True, "cert": True, "dns": True, "uri": True},
-        "use_remote_address": True,
-    }
-    return http_manager(f"outbound_{name}", from_discovery(name), filters, world, **forwarded)
+@derived
+def gateway_resources(world: World, proxy: Workload) -> Sequence[Resource]:
+    layout = _Layout(world, proxy)
+    for gateway in gateways_of(world, proxy):
+        served = [one for one in listeners_of(world, gateway) if one.is_served]
+        for listener in served:
+            _add_listener(
+                layout,
+                listener,
+                [one.hostname for one in served if one.port == listener.port and one.protocol != "UDP"],
+            )
+    for gateway in world.all("Gateway"):
+        for index, server in enumerate(gateway.spec["servers"] if gateway.selects(proxy.labels) else ()):
+            _add_server(layout, gateway, server, f"spec.servers[{index}]")
+    return list(layout.resources())
 
 
-def _plain_chains(world: World, proxy: Proxy, port: int) -> list[Document]:
-    return [{"filters": [_manager(world, proxy, f"http.{port}")]}]
+def admitted_hosts(gateway: Config, server: JSONMapping, namespace: str, hosts: Sequence[str]) -> list[str]:
+    """Return what a server lets a namespace's virtual service have of these hosts."""
+    scoped = (split_scoped(text, gateway.namespace) for text in server["hosts"])
+    found = (intersection(pattern, host) for where, pattern in scoped if where in ("*", namespace) for host in hosts)
+    return list(dict.fromkeys(filter(None, found)))
 
 
-def _route_name(port: int, gateway: Config, server: Mapping[str, Any]) -> str:
-    return f"https.{port}.{server['port'].get('name', '')}.{gateway.name}.{gateway.namespace}"
-
-
-def _ends_tls(server: Mapping[str, Any]) -> bool:
-    return bool(server.get("tls")) and server["tls"].get("mode") not in ("PASSTHROUGH", "AUTO_PASSTHROUGH")
-
-
-def _hosts(server: Mapping[str, Any]) -> list[str]:
-    """Return a server's hosts without the namespace that may stand in front."""
-    return [host.rpartition("/")[2] for host in server.get("hosts") or ()]
-
-
-# --------------------------------------------------------------------------------------------------------------------- TLS
-def _tls_chains(world: World, proxy: Proxy, port: int, gateway: Config, server: Mapping[str, Any]) -> list[Document]:
-    names = [host for host in _hosts(server) if host != "*"]
-    match = {"filter_chain_match": {"server_names": names}} if names else {}
-    if not _ends_tls(server):
-        return list(_passed_through(world, proxy, port, gateway, server))
-    if server["port"]["protocol"].upper() != "HTTPS":
-        cluster = _tcp_destination(world, proxy, port, gateway, _hosts(server))
-        return [match | {"transport_socket": _server_tls(server["tls"]), "filters": [tcp_proxy(cluster)]}]
-    manager = _manager(world, proxy, _route_name(port, gateway, server))
-    return [match | {"transport_socket": _server_tls(server["tls"]), "filters": [manager]}]
-
-
-def _server_tls(settings: Mapping[str, Any]) -> Document:
-    """Return the TLS of a server: its certificate from files or from a secret, and whose clients it asks to prove themselves."""
-    mode = settings.get("mode", "SIMPLE")
-    if mode == "ISTIO_MUTUAL":
-        return downstream_tls(own_identity(), wants_client=True)
-    common: Document = {"alpn_protocols": ["h2", "http/1.1"]}
-    name = settings.get("credentialName")
-    if name:
-        common["tls_certificate_sds_secret_configs"] = [secret(f"kubernetes://{name}")]
-    elif settings.get("serverCertificate"):
-        pair = {"certificate_chain": "serverCertificate", "private_key": "privateKey"}
-        common["tls_certificates"] = [{key: {"filename": settings[field]} for key, field in pair.items()}]
-    else:
-        common["tls_certificate_sds_secret_configs"] = [secret("default")]
-    if mode in ("MUTUAL", "OPTIONAL_MUTUAL"):
-        authority = f"kubernetes://{name}-cacert" if name else ROOT_CERTIFICATE
-        common["validation_context_sds_secret_config"] = secret(authority)
-        if not name and settings.get("caCertificates"):
-            del common["validation_context_sds_secret_config"]
-            common["validation_context"] = {"trusted_ca": {"filename": settings["caCertificates"]}}
-    return downstream_tls(common, wants_client=mode == "MUTUAL")
-
-
-def _passed_through(
-    world: World, proxy: Proxy, port: int, gateway: Config, server: Mapping[str, Any]
-) -> Iterable[Document]:
-    """Yield a chain for each name in a handshake that a virtual service leads on, or one for plain TCP."""
-    own = f"{gateway.namespace}/{gateway.name}"
-    for config, _ in world.virtual_services(proxy, own):
-        for rule in config.spec.get("tls") or ():
-            for match in rule.get("match") or ():
-                names = list(match.get("sniHosts") or ())
-                cluster = destination_cluster(world, config, rule["route"][0]["destination"], port)
-                if match.get("port") in (None, port) and any(_is_served(name, _hosts(server)) for name in names):
-                    yield {"filter_chain_match": {"server_names": names}, "filters": [tcp_proxy(cluster)]}
-    if not server.get("tls"):
-        yield {"filters": [tcp_proxy(_tcp_destination(world, proxy, port, gateway, _hosts(server)))]}
-
-
-def _tcp_destination(world: World, proxy: Proxy, port: int, gateway: Config, hosts: Sequence[str]) -> str:
-    for config, names in world.virtual_services(proxy, f"{gateway.namespace}/{gateway.name}"):
-        if any(_is_served(name, hosts) for name in names):
-            for rule in config.spec.get("tcp") or ():
-                if any(match.get("port") in (None, port) for match in rule.get("match") or [{}]):
-                    return destination_cluster(world, config, rule["route"][0]["destination"], port)
-    return BLACK_HOLE
-
-
-def _is_served(name: str, hosts: Sequence[str]) -> bool:
-    return any(host in ("*", name) or matches_host(host, name) or matches_host(name, host) for host in hosts)
-
-
-# ------------------------------------------------------------------------------------------------------------------ routes
-def _routes(world: World, proxy: Proxy, name: str, port: int, servers: Sequence[Server]) -> Document:
-    """Return the virtual hosts of all virtual services that are bound to these servers. Others are answered 404."""
-    hosts: dict[str, list[Document]] = {}
-    redirected: set[str] = set()
-    for gateway, server in servers:
-        own = f"{gateway.namespace}/{gateway.name}"
-        for config, names in world.virtual_services(proxy, own):
-            for host in names:
-                if not _is_served(host, _hosts(server)):
-                    continue
-                if (server.get("tls") or {}).get("httpsRedirect"):
-                    redirected.add(host)
-                hosts.setdefault(host, []).extend(http_routes(world, proxy, config, port, own))
-    virtual_hosts = [
-        virtual_host(f"{host}:{port}", [host] if host == "*" else [host, f"{host}:*"], routes)
-        | ({"require_tls": "ALL"} if host in redirected else {})
-        for host, routes in hosts.items()
+def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, field: str) -> None:
+    world, proxy, port = layout.world, layout.proxy, istio_port(server["port"])
+    socket, protocol = layout.socket(port.number, server.get("bind", "")), server["port"]["protocol"].upper()
+    mode = server.get("tls", {}).get("mode", "PASSTHROUGH")
+    names = tuple(split_scoped(text, "")[1] for text in server["hosts"])
+    terminates = "PASSTHROUGH" not in mode
+    is_http = port.protocol.may_be_http or (protocol == "HTTPS" and terminates)
+    transport = tls.terminating(world, proxy, server["tls"], is_http=is_http) if terminates else None
+    site = Site(world, proxy, port.number, f"{gateway.namespace}/{gateway.name}", terminates)
+    bound = [
+        (one, admitted_hosts(gateway, server, one.namespace, hosts_of(world, one)))
+        for one in virtual_services(world, proxy, site.gateway)
     ]
-    missing = {
-        "name": "blackhole",
-        "domains": ["*"],
-        "routes": [{"match": {"prefix": "/"}, "direct_response": {"status": 404}}],
+    if is_http:
+        name = (
+            f"https.{port.number}.{port.name}.{gateway.name}.{gateway.namespace}" if terminates else f"http.{socket[1]}"
+        )
+        name += f".{server['bind']}" if "bind" in server else ""
+        secure = {
+            "filter_chain_match": {"server_names": names},
+            "transport_socket": transport,
+            "metadata": provenance(gateway, field),
+        }
+        layout.add_http(socket, name, secure if terminates else {})
+        for config, hosts in bound:
+            _merge_routes(layout, name, port.number, hosts, http_routes(site, config))
+        if server.get("tls", {}).get("httpsRedirect"):
+            for host in (*names, *(host for _, hosts in bound for host in hosts)):
+                layout.host(name, host, port.number)["require_tls"] = "ALL"
+    else:
+        section = "tls" if protocol in ("TLS", "HTTPS") and not terminates else "tcp"
+        for config, hosts in bound:
+            for where in forwardings(site, config, section) if hosts else ():
+                asked = admitted_hosts(gateway, server, config.namespace, where.server_names)
+                if asked or section == "tcp":
+                    layout.add_tcp(
+                        socket, where._replace(server_names=tuple(hosts if terminates else asked)), transport
+                    )
+
+
+def _merge_routes(layout: _Layout, name: str, port: int, hosts: Sequence[str], routes: Sequence[JSONObject]) -> None:
+    """Virtual services for one host are joined, with the routes that take everything at the end."""
+    for domain in hosts if routes else ():
+        host = layout.host(name, domain, port)
+        joined = [*host["routes"], *(one for one in routes if one not in host["routes"])]
+        host["routes"] = sorted(joined, key=lambda route: route["match"] == EVERY_PATH)
+
+
+def _listener_transport(listener: Listener) -> JSONObject | None:
+    if not listener.certificates:
+        return None
+    common = tls.presenting(tls.GATEWAY_CREDENTIAL + name for name in listener.certificates)
+    common["alpn_protocols"] = tls.HTTP_ALPN if listener.protocol == "HTTPS" else ()
+    if listener.client_authorities:
+        common["validation_context"] = {
+            "trusted_ca": {"inline_string": listener.client_authorities},
+            "trust_chain_verification": "VERIFY_TRUST_CHAIN" if listener.requires_client else "ACCEPT_UNTRUSTED",
+        }
+    return tls.downstream(common, requires_client=listener.requires_client)
+
+
+def _add_listener(layout: _Layout, listener: Listener, neighbours: Sequence[str]) -> None:
+    """A host belongs to the most specific of the listeners on a port, whose hostnames are ``neighbours``."""
+    world, owner = layout.world, listener.owner
+    socket, transport, routes = (
+        layout.socket(listener.port),
+        _listener_transport(listener),
+        listener_routes(world, listener),
+    )
+    narrower = [one for one in neighbours if specificity(one) > specificity(listener.hostname)]
+    claims = [
+        (host, route)
+        for route in routes
+        for host in hostnames(route, listener)
+        if not any(covers(one, host) for one in narrower)
+    ]
+    if listener.protocol == "UDP":
+        layout.datagram_listeners += [_datagram_listener(socket, forwarding(world, route)) for route in routes[:1]]
+        return
+    if listener.protocol in ("TCP", "TLS"):
+        for host, route in claims:
+            layout.add_tcp(socket, forwarding(world, route, [host]), transport)
+        layout.add_tcp(socket, Forwarding(((BLACK_HOLE, 1),), (listener.hostname,)), None)
+        return
+    name = (
+        f"https.{listener.port}.default.{owner.name}-istio-autogenerated-k8s-gateway-{listener.name}.{owner.namespace}"
+        if transport
+        else f"http.{socket[1]}"
+    )
+    layout.add_http(
+        socket,
+        name,
+        {"filter_chain_match": {"server_names": [listener.hostname]}, "transport_socket": transport}
+        if transport
+        else {},
+    )
+    site = Site(world, layout.proxy, listener.port, is_tls=bool(transport))
+    claims.sort(key=lambda claim: specificity(claim[0]), reverse=True)
+    for domain in {listener.hostname, *(host for host, _ in claims)}:
+        for _, equals in groupby((claim for claim in claims if covers(claim[0], domain)), key=lambda claim: claim[0]):
+            layout.host(name, domain, listener.port)["routes"] += ranked_routes(site, (route for _, route in equals))
+        layout.host(name, domain, listener.port)
+    for domain in set(neighbours) - {listener.hostname} if transport else ():
+        layout.host(name, domain, listener.port)["routes"] = [
+            {"name": "misdirected", "match": EVERY_PATH, "direct_response": {"status": 421}}
+        ]
+
+
+def _datagram_listener(socket: tuple[str, int], where: Forwarding) -> JSONObject:
+    name = f"udp_{socket[0]}_{socket[1]}"
+    route = extension("filters.udp.udp_proxy.v3.Route", cluster=where.targets[0][0])
+    proxy = extension(
+        "filters.udp.udp_proxy.v3.UdpProxyConfig", stat_prefix=name, matcher={"on_no_match": {"action": route}}
+    )
+    return {
+        "name": name,
+        "address": {"socket_address": address(*socket)["socket_address"] | {"protocol": "UDP"}},
+        "listener_filters": [proxy],
     }
-    rest = [] if "*" in hosts else [missing]
-    return {"name": name, "virtual_hosts": [*virtual_hosts, *rest], "validate_clusters": False}

@@ -1,411 +1,350 @@
-"""HTTP routes: virtual hosts from services, and what VirtualService objects make of them."""
+"""The rules of a VirtualService as Envoy's routes."""
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
 
-from sextant.mesh.generate.clusters import BLACK_HOLE, PASSTHROUGH
-from sextant.mesh.generate.envoy import duration, typed
-from sextant.mesh.model.configuration import Config, full_hostname, matches_host
-from sextant.mesh.model.proxies import Proxy
-from sextant.mesh.model.services import Service, cluster_name
-from sextant.mesh.model.world import Document, World
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.generate.authn import claim_matcher, claim_path
+from sextant.mesh.generate.envoy import duration, extension, fraction, header_values, provenance, regex, seconds, typed
+from sextant.mesh.generate.filters import Forwarding
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.policies import MESH_GATEWAY, destination_rule, gateway_names, traffic_policy
+from sextant.mesh.model.services import cluster_name, services_named
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.world import World
 
-DEFAULT_RETRIES: Final[Mapping[str, Any]] = {"attempts": 2}
-DEFAULT_RETRY_ON: Final = "connect-failure,refused-stream,unavailable,cancelled,retriable-status-codes"
-FAULT: Final = "envoy.filters.http.fault"
-CORS: Final = "envoy.filters.http.cors"
-
-
-def outbound_routes(world: World, proxy: Proxy, port: int) -> Document:
-    """Return the routes of a sidecar for a port; port 0 stands for all of them, as an HTTP proxy needs."""
-    services = [
-        (service, found)
-        for service in world.services_for(proxy)
-        for found in service.ports
-        if found.protocol.is_http and port in (0, found.number)
-    ]
-    rules = list(world.virtual_services(proxy))
-    hosts: list[Document] = []
-    taken: set[str] = set()
-    for service, found in services:
-        config = _rule_for(service.hostname, rules)
-        default = default_route(service, found.number)
-        made = http_routes(world, proxy, config, found.number) if config is not None else [default]
-        domains = [one for one in _domains(service, found.number, proxy, is_proxy=port == 0) if one not in taken]
-        if domains:
-            taken.update(domains)
-            hosts.append(virtual_host(f"{service.hostname}:{found.number}", domains, made))
-    hosts += _hosts_without_service(world, proxy, port, rules, taken)
-    name = str(port) if port else "http_proxy"
-    return {"name": name, "virtual_hosts": [*hosts, _anything_else(world)], "validate_clusters": False}
+REDIRECT_CODES: Final = {
+    301: "MOVED_PERMANENTLY",
+    302: "FOUND",
+    303: "SEE_OTHER",
+    307: "TEMPORARY_REDIRECT",
+    308: "PERMANENT_REDIRECT",
+}
+GRPC_CODES: Final = (
+    *("OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND", "ALREADY_EXISTS"),
+    *("PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED", "OUT_OF_RANGE", "UNIMPLEMENTED"),
+    *("INTERNAL", "UNAVAILABLE", "DATA_LOSS", "UNAUTHENTICATED"),
+)
+EVERY_PATH: Final = {"prefix": "/"}
+_RETRY_ON: Final = "connect-failure,refused-stream,unavailable,cancelled,retriable-status-codes"
+_OTHER_HOST: Final = extension("retry.host.previous_hosts.v3.PreviousHostsPredicate")
+_OTHER_PRIORITY: Final = extension("retry.priority.previous_priorities.v3.PreviousPrioritiesConfig", update_frequency=2)
+_CLAIM: Final = "@request.auth.claims"
+_HOST_HEADERS: Final = ("host", ":authority")
 
 
-def _rule_for(hostname: str, rules: Sequence[tuple[Config, Sequence[str]]]) -> Config | None:
-    """Return the virtual service for a name: the one that has it word for word before those with ``*``."""
-    exact = next((config for config, hosts in rules if hostname in hosts and config.spec.get("http")), None)
-    return exact or next(
-        (
-            config
-            for config, hosts in rules
-            if config.spec.get("http") and any(matches_host(one, hostname) for one in hosts)
-        ),
-        None,
+@dataclass(frozen=True, slots=True)
+class Site:
+    """Where routes are used: in which proxy, for which port, and through which gateway."""
+
+    world: World
+    proxy: Workload
+    port: int
+    gateway: str = MESH_GATEWAY
+    is_tls: bool = False
+
+    def meets(self, match: JSONMapping, namespace: str) -> bool:
+        """Whether the conditions of a match that do not depend on the request hold here."""
+        if match.get("port", 0) not in (0, self.port):
+            return False
+        if match.get("gateways"):
+            return self.gateway in gateway_names(match, namespace)
+        is_source = match.get("sourceLabels", {}).items() <= self.proxy.labels.items()
+        return bool(is_source and match.get("sourceNamespace", "") in ("", self.proxy.namespace))
+
+    def cluster(self, destination: JSONMapping, namespace: str) -> str:
+        """A destination without a port means the service's only one, else the port that the request came to."""
+        host = self.world.hostname(destination["host"], namespace)
+        ports = [port.number for one in services_named(self.world, host, self.proxy.namespace) for port in one.ports]
+        port = destination.get("port", {}).get("number") or (ports[0] if len(ports) == 1 else self.port)
+        return cluster_name(host, port, destination.get("subset", ""))
+
+    def redirect_port(self, scheme: str | None, port: int) -> int:
+        """A scheme's default port is left out."""
+        return 0 if (scheme or ("https" if self.is_tls else "http"), port) in (("http", 80), ("https", 443)) else port
+
+
+def default_route(site: Site, cluster: str) -> JSONObject:
+    return {"name": "default", "match": EVERY_PATH, "route": route_action(site, [{"name": cluster, "weight": 1}])}
+
+
+def route_action(site: Site, targets: Sequence[JSONMapping], retries: JSONMapping | None = None) -> JSONObject:
+    """Return an action that leads to weighted clusters, with the hashing that their DestinationRules ask for."""
+    hashing = [policy for target in targets for policy in _hash_policies(site, target["name"])][:1]
+    retries = site.world.settings.default_http_retry_policy if retries is None else retries
+    action = {"timeout": "0s", "hash_policy": hashing, "retry_policy": _retry_policy(retries, is_sticky=bool(hashing))}
+    if len(targets) == 1 and targets[0].keys() == {"name", "weight"}:
+        return action | {"cluster": targets[0]["name"]}
+    return action | {"weighted_clusters": {"clusters": targets}}
+
+
+def _hash_policies(site: Site, cluster: str) -> Iterator[JSONObject]:
+    if not cluster.startswith("outbound|"):
+        return
+    _, port, subset, host = cluster.split("|", 3)
+    for service in services_named(site.world, host, site.proxy.namespace)[:1]:
+        policy = traffic_policy(destination_rule(site.world, site.proxy, service), int(port), subset)
+        match policy.get("loadBalancer", {}).get("consistentHash"):
+            case {"httpHeaderName": name}:
+                yield {"header": {"header_name": name}}
+            case {"httpQueryParameterName": name}:
+                yield {"query_parameter": {"name": name}}
+            case {"httpCookie": cookie}:
+                yield {"cookie": {**cookie, "ttl": duration(cookie.get("ttl"))}}
+            case {"useSourceIp": True}:
+                yield {"connection_properties": {"source_ip": True}}
+
+
+def _retry_policy(spec: JSONMapping, *, is_sticky: bool) -> JSONObject | None:
+    if spec.get("attempts", 0) <= 0:
+        return None
+    words = [word.strip() for word in (spec.get("retryOn") or _RETRY_ON).split(",")]
+    conditions = dict.fromkeys(
+        "retriable-status-codes" if word.isdecimal() else word for word in sorted(words, key=str.isdecimal)
     )
+    return {
+        "retry_on": ",".join(conditions),
+        "retriable_status_codes": [int(word) for word in words if word.isdecimal()],
+        "num_retries": spec["attempts"],
+        "per_try_timeout": duration(spec.get("perTryTimeout")),
+        "retry_host_predicate": [_OTHER_HOST] if spec.get("retryIgnorePreviousHosts", not is_sticky) else None,
+        "host_selection_retry_max_attempts": 5,
+        "retry_priority": _OTHER_PRIORITY if spec.get("retryRemoteLocalities") else None,
+        "retry_back_off": {"base_interval": duration(spec["backoff"])} if "backoff" in spec else None,
+    }
 
 
-def _hosts_without_service(
-    world: World, proxy: Proxy, port: int, rules: Sequence[tuple[Config, Sequence[str]]], taken: set[str]
-) -> Iterable[Document]:
-    """Yield virtual hosts for names that only a virtual service knows."""
-    for config, hosts in rules:
-        unknown = [
-            host for host in hosts if host not in world.by_hostname and host not in taken and config.spec.get("http")
-        ]
-        if unknown:
-            taken.update(unknown)
-            number = port or 80
-            domains = [
-                domain for host in unknown for domain in (host, f"{host}:{number}") if host != "*" or domain == "*"
-            ]
-            yield virtual_host(f"{unknown[0]}:{number}", domains, http_routes(world, proxy, config, number))
+def forwardings(site: Site, config: Config, section: str) -> Iterator[Forwarding]:
+    """Yield what the ``tls`` or ``tcp`` rules say of connections here."""
+    for index, rule in enumerate(config.spec.get(section, ())):
+        targets = tuple((one["name"], one["weight"]) for one in _targets(site, rule, config.namespace))
+        for match in rule.get("match") or [{}]:
+            if site.meets(match, config.namespace):
+                names, subnets = tuple(match.get("sniHosts", ())), tuple(match.get("destinationSubnets", ()))
+                yield Forwarding(targets, names, subnets, config, f"spec.{section}[{index}]")
 
 
-def _anything_else(world: World) -> Document:
-    if world.settings.allows_any:
-        return virtual_host(
-            "allow_any", ["*"], [{"name": "allow_any", "match": {"prefix": "/"}, "route": {"cluster": PASSTHROUGH}}]
-        )
-    refusal = {"name": "block_all", "match": {"prefix": "/"}, "direct_response": {"status": 502}}
-    return virtual_host("block_all", ["*"], [refusal])
-
-
-def virtual_host(name: str, domains: Sequence[str], routes: Sequence[Document]) -> Document:
-    return {"name": name, "domains": list(domains), "routes": list(routes), "include_request_attempt_count": True}
-
-
-def _domains(service: Service, port: int, proxy: Proxy, *, is_proxy: bool) -> Iterable[str]:
-    """Yield every way in which workloads of the proxy's namespace write the service's name."""
-    names = [service.hostname]
-    name, _, rest = service.hostname.partition(".")
-    if rest.startswith(f"{service.namespace}.svc."):
-        names += [f"{name}.{service.namespace}.svc", f"{name}.{service.namespace}"]
-        if service.namespace == proxy.namespace:
-            names.append(name)
-    for one in (*names, *service.addresses):
-        if not is_proxy or port == 80:
-            yield one
-        yield f"{one}:{port}"
-
-
-def default_route(service: Service, port: int) -> Document:
-    action = {"cluster": cluster_name("outbound", port, "", service.hostname), "timeout": "0s"}
-    return {"name": "default", "match": {"prefix": "/"}, "route": {**action, "retry_policy": _retries(DEFAULT_RETRIES)}}
-
-
-# --------------------------------------------------------------------------------------------------- VirtualService's routes
-def http_routes(world: World, proxy: Proxy, config: Config, port: int, gateway: str = "mesh") -> list[Document]:
-    """Return the routes of a virtual service that count for a proxy, in order; nothing after one that takes all requests."""
-    routes: list[Document] = []
-    for rule in config.spec.get("http") or ():
-        matches = rule.get("match") or [{}]
-        for number, match in enumerate(matches):
-            if not _counts_for(match, proxy, port, gateway, config):
-                continue
-            name = rule.get("name", "") + (f".{number}" if len(matches) > 1 and rule.get("name") else "")
-            routes.append(_route(world, config, rule, match, port) | {"name": name})
-            if _takes_all(match):
-                return routes
+def http_routes(site: Site, config: Config) -> list[JSONObject]:
+    """Return a route for each match that can hold here, up to the first that takes every request."""
+    routes = []
+    for owner, index, rule in _rules(site.world, config):
+        for match in rule.get("match") or [{}]:
+            if site.meets(match, owner.namespace):
+                route = {
+                    "name": ".".join(filter(None, (rule.get("name"), match.get("name")))),
+                    "match": _match(match),
+                    "stat_prefix": match.get("statPrefix"),
+                    "metadata": provenance(owner, f"spec.http[{index}]"),
+                    "typed_per_filter_config": _filters(rule),
+                }
+                routes.append(route | _header_changes(rule) | _action(site, rule, owner.namespace))
+                if route["match"] == EVERY_PATH:
+                    return routes
     return routes
 
 
-def _takes_all(match: Mapping[str, Any]) -> bool:
-    conditions = match.keys() - {"name", "gateways", "port", "sourceLabels", "sourceNamespace"}
-    return not conditions
-
-
-def _counts_for(match: Mapping[str, Any], proxy: Proxy, port: int, gateway: str, config: Config) -> bool:
-    gateways = [World.gateway_name(one, config.namespace) for one in match.get("gateways") or ()]
-    return (
-        match.get("port") in (None, port)
-        and (match.get("sourceLabels") or {}).items() <= proxy.labels.items()
-        and match.get("sourceNamespace", proxy.namespace) == proxy.namespace
-        and (not gateways or gateway in gateways)
+def delegate_of(world: World, config: Config, rule: JSONMapping) -> Config | None:
+    """A delegate has no hosts and may not delegate in turn, so there are no circles."""
+    found = world.get(
+        "VirtualService", rule["delegate"].get("namespace") or config.namespace, rule["delegate"].get("name", "")
     )
+    return found if found and not found.spec.get("hosts") and found.is_visible(config.namespace) else None
 
 
-def _route(world: World, config: Config, rule: Mapping[str, Any], match: Mapping[str, Any], port: int) -> Document:
-    route: Document = {
-        "match": route_match(match),
-        "metadata": {
-            "filter_metadata": {
-                "istio": {
-                    "config": f"/apis/networking.istio.io/v1/namespaces/{config.namespace}/virtual-service/{config.name}"
-                }
-            }
-        },
-        **header_changes(rule.get("headers") or {}),
-    }
-    if "redirect" in rule:
-        route["redirect"] = _redirect(rule["redirect"], match)
-    elif "directResponse" in rule:
-        route["direct_response"] = _direct_response(rule["directResponse"])
-    else:
-        route["route"] = _action(world, config, rule, match, port)
-    filters: Document = {}
-    if rule.get("fault"):
-        filters[FAULT] = fault(rule["fault"])
-    if rule.get("corsPolicy"):
-        filters[CORS] = cors(rule["corsPolicy"])
-    return route | ({"typed_per_filter_config": filters} if filters else {})
+def _rules(world: World, config: Config) -> Iterator[tuple[Config, int, JSONMapping]]:
+    for index, rule in enumerate(config.spec.get("http", ())):
+        if "delegate" not in rule:
+            yield config, index, rule
+        elif delegate := delegate_of(world, config, rule):
+            for place, inner in enumerate(delegate.spec.get("http", ())):
+                if matches := delegated_matches(rule, inner):
+                    yield delegate, place, {**rule, **inner, "match": matches}
 
 
-def text_match(match: Mapping[str, Any]) -> Document:
-    """Return Envoy's form of ``exact``, ``prefix`` and ``regex``."""
-    if "exact" in match:
-        return {"exact": match["exact"]}
-    if "prefix" in match:
-        return {"prefix": match["prefix"]}
-    return {"safe_regex": {"regex": match.get("regex", "")}}
-
-
-def route_match(match: Mapping[str, Any]) -> Document:
-    found: Document = {}
-    uri = match.get("uri")
-    if not uri:
-        found["prefix"] = "/"
-    elif "exact" in uri:
-        found["path"] = uri["exact"]
-    elif "prefix" in uri:
-        found["prefix"] = uri["prefix"]
-    else:
-        found["safe_regex"] = {"regex": uri["regex"]}
-    if match.get("ignoreUriCase"):
-        found["case_sensitive"] = False
-    pseudo = {":method": match.get("method"), ":authority": match.get("authority"), ":scheme": match.get("scheme")}
-    headers = [{"name": name, "string_match": text_match(one)} for name, one in pseudo.items() if one]
-    headers += [_header_match(name, one) for name, one in (match.get("headers") or {}).items()]
-    headers += [
-        _header_match(name, one) | {"invert_match": True} for name, one in (match.get("withoutHeaders") or {}).items()
-    ]
-    queries = [_query_match(name, one) for name, one in (match.get("queryParams") or {}).items()]
-    return found | ({"headers": headers} if headers else {}) | ({"query_parameters": queries} if queries else {})
-
-
-def _header_match(name: str, match: Mapping[str, Any] | None) -> Document:
-    return {"name": name, "string_match": text_match(match)} if match else {"name": name, "present_match": True}
-
-
-def _query_match(name: str, match: Mapping[str, Any] | None) -> Document:
-    return {"name": name, "string_match": text_match(match)} if match else {"name": name, "present_match": True}
-
-
-def _action(world: World, config: Config, rule: Mapping[str, Any], match: Mapping[str, Any], port: int) -> Document:
-    destinations: Sequence[Mapping[str, Any]] = rule.get("route") or ()
-    action: Document = {
-        "timeout": duration(rule.get("timeout")) or "0s",
-        "retry_policy": _retries(rule.get("retries") or DEFAULT_RETRIES),
-    }
-    if len(destinations) == 1:
-        action["cluster"] = destination_cluster(world, config, destinations[0]["destination"], port)
-    else:
-        clusters = [
-            {
-                "name": destination_cluster(world, config, one["destination"], port),
-                "weight": one.get("weight", 0),
-                **header_changes(one.get("headers") or {}),
-            }
-            for one in destinations
-            if one.get("weight", 0)
-        ]
-        action["weighted_clusters"] = {"clusters": clusters}
-    if rule.get("rewrite"):
-        action |= _rewrite(rule["rewrite"], match)
-    mirrors = rule.get("mirrors") or (
-        [{"destination": rule["mirror"], "percentage": rule.get("mirrorPercentage")}] if rule.get("mirror") else []
-    )
-    if mirrors:
-        action["request_mirror_policies"] = [_mirror(world, config, one, port) for one in mirrors]
-    hashed = _hash_policies(world, config, destinations)
-    return action | ({"hash_policy": hashed} if hashed else {})
-
-
-def destination_cluster(world: World, config: Config, destination: Mapping[str, Any], port: int) -> str:
-    """Return the cluster that a destination means; one that does not exist is the black hole: its requests get 503."""
-    hostname = full_hostname(destination["host"], config.namespace, world.settings.domain)
-    service = world.by_hostname.get(hostname)
-    number = (destination.get("port") or {}).get("number")
-    if number is None and service is not None:
-        number = port if service.port(port) is not None or len(service.ports) != 1 else service.ports[0].number
-    if service is None and number is None:
-        return BLACK_HOLE
-    return cluster_name("outbound", number or port, destination.get("subset", ""), hostname)
-
-
-def _hash_policies(world: World, config: Config, destinations: Sequence[Mapping[str, Any]]) -> list[Document]:
-    """What of a request is hashed stands in the rule of its destination."""
-    for one in destinations:
-        hostname = full_hostname(one["destination"]["host"], config.namespace, world.settings.domain)
-        for rule in world.configuration.of("DestinationRule"):
-            if full_hostname(rule.spec.get("host", ""), rule.namespace, world.settings.domain) == hostname:
-                settings = ((rule.spec.get("trafficPolicy") or {}).get("loadBalancer") or {}).get("consistentHash")
-                if settings:
-                    return [_hashed(settings)]
-    return []
-
-
-def _hashed(settings: Mapping[str, Any]) -> Document:
-    if settings.get("httpHeaderName"):
-        return {"header": {"header_name": settings["httpHeaderName"]}}
-    if settings.get("httpCookie"):
-        cookie = settings["httpCookie"]
-        return {
-            "cookie": {
-                "name": cookie["name"],
-                "path": cookie.get("path", ""),
-                "ttl": duration(cookie.get("ttl") or "0s"),
-            }
-        }
-    if settings.get("httpQueryParameterName"):
-        return {"query_parameter": {"name": settings["httpQueryParameterName"]}}
-    return {"connection_properties": {"source_ip": True}}
-
-
-def _retries(settings: Mapping[str, Any]) -> Document:
-    conditions = [one.strip() for one in (settings.get("retryOn") or DEFAULT_RETRY_ON).split(",") if one.strip()]
-    codes = [int(one) for one in conditions if one.isdecimal()]
-    words = [one for one in conditions if not one.isdecimal()]
-    if codes and "retriable-status-codes" not in words:
-        words.append("retriable-status-codes")
-    if not settings.get("attempts"):
-        return {"num_retries": 0}
-    found: Document = {
-        "retry_on": ",".join(words),
-        "num_retries": settings["attempts"],
-        "retriable_status_codes": codes or [503],
-    }
-    if settings.get("perTryTimeout"):
-        found["per_try_timeout"] = duration(settings["perTryTimeout"])
-    return found
-
-
-def _rewrite(rewrite: Mapping[str, Any], match: Mapping[str, Any]) -> Document:
-    found: Document = {}
-    if rewrite.get("authority"):
-        found["host_rewrite_literal"] = rewrite["authority"]
-    if rewrite.get("uriRegexRewrite"):
-        regex = rewrite["uriRegexRewrite"]
-        found["regex_rewrite"] = {"pattern": {"regex": regex["match"]}, "substitution": regex.get("rewrite", "")}
-    elif rewrite.get("uri"):
-        if "regex" in (match.get("uri") or {}):
-            found["regex_rewrite"] = {"pattern": {"regex": match["uri"]["regex"]}, "substitution": rewrite["uri"]}
-        else:
-            found["prefix_rewrite"] = rewrite["uri"]
-    return found
-
-
-def _redirect(redirect: Mapping[str, Any], match: Mapping[str, Any]) -> Document:
-    codes = {
-        301: "MOVED_PERMANENTLY",
-        302: "FOUND",
-        303: "SEE_OTHER",
-        307: "TEMPORARY_REDIRECT",
-        308: "PERMANENT_REDIRECT",
-    }
-    found: Document = {"response_code": codes[redirect.get("redirectCode") or 301]}
-    if redirect.get("uri"):
-        key = "prefix_rewrite" if "prefix" in (match.get("uri") or {}) and redirect["uri"] != "/" else "path_redirect"
-        found[key] = redirect["uri"]
-    if redirect.get("authority"):
-        found["host_redirect"] = redirect["authority"]
-    if redirect.get("scheme"):
-        found["scheme_redirect"] = redirect["scheme"]
-    if redirect.get("port"):
-        found["port_redirect"] = redirect["port"]
-    return found
-
-
-def _direct_response(response: Mapping[str, Any]) -> Document:
-    body = response.get("body") or {}
-    text = (
-        {"inline_string": body["string"]}
-        if "string" in body
-        else {"inline_bytes": body["bytes"]}
-        if "bytes" in body
-        else None
-    )
-    return {"status": response["status"]} | ({"body": text} if text else {})
-
-
-def _mirror(world: World, config: Config, mirror: Mapping[str, Any], port: int) -> Document:
-    percent = (mirror.get("percentage") or {}).get("value", 100)
-    return {
-        "cluster": destination_cluster(world, config, mirror["destination"], port),
-        "runtime_fraction": {"default_value": fraction(percent)},
-    }
-
-
-def fraction(percent: float) -> Document:
-    return {"numerator": round(percent * 10_000), "denominator": "MILLION"}
-
-
-def fault(settings: Mapping[str, Any]) -> Document:
-    """Return delays and aborts of a share of the requests."""
-    found: Document = {}
-    delay, abort = settings.get("delay"), settings.get("abort")
-    if delay:
-        share = (delay.get("percentage") or {}).get("value", delay.get("percent", 100))
-        found["delay"] = {"fixed_delay": duration(delay["fixedDelay"]), "percentage": fraction(share)}
-    if abort:
-        share = (abort.get("percentage") or {}).get("value", 100)
-        kind = (
-            {"http_status": abort["httpStatus"]}
-            if "httpStatus" in abort
-            else {"grpc_status": _grpc(abort["grpcStatus"])}
+def delegated_matches(root: JSONMapping, rule: JSONMapping) -> list[JSONObject]:
+    """Return the matches of a delegate's rule that lie within those of the rule that delegates."""
+    maps = ("headers", "withoutHeaders", "queryParams", "sourceLabels")
+    return [
+        outer | inner | {key: outer.get(key, {}) | inner.get(key, {}) for key in maps}
+        for inner in rule.get("match") or [{}]
+        for outer in root.get("match") or [{}]
+        if all(_narrows(outer[key], inner[key]) for key in outer.keys() & inner.keys() - {"name", *maps})
+        and all(
+            _narrows(value, inner.get(key, {}).get(name, value))
+            for key in maps
+            for name, value in outer.get(key, {}).items()
         )
-        found["abort"] = {**kind, "percentage": fraction(share)}
-    return typed("extensions.filters.http.fault.v3.HTTPFault", **found)
+    ]
 
 
-def _grpc(status: str) -> int:
-    names = (
-        "OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND", "ALREADY_EXISTS",
-        "PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED", "OUT_OF_RANGE", "UNIMPLEMENTED",
-        "INTERNAL", "UNAVAILABLE", "DATA_LOSS", "UNAUTHENTICATED",
-    )  # fmt: skip
-    return int(status) if status.isdecimal() else names.index(status)
+def _narrows(outer: object, inner: object) -> bool:
+    match outer, inner:
+        case {"prefix": str(prefix)}, {"prefix": str(text)} | {"exact": str(text)}:
+            return text.startswith(prefix)
+    return outer == inner
 
 
-def cors(policy: Mapping[str, Any]) -> Document:
-    found: Document = {"allow_origin_string_match": [text_match(one) for one in policy.get("allowOrigins") or ()]}
-    for key, name in (
-        ("allowMethods", "allow_methods"),
-        ("allowHeaders", "allow_headers"),
-        ("exposeHeaders", "expose_headers"),
-    ):
-        if policy.get(key):
-            found[name] = ",".join(policy[key])
-    if policy.get("maxAge"):
-        found["max_age"] = (duration(policy["maxAge"]) or "").removesuffix("s")
-    if policy.get("allowCredentials") is not None:
-        found["allow_credentials"] = policy["allowCredentials"]
-    return typed("extensions.filters.http.cors.v3.CorsPolicy", **found)
+def _string_match(match: JSONMapping) -> JSONObject | None:
+    """None means any value."""
+    if match.get("regex", "*") != "*":
+        return regex(match["regex"])
+    return dict(match) if "exact" in match or match.get("prefix") else None
 
 
-def header_changes(headers: Mapping[str, Any]) -> Document:
-    """Return what is set, added and removed of a request's and a response's headers."""
-    found: Document = {}
-    for key, name in (("request", "request"), ("response", "response")):
-        changes = headers.get(key) or {}
-        added = [_header(one, value, "APPEND_IF_EXISTS_OR_ADD") for one, value in (changes.get("add") or {}).items()]
-        added += [
-            _header(one, value, "OVERWRITE_IF_EXISTS_OR_ADD") for one, value in (changes.get("set") or {}).items()
-        ]
-        if added:
-            found[f"{name}_headers_to_add"] = added
-        if changes.get("remove"):
-            found[f"{name}_headers_to_remove"] = list(changes["remove"])
-    return found
+def _named_match(name: str, match: JSONMapping) -> JSONObject:
+    found = _string_match(match)
+    return {"name": name, "string_match": found} if found else {"name": name, "present_match": True}
 
 
-def _header(name: str, value: str, action: str) -> Document:
-    return {"header": {"key": name, "value": value}, "append_action": action}
+def _match(match: JSONMapping) -> JSONObject:
+    path = _string_match(match.get("uri", {})) or EVERY_PATH
+    headers, claims = [], []
+    pseudo = {f":{key}": match[key] for key in ("method", "authority", "scheme") if key in match}
+    for is_inverted, wanted in ((False, match.get("headers", {}) | pseudo), (True, match.get("withoutHeaders", {}))):
+        for name, value in sorted(wanted.items()):
+            if name.startswith(_CLAIM):
+                claims.append(
+                    claim_matcher(claim_path(name.removeprefix(_CLAIM)), _string_match(value) or regex(".+"))
+                    | {"invert": is_inverted}
+                )
+            else:
+                one = _named_match(name, value)
+                headers.append(
+                    one
+                    | {
+                        "invert_match": is_inverted,
+                        "treat_missing_header_as_empty": is_inverted and "string_match" in one,
+                    }
+                )
+    query = [_named_match(name, value) for name, value in sorted(match.get("queryParams", {}).items())]
+    conditions = {"headers": headers, "dynamic_metadata": claims, "query_parameters": query}
+    return {
+        **({"path": path["exact"]} if "exact" in path else path),
+        **({"case_sensitive": False} if match.get("ignoreUriCase") else {}),
+        **{key: value for key, value in conditions.items() if value},
+    }
+
+
+def _header_changes(holder: JSONMapping) -> JSONObject:
+    fields: JSONObject = {}
+    for side, changes in holder.get("headers", {}).items():
+        replaced, added = (
+            sorted(pair for pair in changes.get(key, {}).items() if pair[0].lower() not in _HOST_HEADERS)
+            for key in ("set", "add")
+        )
+        fields[f"{side}_headers_to_add"] = header_values(replaced, append=False) + header_values(added, append=True)
+        fields[f"{side}_headers_to_remove"] = changes.get("remove")
+    return fields
+
+
+def _host_change(holder: JSONMapping) -> JSONObject:
+    """Envoy changes the host by a field of its own."""
+    changes = holder.get("headers", {}).get("request", {})
+    pairs = changes.get("add", {}) | changes.get("set", {})
+    return next(({"host_rewrite_literal": pairs[name]} for name in pairs if name.lower() in _HOST_HEADERS), {})
+
+
+def _targets(site: Site, rule: JSONMapping, namespace: str) -> list[JSONObject]:
+    return [
+        {
+            "name": site.cluster(one["destination"], namespace),
+            "weight": one.get("weight") or 100,
+            **_header_changes(one),
+            **_host_change(one),
+        }
+        for one in rule["route"]
+        if one.get("weight") or len(rule["route"]) == 1
+    ]
+
+
+def mirror_policy(cluster: str, percent: float) -> JSONObject:
+    return {
+        "cluster": cluster,
+        "runtime_fraction": {"default_value": fraction(percent)},
+        "disable_shadow_host_suffix_append": True,
+    }
+
+
+def _mirrors(rule: JSONMapping) -> Iterator[tuple[JSONMapping, float]]:
+    if "mirror" in rule:
+        whole = {"value": rule.get("mirrorPercent", rule.get("mirror_percent", 100))}
+        yield rule["mirror"], rule.get("mirrorPercentage", whole).get("value", 0)
+    for one in rule.get("mirrors", ()):
+        yield one["destination"], one.get("percentage", {"value": 100}).get("value", 0)
+
+
+def _action(site: Site, rule: JSONMapping, namespace: str) -> JSONObject:
+    if "redirect" in rule:
+        return {"redirect": _redirect(site, rule["redirect"])}
+    if direct := rule.get("directResponse"):
+        body = {f"inline_{form}": content for form, content in direct.get("body", {}).items()}
+        return {"direct_response": {"status": direct["status"], "body": body or None}}
+    action = route_action(site, _targets(site, rule, namespace), rule.get("retries")) | _host_change(rule)
+    action["request_mirror_policies"] = [
+        mirror_policy(site.cluster(to, namespace), share) for to, share in _mirrors(rule) if share
+    ]
+    action["timeout"] = duration(rule.get("timeout", "0s"))
+    rewrite = rule.get("rewrite", {})
+    if pattern := rewrite.get("uriRegexRewrite"):
+        action["regex_rewrite"] = {"pattern": {"regex": pattern.get("match")}, "substitution": pattern.get("rewrite")}
+    if rewrite.get("authority"):
+        action["host_rewrite_literal"] = rewrite["authority"]
+    return {"route": action | {"prefix_rewrite": rewrite.get("uri")}}
+
+
+def _redirect(site: Site, spec: JSONMapping) -> JSONObject:
+    port = site.port if spec.get("derivePort") == "FROM_REQUEST_PORT" else spec.get("port", 0)
+    return {
+        "host_redirect": spec.get("authority"),
+        "path_redirect": spec.get("uri"),
+        "prefix_rewrite": spec.get("prefixRewrite"),
+        "scheme_redirect": spec.get("scheme"),
+        "port_redirect": site.redirect_port(spec.get("scheme"), port),
+        "response_code": REDIRECT_CODES[spec.get("redirectCode") or 301],
+    }
+
+
+def cors_policy(
+    spec: JSONMapping, origins: Sequence[JSONMapping], max_age: int | None, *, forwards: bool
+) -> JSONObject:
+    policy = typed(
+        "filters.http.cors.v3.CorsPolicy",
+        allow_origin_string_match=origins,
+        allow_methods=",".join(spec.get("allowMethods", ())),
+        allow_headers=",".join(spec.get("allowHeaders", ())),
+        expose_headers=",".join(spec.get("exposeHeaders", ())),
+        allow_credentials=spec.get("allowCredentials"),
+        max_age=None if max_age is None else str(max_age),
+        forward_not_matching_preflights=forwards,
+    )
+    return {"envoy.filters.http.cors": policy}
+
+
+def _filters(rule: JSONMapping) -> JSONObject:
+    found = {}
+    if cors := rule.get("corsPolicy"):
+        origins = cors.get("allowOrigins") or [{"exact": one} for one in cors.get("allowOrigin", ())]
+        age = int(seconds(cors["maxAge"])) if "maxAge" in cors else None
+        matchers = [_string_match(one) or regex(".*") for one in origins]
+        found = cors_policy(cors, matchers, age, forwards=cors.get("unmatchedPreflights") != "IGNORE")
+    faults: JSONObject = {}
+    for name, spec in rule.get("fault", {}).items():
+        faults[name] = {"percentage": fraction(spec.get("percentage", {}).get("value", spec.get("percent", 0)))}
+        if name == "delay":
+            faults[name]["fixed_delay"] = duration(spec["fixedDelay"])
+        elif "grpcStatus" in spec:
+            faults[name]["grpc_status"] = GRPC_CODES.index(spec["grpcStatus"])
+        else:
+            faults[name]["http_status"] = spec["httpStatus"]
+    return found | ({"envoy.filters.http.fault": typed("filters.http.fault.v3.HTTPFault", **faults)} if faults else {})
+
+
+def route_configuration(name: str, hosts: Sequence[object], *, ignores_port: bool = True) -> JSONObject:
+    return {
+        "name": name,
+        "virtual_hosts": hosts,
+        "validate_clusters": False,
+        "ignore_port_in_host_matching": ignores_port,
+        "max_direct_response_body_size_bytes": 1 << 20,
+    }

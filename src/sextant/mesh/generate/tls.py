@@ -1,101 +1,144 @@
-"""Transport security: mutual TLS between members of the mesh, and TLS to others as rules ask for it."""
+"""Transport sockets: the mesh's own mutual TLS, and TLS with users' certificates."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from sextant.mesh.generate.envoy import ADS, typed
-from sextant.mesh.model.services import Service
-from sextant.mesh.model.world import Document
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.gatewayapi.references import Problem, authorities
+from sextant.mesh.generate.envoy import ADS, extension
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.workloads import PROXYLESS, Workload
+from sextant.mesh.model.world import World
 
 OWN_CERTIFICATE: Final = "default"
 ROOT_CERTIFICATE: Final = "ROOTCA"
-MESH_PROTOCOLS: Final = ["istio-peer-exchange", "istio"]
-_SOCKET: Final = "envoy.transport_sockets.tls"
+CREDENTIAL: Final = "kubernetes://"
+GATEWAY_CREDENTIAL: Final = "kubernetes-gateway://"
+CA_SUFFIX: Final = "-cacert"
+SYSTEM_ROOTS: Final = "/etc/ssl/certs/ca-certificates.crt"
+MESH_HTTP: Final = ("istio-http/1.0", "istio-http/1.1", "istio-h2")
+MESH_TCP: Final = ("istio-peer-exchange", "istio")
+"""By these application protocols a sidecar tells the mesh's TLS from an application's own."""
+HTTP_ALPN: Final = ("h2", "http/1.1")
+_AGENT: Final = {
+    "api_config_source": {
+        "api_type": "GRPC",
+        "transport_api_version": "V3",
+        "grpc_services": [{"envoy_grpc": {"cluster_name": "sds-grpc"}}],
+    }
+}
 
 
-def secret(name: str) -> Document:
-    return {"name": name, "sds_config": ADS}
+def upstream(common: JSONMapping, **fields: Any) -> JSONObject:
+    return extension("transport_sockets.tls.v3.UpstreamTlsContext", common_tls_context=common, **fields)
 
 
-def spiffe_id(trust_domain: str, namespace: str, account: str) -> str:
-    return f"spiffe://{trust_domain}/ns/{namespace}/sa/{account}"
+def downstream(common: JSONMapping, *, requires_client: bool) -> JSONObject:
+    return extension(
+        "transport_sockets.tls.v3.DownstreamTlsContext",
+        common_tls_context=common,
+        require_client_certificate=requires_client,
+    )
 
 
-def own_identity() -> Document:
-    """The proxy's certificate, and the root that it trusts."""
+def presenting(names: Iterable[str], source: JSONMapping = ADS) -> JSONObject:
+    return {"tls_certificate_sds_secret_configs": [{"name": name, "sds_config": source} for name in names]}
+
+
+def trusting(name: str, checks: JSONMapping, source: JSONMapping = ADS) -> JSONObject:
+    secret = {"name": name, "sds_config": source}
     return {
-        "tls_certificate_sds_secret_configs": [secret(OWN_CERTIFICATE)],
         "combined_validation_context": {
-            "default_validation_context": {},
-            "validation_context_sds_secret_config": secret(ROOT_CERTIFICATE),
-        },
+            "default_validation_context": checks,
+            "validation_context_sds_secret_config": secret,
+        }
     }
 
 
-def mutual_tls_matches(cluster: str, service: Service) -> list[Document]:
-    """Return how to talk to endpoints: with the mesh's certificates to those that have a proxy, plainly to the others."""
-    identities = sorted({one.identity for one in service.endpoints if one.identity})
-    common = own_identity()
-    common["alpn_protocols"] = MESH_PROTOCOLS
-    if identities:
-        names = [{"san_type": "URI", "matcher": {"exact": one}} for one in identities]
-        common["combined_validation_context"]["default_validation_context"] = {"match_typed_subject_alt_names": names}
-    context = typed(
-        "extensions.transport_sockets.tls.v3.UpstreamTlsContext", common_tls_context=common, sni=sni_of(cluster)
-    )
-    plain = typed("extensions.transport_sockets.raw_buffer.v3.RawBuffer")
-    return [
-        {
-            "name": "tlsMode-istio",
-            "match": {"tlsMode": "istio"},
-            "transport_socket": {"name": _SOCKET, "typed_config": context},
-        },
-        {
-            "name": "tlsMode-disabled",
-            "match": {},
-            "transport_socket": {"name": "envoy.transport_sockets.raw_buffer", "typed_config": plain},
-        },
-    ]
+def alternative_names(names: Iterable[str], how: str = "exact") -> JSONObject:
+    matchers = [{"san_type": "URI" if "://" in name else "DNS", "matcher": {how: name}} for name in names]
+    return {"match_typed_subject_alt_names": matchers}
 
 
-def sni_of(cluster: str) -> str:
-    """Return Istio's name for a cluster in a handshake: ``outbound_.80_.v1_.reviews.default.svc.cluster.local``."""
-    return cluster.replace("|", "_.")
+def mutual(world: World, proxy: Workload, peers: Sequence[str] = ()) -> JSONObject:
+    """Return the context of the mesh's TLS, for these identities or else for any of the trust domain."""
+    if proxy.type == PROXYLESS:
+        provider, names = {"instance_name": "default"}, [{"exact": one} for one in peers]
+        validation = {"ca_certificate_provider_instance": provider, "match_subject_alt_names": names}
+        return {"tls_certificate_provider_instance": provider, "validation_context": validation}
+    domains = (f"spiffe://{one}/" for one in (world.settings.trust_domain, *world.settings.trust_domain_aliases))
+    checks = alternative_names(peers) if peers else alternative_names(domains, "prefix")
+    source = _AGENT if proxy.has_agent else ADS
+    versions = {"tls_minimum_protocol_version": "TLSv1_2", "tls_maximum_protocol_version": "TLSv1_3"}
+    return presenting([OWN_CERTIFICATE], source) | trusting(ROOT_CERTIFICATE, checks, source) | {"tls_params": versions}
 
 
-def upstream_tls(settings: Mapping[str, Any], hostname: str) -> Document:
-    """Return the TLS that a DestinationRule asks for: ``SIMPLE`` or ``MUTUAL``, by files or by a secret's name."""
-    common: Document = {}
-    name = settings.get("credentialName")
-    if settings["mode"] == "MUTUAL":
-        if name:
-            common["tls_certificate_sds_secret_configs"] = [secret(f"kubernetes://{name}")]
-        else:
-            pair = {"certificate_chain": "clientCertificate", "private_key": "privateKey"}
-            common["tls_certificates"] = [{key: {"filename": settings[field]} for key, field in pair.items()}]
-    names = [{"san_type": "DNS", "matcher": {"exact": one}} for one in settings.get("subjectAltNames") or ()]
-    validation: Document = {"match_typed_subject_alt_names": names} if names else {}
-    if name:
-        common["combined_validation_context"] = {
-            "default_validation_context": validation,
-            "validation_context_sds_secret_config": secret(f"kubernetes://{name}-cacert"),
+def _credentials(tls: JSONMapping) -> list[str]:
+    return [CREDENTIAL + name for name in tls.get("credentialNames") or filter(None, [tls.get("credentialName")])]
+
+
+def _certificates(tls: JSONMapping, field: str) -> JSONObject:
+    if names := _credentials(tls):
+        return presenting(names)
+    pairs = tls.get("tlsCertificates") or [tls]
+    return {
+        "tls_certificates": [
+            {"certificate_chain": {"filename": one[field]}, "private_key": {"filename": one["privateKey"]}}
+            for one in pairs
+        ]
+    }
+
+
+def _validation(tls: JSONMapping, names: Iterable[str]) -> JSONObject:
+    checks = alternative_names(names) | {
+        "verify_certificate_spki": tls.get("verifyCertificateSpki"),
+        "verify_certificate_hash": tls.get("verifyCertificateHash"),
+        "crl": {"filename": tls["caCrl"]} if "caCrl" in tls else None,
+    }
+    if found := [CREDENTIAL + tls["caCertCredentialName"]] if "caCertCredentialName" in tls else _credentials(tls):
+        return trusting(found[0] + CA_SUFFIX, checks)
+    return {"validation_context": checks | {"trusted_ca": {"filename": tls.get("caCertificates", SYSTEM_ROOTS)}}}
+
+
+def originating(tls: JSONMapping, hostname: str, alpn: Sequence[str]) -> JSONObject:
+    """Return the socket for a DestinationRule's ``SIMPLE`` or ``MUTUAL``. The server must prove the name asked for."""
+    sni = tls.get("sni") or ("" if hostname.startswith("*") else hostname)
+    common: JSONObject = {"alpn_protocols": alpn, "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"}}
+    if tls["mode"] == "MUTUAL":
+        common |= _certificates(tls, "clientCertificate")
+    if not tls.get("insecureSkipVerify"):
+        common |= _validation(tls, tls.get("subjectAltNames") or [sni or hostname])
+    return upstream(common, sni=sni)
+
+
+def to_backend(world: World, policy: Config, certificate: str, alpn: Sequence[str]) -> JSONObject:
+    """Return the socket for a BackendTLSPolicy. With a broken CA reference no connection succeeds."""
+    validation = policy.spec["validation"]
+    names = [one.get("hostname") or one.get("uri", "") for one in validation.get("subjectAltNames", ())]
+    checks = alternative_names(names or [validation["hostname"]])
+    roots = authorities(world, policy, validation.get("caCertificateRefs", ()))
+    if isinstance(roots, Problem):
+        common = {"validation_context": {"verify_certificate_hash": ["0" * 64]}}
+    else:
+        common = {
+            "validation_context": checks
+            | {"trusted_ca": {"inline_string": roots} if roots else {"filename": SYSTEM_ROOTS}}
         }
-    elif not settings.get("insecureSkipVerify"):
-        validation["trusted_ca"] = {"filename": settings.get("caCertificates") or "/etc/ssl/certs/ca-certificates.crt"}
-        common["validation_context"] = validation
-    context = typed(
-        "extensions.transport_sockets.tls.v3.UpstreamTlsContext",
-        common_tls_context=common,
-        sni=settings.get("sni") or hostname,
-    )
-    return {"name": _SOCKET, "typed_config": context}
+    own = presenting([GATEWAY_CREDENTIAL + certificate] if certificate else [])
+    return upstream({**common, **own, "alpn_protocols": alpn}, sni=validation["hostname"])
 
 
-def downstream_tls(common: Document, *, wants_client: bool) -> Document:
-    """Return the TLS of a server."""
-    context = typed(
-        "extensions.transport_sockets.tls.v3.DownstreamTlsContext",
-        common_tls_context=common,
-        require_client_certificate=wants_client,
-    )
-    return {"name": _SOCKET, "typed_config": context}
+def terminating(world: World, proxy: Workload, tls: JSONMapping, *, is_http: bool) -> JSONObject:
+    """Return the socket for the TLS settings of a Gateway's server or a Sidecar's ingress."""
+    mode, names = tls["mode"], tls.get("subjectAltNames", ())
+    common = mutual(world, proxy, names) if mode == "ISTIO_MUTUAL" else _certificates(tls, "serverCertificate")
+    if mode in ("MUTUAL", "OPTIONAL_MUTUAL"):
+        common |= _validation(tls, names)
+    common["alpn_protocols"] = tls.get("alpnProtocols") or (HTTP_ALPN if is_http else ())
+    common["tls_params"] = {
+        "tls_minimum_protocol_version": tls.get("minProtocolVersion", "TLS_AUTO").replace("V", "v"),
+        "tls_maximum_protocol_version": tls.get("maxProtocolVersion", "TLS_AUTO").replace("V", "v"),
+        "cipher_suites": tls.get("cipherSuites"),
+        "ecdh_curves": tls.get("ecdhCurves"),
+    }
+    return downstream(common, requires_client=mode in ("MUTUAL", "ISTIO_MUTUAL"))

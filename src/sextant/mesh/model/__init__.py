@@ -1,1 +1,1 @@
-"""What the mesh knows: services with their endpoints, the configuration that people wrote, and the proxies. Immutable values."""
+"""What the mesh knows: objects, and the services, workloads and policies derived from them. Pure."""

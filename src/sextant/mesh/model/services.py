@@ -1,131 +1,154 @@
-"""Services and where they run, whoever told of them: Kubernetes, a ServiceEntry, a file."""
+"""Services, whether a Kubernetes Service or a ServiceEntry declares them."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Final
+from typing import Final, NamedTuple
+
+from sextant.foundation.jsonio import JSONMapping
+from sextant.mesh.model.config import Config, is_exported
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.world import World
+
+EXPORT_TO: Final = "networking.istio.io/exportTo"
+SERVER_FIRST_PORTS: Final = frozenset({25, 53, 3306, 27017})
+"""Well-known ports on which waiting for the client's first bytes would hang."""
 
 
 class Protocol(StrEnum):
-    """What a port speaks, as far as routing cares."""
+    """What a port speaks, as far as routing cares. For ``AUTO`` a connection's first bytes decide."""
 
     HTTP = "HTTP"
     HTTP2 = "HTTP2"
-    GRPC = "GRPC"
     TLS = "TLS"
     TCP = "TCP"
     UDP = "UDP"
+    AUTO = "AUTO"
 
     @property
-    def is_http(self) -> bool:
-        return self in (Protocol.HTTP, Protocol.HTTP2, Protocol.GRPC)
+    def may_be_http(self) -> bool:
+        return self in (Protocol.HTTP, Protocol.HTTP2, Protocol.AUTO)
+
+    @property
+    def may_be_tcp(self) -> bool:
+        return self in (Protocol.TLS, Protocol.TCP, Protocol.AUTO)
 
 
-_SPOKEN: Final = {
-    "http": Protocol.HTTP,
-    "http2": Protocol.HTTP2,
-    "grpc": Protocol.GRPC,
-    "grpc-web": Protocol.GRPC,
-    "https": Protocol.TLS,
-    "tls": Protocol.TLS,
-    "tcp": Protocol.TCP,
+PROTOCOLS: Final = {
+    **dict.fromkeys(("http", "http_proxy", "kubernetes.io/ws"), Protocol.HTTP),
+    **dict.fromkeys(("http2", "grpc", "grpc-web", "kubernetes.io/h2c"), Protocol.HTTP2),
+    **dict.fromkeys(("https", "tls", "kubernetes.io/wss"), Protocol.TLS),
+    **dict.fromkeys(("tcp", "mongo", "mysql", "redis"), Protocol.TCP),
     "udp": Protocol.UDP,
-    "mongo": Protocol.TCP,
-    "mysql": Protocol.TCP,
-    "redis": Protocol.TCP,
-    "kubernetes.io/h2c": Protocol.HTTP2,
-    "kubernetes.io/ws": Protocol.HTTP,
-    "kubernetes.io/wss": Protocol.TLS,
 }
-WELL_KNOWN_TCP: Final = frozenset({20, 21, 22, 23, 25, 53, 110, 143, 3306, 5432, 6379, 9200, 11211, 27017})
 
 
-def spoken(name: str, app_protocol: str = "", transport: str = "TCP", number: int = 0) -> Protocol:
-    """Return a port's protocol: what ``appProtocol`` says, else the name up to its first dash, else a guess.
-
-    Unnamed ports speak HTTP where that is not unlikely: their first bytes decide in Istio too.
-    """
-    if transport == "UDP":
-        return Protocol.UDP
-    if app_protocol:
-        return _SPOKEN.get(app_protocol.lower(), Protocol.TCP)
-    prefix = name.lower()
-    if prefix.startswith("grpc-web"):
-        return Protocol.GRPC
-    found = _SPOKEN.get(prefix.partition("-")[0])
-    if found is not None:
-        return found
-    return Protocol.TCP if number in WELL_KNOWN_TCP else Protocol.HTTP
-
-
-class Resolution(StrEnum):
-    """How a service's name leads to endpoints."""
-
-    STATIC = "STATIC"
-    """The endpoints are known."""
-    DNS = "DNS"
-    DNS_ROUND_ROBIN = "DNS_ROUND_ROBIN"
-    NONE = "NONE"
-    """The caller has resolved it: connections go on to where they were meant."""
-
-
-@dataclass(frozen=True, slots=True)
-class Port:
-    """A service's port. ``target`` is the port of the endpoints, by number or name."""
+class Port(NamedTuple):
+    """A service's port. ``target`` is the port of the endpoints, by number or by name."""
 
     number: int
-    name: str = ""
-    protocol: Protocol = Protocol.HTTP
-    target: int | str = 0
+    name: str
+    protocol: Protocol
+    target: int | str
 
 
-@dataclass(frozen=True, slots=True)
-class Endpoint:
-    """One place where a service runs. ``ports`` are by the name of the service's port."""
-
-    address: str
-    ports: Mapping[str, int]
-    labels: Mapping[str, str] = field(default_factory=dict)
-    region: str = ""
-    zone: str = ""
-    sub_zone: str = ""
-    weight: int = 1
-    identity: str = ""
-    """The SPIFFE ID that its proxy proves."""
-    has_proxy: bool = False
-    """Whether it takes mutual TLS of the mesh."""
-    is_healthy: bool = True
-
-
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class Service:
-    """Something with a name that requests can be sent to."""
+    """A name that requests can be sent to. There is one instance for each version of ``source``."""
 
     hostname: str
-    namespace: str
+    source: Config
     ports: Sequence[Port]
-    addresses: Sequence[str] = ()
-    """Virtual ones; none for a headless service."""
-    endpoints: Sequence[Endpoint] = ()
-    resolution: Resolution = Resolution.STATIC
-    visible_to: frozenset[str] = frozenset({"*"})
-    """Namespaces, ``*`` for all, ``.`` for its own."""
+    addresses: Sequence[str]
+    export_to: Sequence[str]
+    resolution: str = "STATIC"
+    selector: Mapping[str, str] = field(default_factory=dict)
     is_external: bool = False
-    labels: Mapping[str, str] = field(default_factory=dict)
-    origin: str = ""
-    """The object that it was made of: ``Service default/reviews``."""
+
+    @property
+    def namespace(self) -> str:
+        return self.source.namespace
+
+    @property
+    def is_headless(self) -> bool:
+        return self.source.spec.get("clusterIP") == "None"
 
     def is_visible(self, namespace: str) -> bool:
-        return (
-            "*" in self.visible_to
-            or namespace in self.visible_to
-            or ("." in self.visible_to and namespace == self.namespace)
-        )
+        return is_exported(self.export_to, self.namespace, namespace)
+
+    def selects(self, labels: Mapping[str, str]) -> bool:
+        return bool(self.selector) and self.selector.items() <= labels.items()
 
     def port(self, number: int) -> Port | None:
         return next((port for port in self.ports if port.number == number), None)
 
 
-def cluster_name(direction: str, port: int, subset: str, hostname: str) -> str:
+def cluster_name(hostname: str, port: int, subset: str = "") -> str:
     """Return Istio's name of a cluster: ``outbound|80|v1|reviews.default.svc.cluster.local``."""
-    return f"{direction}|{port}|{subset}|{hostname}"
+    return f"outbound|{port}|{subset}|{hostname}"
+
+
+def istio_port(port: JSONMapping) -> Port:
+    """Read a port as Istio's kinds write it."""
+    protocol = PROTOCOLS.get(port.get("protocol", "").lower(), Protocol.AUTO)
+    return Port(port["number"], port.get("name", ""), protocol, port.get("targetPort") or port["number"])
+
+
+def _kubernetes_port(port: JSONMapping) -> Port:
+    name, number = port.get("name", ""), port["port"]
+    declared = "udp" if port.get("protocol", "TCP") != "TCP" else port.get("appProtocol") or name.partition("-")[0]
+    protocol = PROTOCOLS.get(declared.lower(), Protocol.TCP if number in SERVER_FIRST_PORTS else Protocol.AUTO)
+    return Port(number, name, protocol, port.get("targetPort") or number)
+
+
+@derived
+def declared_by(world: World, config: Config) -> Sequence[Service]:
+    """Return the services of a Service or a ServiceEntry."""
+    spec = config.spec
+    if config.kind == "ServiceEntry":
+        ports = [istio_port(port) for port in spec.get("ports", ())]
+        export_to, resolution = spec.get("exportTo") or ("*",), spec.get("resolution", "NONE")
+        is_external = spec.get("location") != "MESH_INTERNAL"
+        return [
+            Service(
+                host.lower(),
+                config,
+                ports,
+                spec.get("addresses", ()),
+                export_to,
+                resolution,
+                config.selector,
+                is_external,
+            )
+            for host in spec["hosts"]
+        ]
+    is_alias = spec.get("type") == "ExternalName"
+    service = Service(
+        hostname=world.hostname(config.name, config.namespace),
+        source=config,
+        # of two ports with one number, the one that is not UDP gets the cluster
+        ports=sorted(map(_kubernetes_port, spec.get("ports") or ()), key=lambda port: port.protocol is Protocol.UDP),
+        addresses=[one for one in spec.get("clusterIPs") or [spec.get("clusterIP")] if one and one != "None"],
+        export_to=[one.strip() for one in config.annotations.get(EXPORT_TO, "*").split(",")],
+        resolution="DNS" if is_alias else "STATIC",
+        selector=spec.get("selector") or {},
+        is_external=is_alias,
+    )
+    return [service]
+
+
+@derived
+def services_in(world: World, index: str) -> Sequence[Service]:
+    """Return the services under an index of ``World.all``, those of Kubernetes first."""
+    configs = (*world.all("Service", index), *world.all("ServiceEntry", index))
+    return [service for config in configs for service in declared_by(world, config)]
+
+
+@derived
+def services_named(world: World, hostname: str, namespace: str) -> Sequence[Service]:
+    """Return what a host name means to a namespace. Several ServiceEntries of one namespace may each add ports."""
+    found = [
+        one for one in services_in(world, f"host:{hostname}") if one.hostname == hostname and one.is_visible(namespace)
+    ]
+    found.sort(key=lambda one: (one.source.kind != "Service", one.namespace != namespace))
+    return [one for one in found if one.namespace == found[0].namespace]

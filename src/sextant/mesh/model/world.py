@@ -1,101 +1,102 @@
-"""Everything at one moment: the input of all generated configuration."""
+"""All objects that the mesh knows: the inputs of everything derived."""
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
-from functools import cached_property
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from operator import attrgetter
+from typing import Final
 
-from sextant.mesh.model.configuration import ROOT_NAMESPACE, Config, Configuration, full_hostname, matches_host
-from sextant.mesh.model.proxies import Proxy
-from sextant.mesh.model.services import Service
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.graph import Graph, derived
+from sextant.mesh.model.settings import MeshSettings
 
-DEFAULT_DOMAIN: Final = "cluster.local"
-
-
-@dataclass(frozen=True, slots=True)
-class MeshSettings:
-    """What counts for the whole mesh: fields of Istio's MeshConfig."""
-
-    domain: str = DEFAULT_DOMAIN
-    trust_domain: str = DEFAULT_DOMAIN
-    root_namespace: str = ROOT_NAMESPACE
-    proxy_http_port: int = 0
-    """Where proxies that capture nothing serve as an HTTP proxy; 0: nowhere."""
-    allows_any: bool = True
-    """Whether workloads reach what the mesh does not know."""
-    access_log: str = ""
-    uses_mutual_tls: bool = True
+SERVICE_NAME: Final = "kubernetes.io/service-name"
+Key = tuple[str, str, str]
 
 
-@dataclass(frozen=True)
-class World:
-    """Services and configuration, with the look-ups that generation needs."""
+class World(Graph):
+    """Objects by kind, namespace and name. Every look-up is recorded as an input of the value being derived."""
 
-    services: Sequence[Service] = ()
-    configuration: Configuration = field(default_factory=Configuration)
-    settings: MeshSettings = field(default_factory=MeshSettings)
-    keys: Mapping[str, str] = field(default_factory=dict)
-    """Keys that verify tokens, by the URL where an issuer publishes them."""
+    def __init__(self, settings: MeshSettings | None = None, domain: str = "cluster.local") -> None:
+        super().__init__()
+        self.domain = domain
+        self.base_settings = self._settings = settings or MeshSettings()
+        self.rejected: dict[Key, tuple[Config, Sequence[str]]] = {}
+        """Objects whose newest version is invalid, with the reasons. Their last valid version stays in force."""
+        self._objects: dict[Key, Config] = {}
+        self._shelves: dict[tuple[str, str], dict[Key, Config]] = {}
 
-    @cached_property
-    def by_hostname(self) -> Mapping[str, Service]:
-        return {service.hostname: service for service in self.services}
+    @property
+    def settings(self) -> MeshSettings:
+        self.read("settings")
+        return self._settings
 
-    def services_for(self, proxy: Proxy) -> Sequence[Service]:
-        """Return the services that a proxy may know: those exported to its namespace, cut down by its Sidecar object."""
-        visible = [service for service in self.services if service.is_visible(proxy.namespace)]
-        scope = self._egress_hosts(proxy)
-        if scope is None:
-            return visible
-        return [service for service in visible if any(_in_scope(one, service, proxy.namespace) for one in scope)]
+    def configure(self, settings: MeshSettings) -> None:
+        if settings != self._settings:
+            self._settings = settings
+            self.touch("settings")
 
-    def _egress_hosts(self, proxy: Proxy) -> Sequence[str] | None:
-        sidecar = self.sidecar_for(proxy)
-        if sidecar is None or not sidecar.spec.get("egress"):
-            return None
-        return [host for one in sidecar.spec["egress"] for host in one.get("hosts") or ()]
+    def get(self, kind: str, namespace: str, name: str) -> Config | None:
+        self.read(kind, namespace, name)
+        return self._objects.get((kind, namespace, name))
 
-    def sidecar_for(self, proxy: Proxy) -> Config | None:
-        """Return the Sidecar object that counts: one that selects the workload, else its namespace's, else the root's."""
-        found = self.configuration.for_workload("Sidecar", proxy.namespace, proxy.labels, self.settings.root_namespace)
-        return found[-1] if found else None
+    def peek(self, kind: str, namespace: str, name: str) -> Config | None:
+        """Like ``get``, for callers that derive nothing."""
+        return self._objects.get((kind, namespace, name))
 
-    def destination_rule(self, service: Service, proxy: Proxy) -> Config | None:
-        """Return the rule for a service: of the proxy's namespace, else of the service's, else of the root's; exact hosts first."""
-        best: tuple[tuple[int, int], Config] | None = None
-        for rule in self.configuration.visible("DestinationRule", proxy.namespace):
-            host = full_hostname(rule.spec.get("host", ""), rule.namespace, self.settings.domain)
-            if not matches_host(host, service.hostname):
-                continue
-            places = (proxy.namespace, service.namespace, self.settings.root_namespace)
-            if rule.namespace not in places or not rule.selects(proxy.labels):
-                continue
-            rank = (places.index(rule.namespace), 0 if not host.startswith("*") else 1 + 256 - len(host))
-            if best is None or rank < best[0]:
-                best = (rank, rule)
-        return None if best is None else best[1]
+    def all(self, kind: str, index: str = "") -> Sequence[Config]:
+        """Return the objects of a kind, oldest first.
 
-    def virtual_services(self, proxy: Proxy, gateway: str = "mesh") -> Iterable[tuple[Config, Sequence[str]]]:
-        """Yield the virtual services that count at a gateway, ``mesh`` for sidecars, with their hosts in full."""
-        for config in self.configuration.visible("VirtualService", proxy.namespace):
-            gateways = [self.gateway_name(one, config.namespace) for one in config.spec.get("gateways") or ("mesh",)]
-            if gateway in gateways:
-                hosts = config.spec.get("hosts") or ()
-                yield config, [full_hostname(host, config.namespace, self.settings.domain) for host in hosts]
+        ``index`` narrows them to a namespace, to ``host:NAME``, or for endpoint slices to ``NAMESPACE/SERVICE``.
+        """
+        return self._sorted(kind, index)
 
-    @staticmethod
-    def gateway_name(name: str, namespace: str) -> str:
-        return name if name == "mesh" or "/" in name else f"{namespace}/{name}"
+    @derived
+    def _sorted(self, kind: str, index: str) -> Sequence[Config]:
+        self.read(kind, index)
+        return sorted(self._shelves.get((kind, index), {}).values(), key=attrgetter("seniority"))
 
+    def put(self, config: Config) -> None:
+        if self._objects.get(config.key) == config:
+            return
+        self.remove(config.key)
+        self._objects[config.key] = config
+        self.touch(*config.key)
+        for index in set(self._indexes(config)):
+            self._shelves.setdefault((config.kind, index), {})[config.key] = config
+            self.touch(config.kind, index)
 
-def _in_scope(scope: str, service: Service, own: str) -> bool:
-    """Judge ``NAMESPACE/HOST``, where ``.`` is the proxy's namespace, ``*`` any and ``~`` none."""
-    namespace, _, host = scope.rpartition("/")
-    if namespace == "~":
-        return False
-    is_there = namespace in ("", "*") or service.namespace == (own if namespace == "." else namespace)
-    return is_there and (host == "*" or matches_host(host, service.hostname))
+    def remove(self, key: Key) -> None:
+        if (config := self._objects.pop(key, None)) is None:
+            return
+        self.touch(*key)
+        for index in set(self._indexes(config)):
+            del self._shelves[config.kind, index][key]
+            if not self._shelves[config.kind, index]:
+                del self._shelves[config.kind, index]
+            self.touch(config.kind, index)
 
+    def copy(self) -> "World":
+        """Return a world with the same objects that has derived nothing yet."""
+        other = World(self.base_settings, self.domain)
+        other.configure(self._settings)
+        other.rejected.update(self.rejected)
+        for config in self._objects.values():
+            other.put(config)
+        return other
 
-Document = dict[str, Any]
-"""A part of Envoy's configuration in its JSON form."""
+    def hostname(self, host: str, namespace: str) -> str:
+        """Return what a short name means in the namespace where it is written."""
+        return (host if "." in host or host == "*" else f"{host}.{namespace}.svc.{self.domain}").lower()
+
+    def _indexes(self, config: Config) -> Iterator[str]:
+        yield from ("", config.namespace)
+        match config.kind:
+            case "EndpointSlice":
+                yield f"{config.namespace}/{config.labels.get(SERVICE_NAME)}"
+            case "Service":
+                yield f"host:{self.hostname(config.name, config.namespace)}"
+            case "ServiceEntry":
+                yield from (f"host:{host.lower()}" for host in config.spec["hosts"])
+            case "VirtualService":
+                yield from (f"host:{self.hostname(host, config.namespace)}" for host in config.spec.get("hosts", ()))
+            case "DestinationRule":
+                yield f"host:{self.hostname(config.spec['host'], config.namespace)}"

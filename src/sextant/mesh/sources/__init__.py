@@ -1,1 +1,1 @@
-"""Where the world comes from: a cluster's API, or a directory of files. Both give the same objects."""
+"""Where the model's objects come from: a cluster, files, and the key sets of token issuers."""

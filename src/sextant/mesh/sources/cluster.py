@@ -1,124 +1,117 @@
-"""A world from a cluster's API, kept current by watches."""
+"""Objects from a cluster's API, kept current by watches."""
 
-import asyncio
+import logging
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from functools import partial
+from typing import Final, NamedTuple
 
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.factory import InformerFactory
-from sextant.client.cache.informer import EventHandler, SharedInformer
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ENDPOINTSLICES, NODES, PODS, SERVICES
+from sextant.client.cache.informer import Deleted, EventHandler, last_state
+from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation.component import Host
-from sextant.mesh.definitions import DEFINITIONS, manifest
-from sextant.mesh.model.configuration import Configuration, config_of
-from sextant.mesh.model.world import MeshSettings, World
-from sextant.mesh.sources.services import ClusterObjects, entries_of, services_of
+from sextant.foundation.jsonio import JSONObject
+from sextant.mesh.model.config import Config, config_of
+from sextant.mesh.model.kinds import CUSTOM_KINDS, KINDS
+from sextant.mesh.model.settings import SettingsError, read_settings
+from sextant.mesh.model.world import Key, World
+from sextant.mesh.sources.files import withdraw
+from sextant.mesh.validation.checks import admit
 
-JSONObject = dict[str, Any]
-ALREADY_EXISTS: Final = 409
-ESTABLISHED_SECONDS: Final = 30.0
+SETTINGS_NAME: Final = "istio"
+
+logger = logging.getLogger("sextant.mesh")
+
+
+class Stored(NamedTuple):
+    """A custom object as the cluster has it, valid or not."""
+
+    config: Config
+    resource: ResourceType
+    version: str
+    status: JSONObject
+
+
+def follow_settings(world: World) -> None:
+    """Take the mesh's settings from the ConfigMap ``istio`` of the root namespace. Invalid ones change nothing."""
+    found = world.peek("ConfigMap", world.base_settings.root_namespace, SETTINGS_NAME)
+    try:
+        settings, idle = read_settings(found.spec.get("mesh", "") if found else "", world.base_settings)
+    except SettingsError as error:
+        logger.warning("ConfigMap %s: %s", SETTINGS_NAME, error)
+        return
+    if idle:
+        logger.warning("ConfigMap %s: not supported and without effect: %s", SETTINGS_NAME, ", ".join(idle))
+    world.configure(settings)
+
+
+async def read_cluster(client: RestClient, world: World) -> None:
+    """Fill a world once. A kind that the cluster does not define has no objects."""
+    for kind, resource in KINDS.items():
+        try:
+            async for page in client.list_pages(resource):
+                for document in page["items"]:
+                    admit(world, config_of(kind, document))
+        except StatusError as error:
+            if error.code != 404:
+                raise
+    follow_settings(world)
 
 
 class ClusterSource:
-    """Tells ``changed`` of every new world, soon after something in it has changed."""
+    """Keeps a world equal to the cluster, and tells ``changed`` the kind of what has changed."""
 
-    def __init__(self, client: RestClient, settings: MeshSettings, changed: Callable[[World], None]) -> None:
-        self._client = client
-        self._settings = settings
+    def __init__(self, client: RestClient, world: World, changed: Callable[[str], None]) -> None:
+        self.stored: dict[Key, Stored] = {}
+        self._informers = InformerFactory(client)
+        self._world = world
         self._changed = changed
-        self._dirty = asyncio.Event()
-        self._host: Host | None = None
 
-    async def start(self, host: Host) -> None:
-        """Return when the first world was told."""
-        self._host = host
-        await self._define()
-        informers = InformerFactory(self._client)
-        self._services = informers.informer(SERVICES)
-        self._slices = informers.informer(ENDPOINTSLICES)
-        self._pods = informers.informer(PODS, transform=_only_identity)
-        self._nodes = informers.informer(NODES, transform=_only_labels)
-        self._configs = {one.kind: informers.informer(one.resource) for one in DEFINITIONS}
-        everything = (self._services, self._slices, self._pods, self._nodes, *self._configs.values())
-        registrations = [one.add_handler(self._marking(one)) for one in everything]
-        host.spawn(informers.run(), name="informers")
-        await informers.wait_synced()
+    async def watch(self, host: Host, kinds: Mapping[str, ResourceType]) -> None:
+        """Return when the world has all objects of these kinds."""
+        registrations = []
+        for kind, resource in kinds.items():
+            informer = self._informers.informer(resource, transform=partial(_reduced, kind, resource))
+            handler = EventHandler(lambda new, _: self._put(new["stored"]), self._update, self._delete)
+            registrations.append(informer.add_handler(handler))
+        host.spawn(self._informers.run(), name="informers")
         for registration in registrations:
             await registration.wait_synced()
-        self._changed(self.world())
-        host.spawn(self._follow(), name="world")
 
-    async def stop(self) -> None:
-        """Everything that runs belongs to the host."""
+    def _update(self, old: JSONObject, new: JSONObject) -> None:
+        config = new["stored"].config
+        if config.kind in CUSTOM_KINDS or config != old["stored"].config:
+            self._put(new["stored"])
 
-    def world(self) -> World:
-        documents = [
-            {"kind": kind, **document} for kind, informer in self._configs.items() for document in informer.store.list()
-        ]
-        objects = ClusterObjects(
-            self._services.store.list(),
-            self._slices.store.list(),
-            self._pods.store.list(),
-            self._nodes.store.list(),
-            entries_of(documents),
-        )
-        return World(services_of(objects, self._settings), Configuration(map(config_of, documents)), self._settings)
+    def _put(self, stored: Stored) -> None:
+        config, before = stored.config, self.stored.get(stored.config.key)
+        if config.kind in CUSTOM_KINDS:
+            self.stored[config.key] = stored
+        if (before is None or before.config != config) and (reasons := admit(self._world, config)):
+            logger.warning("refused %s: %s", config.origin, "; ".join(reasons))
+        self._announce(config)
 
-    def _marking(self, informer: SharedInformer) -> EventHandler:
-        """Anything but an update without a difference is a change."""
-        del informer
+    def _delete(self, deleted: Deleted) -> None:
+        config = last_state(deleted)["stored"].config
+        self.stored.pop(config.key, None)
+        withdraw(self._world, config.key)
+        self._announce(config)
 
-        def updated(old: JSONObject, new: JSONObject) -> None:
-            if _without_version(old) != _without_version(new):
-                self._dirty.set()
-
-        return EventHandler(lambda _new, _initial: self._dirty.set(), updated, lambda _gone: self._dirty.set())
-
-    async def _follow(self) -> None:
-        assert self._host is not None
-        while True:
-            await self._dirty.wait()
-            self._dirty.clear()
-            self._changed(self.world())
-            await self._host.clock.sleep(0.05)
-
-    async def _define(self) -> None:
-        """Install the definitions that the cluster lacks, and wait until it serves them."""
-        for definition in DEFINITIONS:
-            try:
-                await self._client.create(CUSTOMRESOURCEDEFINITIONS, dict(manifest(definition)))
-            except StatusError as error:
-                if error.code != ALREADY_EXISTS:
-                    raise
-        assert self._host is not None
-        deadline = self._host.clock.monotonic() + ESTABLISHED_SECONDS
-        for definition in DEFINITIONS:
-            name = manifest(definition)["metadata"]["name"]
-            while not _is_established(await self._client.get(CUSTOMRESOURCEDEFINITIONS, name)):
-                if self._host.clock.monotonic() > deadline:
-                    raise TimeoutError(f"the cluster does not serve {name} after {ESTABLISHED_SECONDS:g} s")
-                await self._host.clock.sleep(0.1)
+    def _announce(self, config: Config) -> None:
+        if (config.kind, config.name) == ("ConfigMap", SETTINGS_NAME):
+            follow_settings(self._world)
+        self._changed(config.kind)
 
 
-def _is_established(definition: JSONObject) -> bool:
-    conditions = (definition.get("status") or {}).get("conditions") or ()
-    return any(one["type"] == "Established" and one["status"] == "True" for one in conditions)
-
-
-def _without_version(document: Mapping[str, Any]) -> Mapping[str, Any]:
-    meta = {key: value for key, value in document["metadata"].items() if key != "resourceVersion"}
-    return {**document, "metadata": meta}
-
-
-def _only_identity(pod: JSONObject) -> JSONObject:
-    """Of pods only what says who they are: there are many, and they change all the time."""
-    meta = pod["metadata"]
-    kept = ("name", "namespace", "uid", "resourceVersion", "labels", "annotations")
-    spec = {"serviceAccountName": pod["spec"].get("serviceAccountName", "")}
-    return {"metadata": {key: meta[key] for key in kept if key in meta}, "spec": spec}
-
-
-def _only_labels(node: JSONObject) -> JSONObject:
-    meta = node["metadata"]
-    return {"metadata": {key: meta[key] for key in ("name", "uid", "resourceVersion", "labels") if key in meta}}
+def _reduced(kind: str, resource: ResourceType, document: JSONObject) -> JSONObject:
+    """The informers' caches hold nothing that the world does not."""
+    if "stored" in document:
+        return document
+    meta = {
+        key: value
+        for key, value in document["metadata"].items()
+        if key in ("name", "namespace", "uid", "resourceVersion")
+    }
+    status = (document.get("status") or {}) if kind in CUSTOM_KINDS else {}
+    return {"metadata": meta, "stored": Stored(config_of(kind, document), resource, meta["resourceVersion"], status)}

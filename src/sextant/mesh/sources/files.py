@@ -1,49 +1,117 @@
-"""A world from files: the same manifests, without a cluster."""
+"""Objects from manifests, and from a directory of them that is followed as it changes."""
 
-from collections.abc import Iterable, Mapping
+import copy
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from sextant.foundation import yamlio
+from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
-from sextant.mesh.model.configuration import Configuration, config_of
-from sextant.mesh.model.world import MeshSettings, World
-from sextant.mesh.sources.services import ClusterObjects, entries_of, services_of
+from sextant.mesh.model.config import Config, config_of
+from sextant.mesh.model.kinds import CUSTOM_KINDS, kind_of
+from sextant.mesh.model.services import declared_by
+from sextant.mesh.model.world import Key, World
+from sextant.mesh.validation.checks import admit, schema_of
 
-ENDINGS = (".yaml", ".yml", ".json")
+POLL_SECONDS: Final = 1.0
+_NEWEST: Final = "9999"
+
+logger = logging.getLogger("sextant.mesh")
 
 
-class SourceError(SextantError):
-    """A file cannot be read as manifests."""
+class ManifestError(SextantError):
+    """A manifest is not an object of its kind."""
 
 
-def documents_in(directory: Path) -> list[Mapping[str, Any]]:
-    """Return the objects of every manifest below a directory, in the order of the files' names."""
-    found: list[Mapping[str, Any]] = []
-    for path in sorted(one for one in directory.rglob("*") if one.suffix in ENDINGS):
+def configs_of(documents: Iterable[Any], namespace: str = "default") -> Iterator[Config]:
+    """Yield the objects that the mesh reads, with the defaults that an API server would give them.
+
+    Raises:
+        ManifestError: one is malformed.
+
+    """
+    for document in filter(None, documents):
+        if not isinstance(document, dict):
+            raise ManifestError(f"a manifest must be an object, not {document!r:.80}")
+        if str(document.get("kind")).endswith("List"):
+            yield from configs_of(document.get("items") or (), namespace)
+        elif kind := kind_of(document):
+            yield _config(kind, copy.deepcopy(document), namespace)
+
+
+def _config(kind: str, document: Any, namespace: str) -> Config:
+    try:
+        document["metadata"] = {
+            "namespace": namespace,
+            **document["metadata"],
+            "name": str(document["metadata"]["name"]),
+        }
+        if kind in CUSTOM_KINDS:
+            schema_of(kind).default(document)
+        config = config_of(kind, document)
+        if kind == "Service":
+            declared_by(World(), config)
+    except (KeyError, TypeError, AttributeError, ValueError) as error:
+        cause = f"{error} is missing" if isinstance(error, KeyError) else str(error)
+        raise ManifestError(f"malformed {document['kind']} {document.get('metadata', '')!s:.200}: {cause}") from error
+    return config
+
+
+def apply(world: World, configs: Iterable[Config]) -> list[str]:
+    """Do as ``kubectl apply``: an object keeps its age and a Service its addresses. Return what is refused."""
+    refusals = []
+    for config in configs:
+        old = world.peek(*config.key)
+        kept = {key: old.spec[key] for key in old.spec.keys() & {"clusterIP", "clusterIPs"}} if old else {}
+        new = replace(config, spec={**kept, **config.spec}, created=old.created if old else config.created or _NEWEST)
+        refusals += [f"{config.origin}: {reason}" for reason in admit(world, new, is_strict=True)]
+    return refusals
+
+
+def withdraw(world: World, key: Key) -> None:
+    world.rejected.pop(key, None)
+    world.remove(key)
+
+
+class DirectorySource:
+    """A file that cannot be read keeps the objects that it had."""
+
+    def __init__(self, directory: Path, world: World, changed: Callable[[str], None]) -> None:
+        self._directory = directory
+        self._world = world
+        self._changed = changed
+        self._stamps: dict[Path, tuple[int, int]] = {}
+        self._configs: dict[Path, list[Config]] = {}
+
+    def read(self) -> None:
+        paths = [one for one in sorted(self._directory.rglob("*")) if one.suffix in (".yaml", ".yml", ".json")]
+        before = self._objects()
+        self._configs = {path: self._read_file(path) for path in paths}
+        after = self._objects()
+        for key in before.keys() - after.keys():
+            withdraw(self._world, key)
+        for refusal in apply(self._world, (one for key, one in after.items() if before.get(key) != one)):
+            logger.warning("refused %s", refusal)
+        if before != after:
+            self._changed("")
+
+    async def follow(self, clock: Clock) -> None:
+        while True:
+            await clock.sleep(POLL_SECONDS)
+            self.read()
+
+    def _objects(self) -> dict[Key, Config]:
+        return {one.key: one for configs in self._configs.values() for one in configs}
+
+    def _read_file(self, path: Path) -> list[Config]:
         try:
-            loaded = list(yamlio.load_all(path.read_bytes()))
-        except yamlio.YAMLError as error:
-            raise SourceError(f"{path}: {error}") from error
-        for document in loaded:
-            if document:
-                found += document["items"] if document.get("kind") == "List" else [document]
-    return found
-
-
-def world_of(documents: Iterable[Mapping[str, Any]], settings: MeshSettings | None = None) -> World:
-    """Return the world that these objects describe. Those without a namespace are in ``default``."""
-    chosen = settings or MeshSettings()
-    by_kind: dict[str, list[Mapping[str, Any]]] = {}
-    for document in documents:
-        meta = {"namespace": "default", **document["metadata"]}
-        by_kind.setdefault(document["kind"], []).append({**document, "metadata": meta})
-    everything = [one for found in by_kind.values() for one in found]
-    objects = ClusterObjects(
-        by_kind.get("Service", []),
-        by_kind.get("EndpointSlice", []),
-        by_kind.get("Pod", []),
-        by_kind.get("Node", []),
-        entries_of(everything),
-    )
-    return World(services_of(objects, chosen), Configuration(map(config_of, everything)), chosen)
+            stat = path.stat()
+            if path not in self._configs or self._stamps.get(path) != (stat.st_mtime_ns, stat.st_size):
+                self._stamps[path] = stat.st_mtime_ns, stat.st_size
+                return list(configs_of(yamlio.load_all(path.read_bytes())))
+        except (OSError, SextantError) as error:
+            logger.warning("cannot read %s: %s", path, error)
+        return self._configs.get(path, [])

@@ -4,8 +4,9 @@
 Upstream counterpart: go-control-plane, and the discovery server of Istio.
 """
 
-from sextant.mesh.xds.discovery import Discovery, Refusal
+from sextant.mesh.xds.discovery import Caller, Discovery, Refusal
+from sextant.mesh.xds.documents import resource_from
 from sextant.mesh.xds.messages import Node
 from sextant.mesh.xds.resources import Resource, resource_of
 
-__all__ = ["Discovery", "Node", "Refusal", "Resource", "resource_of"]
+__all__ = ["Caller", "Discovery", "Node", "Refusal", "Resource", "resource_from", "resource_of"]

@@ -1,6 +1,6 @@
 """The discovery server: what is served, who is connected, and the gRPC services that bring both together.
 
-Forty lines make a control plane::
+A few lines make a control plane::
 
     discovery = Discovery()
     discovery.set(yaml.safe_load_all(text))            # documents as in Envoy's manual, each with its "@type"
@@ -8,27 +8,30 @@ Forty lines make a control plane::
         ...                                            # later: discovery.set([...]) again; clients get the difference
 """
 
-import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
 
-from sextant.foundation.clock import Clock, SystemClock
+from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
 from sextant.foundation.lifecycle import running
 from sextant.mesh.xds.documents import resource_from
-from sextant.mesh.xds.exchange import Exchange
+from sextant.mesh.xds.exchange import Exchange, SubscriptionError
 from sextant.mesh.xds.messages import Node, Request, decode_delta_request, decode_request
-from sextant.mesh.xds.planning import Plan, Planner
+from sextant.mesh.xds.planning import Planner
+from sextant.mesh.xds.quarantine import Quarantine
 from sextant.mesh.xds.resources import (
     CLUSTER,
     ENDPOINTS,
+    EXTENSION,
     LISTENER,
     ROUTES,
+    RUNTIME,
     SECRET,
+    VIRTUAL_HOST,
     ProtobufMessage,
     Resource,
     Snapshot,
@@ -40,6 +43,7 @@ from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.grpc.server import GrpcServer, Services
 from sextant.wire.http.accept import TCPListener
 from sextant.wire.http.messages import Peer
+from sextant.wire.limits import H2Limits, Limits
 from sextant.wire.proto.codec import ProtoError
 from sextant.wire.tls import ServerTLS
 
@@ -50,12 +54,20 @@ SERVICES: Final = {
     "/envoy.service.listener.v3.ListenerDiscoveryService/{}Listeners": LISTENER,
     "/envoy.service.route.v3.RouteDiscoveryService/{}Routes": ROUTES,
     "/envoy.service.secret.v3.SecretDiscoveryService/{}Secrets": SECRET,
+    "/envoy.service.runtime.v3.RuntimeDiscoveryService/{}Runtime": RUNTIME,
+    "/envoy.service.route.v3.VirtualHostDiscoveryService/{}VirtualHosts": VIRTUAL_HOST,
+    "/envoy.service.extension.v3.ExtensionConfigDiscoveryService/{}ExtensionConfigs": EXTENSION,
 }
-MOST_PENDING_BYTES: Final = 4 << 20
-"""What may wait for a slow client before it gets nothing new; changes are merged meanwhile."""
+STALL_SECONDS: Final = 30.0
+"""A client that reads nothing of what waits for it for this long loses its stream."""
+MAX_EARLY_REQUESTS: Final = 16
+"""How many requests a client may send before it is admitted."""
+MAX_AGE_SECONDS: Final = 1800.0
 CLIENTS_A_TURN: Final = 200
 """After so many responses others get their turn: answers and pings of clients that wait."""
 TICK_SECONDS: Final = 1.0
+
+logger = logging.getLogger("sextant.mesh.xds")
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,42 +89,45 @@ class Caller:
     metadata: tuple[tuple[str, str | bytes], ...]
 
 
+def server_limits(max_age_seconds: float = MAX_AGE_SECONDS) -> Limits:
+    """Return the limits of a discovery server. Connections age so that replicas stay balanced and proofs fresh."""
+    return Limits(h2=H2Limits(concurrent_streams=1000, max_age_seconds=max_age_seconds), idle_seconds=float("inf"))
+
+
 def everybody(_: Caller) -> str:
     return ""
 
 
 class Discovery:
-    """What is served to whom. ``group_of`` names the group of a caller, or raises ``GrpcError`` to turn it away.
+    """What is served to whom.
 
-    ``refused`` is told of every refusal. As a component it only looks after the clients; ``services`` are served by any gRPC server.
+    ``group_of`` names the group of a caller, at once or as a coroutine, or raises ``GrpcError`` to turn it away. A group
+    that has not been given anything yet turns clients away too, so that they keep what they have. ``refused`` is told of
+    every refusal. As a component this only looks after the clients; any gRPC server serves its ``services``.
     """
 
     def __init__(
         self,
-        group_of: Callable[[Caller], str] = everybody,
+        group_of: Callable[[Caller], str | Awaitable[str]] = everybody,
         refused: Callable[[Refusal], None] | None = None,
     ) -> None:
+        self.planner = Planner()
+        self.groups: dict[str, Quarantine] = {}
+        self.members: dict[str, dict[Client, None]] = {}
         self._group_of = group_of
-        self._refused = refused or _log_refusal
-        self._planner = Planner()
-        self._snapshots: dict[str, Snapshot] = {}
-        self._clients: dict[str, dict[_Client, None]] = {}
-        self._pushes: dict[str, asyncio.Task[None]] = {}
-        self._clock: Clock = SystemClock()
+        self._refused = refused or log_refusal
+        self._pushing: set[str] = set()
+        self._host: Host | None = None
 
     @property
-    def groups(self) -> dict[str, Snapshot]:
-        return dict(self._snapshots)
-
-    @property
-    def clients(self) -> "list[_Client]":
-        """Every open stream that has said who it is."""
-        return [client for group in self._clients.values() for client in group]
+    def clients(self) -> "list[Client]":
+        """Every stream that has been admitted."""
+        return [client for group in self.members.values() for client in group]
 
     @property
     def is_settled(self) -> bool:
         """Whether every client has answered to what is served to its group now."""
-        return not self._pushes and all(client.exchange.is_settled for client in self.clients)
+        return not self._pushing and all(client.exchange.is_settled for client in self.clients)
 
     def set(self, resources: Iterable[Resource | ProtobufMessage | Mapping[str, Any]], group: str = "") -> None:
         """Serve exactly these resources to a group from now on. Clients get the difference to what they have.
@@ -124,152 +139,190 @@ class Discovery:
             DocumentError: a document is no configuration of Envoy's.
 
         """
-        made = map(_resource, resources)
-        self.serve(snapshot_of(made, self._snapshots.get(group)), group)
+        before = self.groups[group].served if group in self.groups else None
+        self.serve(snapshot_of(map(_resource, resources), before), group)
 
     def serve(self, snapshot: Snapshot, group: str = "") -> None:
         """Serve a ready snapshot, which may be that of other groups too."""
-        self._snapshots[group] = snapshot
-        if group in self._clients and group not in self._pushes:
-            task = asyncio.get_running_loop().create_task(self._push(group), name=f"xds push {group}")
-            self._pushes[group] = task
-            task.add_done_callback(lambda _: self._pushes.pop(group, None))
+        self.groups.setdefault(group, Quarantine()).want(snapshot)
+        self._schedule_push(group)
 
-    async def _push(self, group: str) -> None:
+    def _schedule_push(self, group: str) -> None:
+        if self._host is not None and group in self.members and group not in self._pushing:
+            self._pushing.add(group)
+            self._host.spawn(self._push(group, self.groups[group], self._host.clock), name="push")
+
+    async def _push(self, group: str, state: Quarantine, clock: Clock) -> None:
         """Bring every client of a group up to date, also to what changes while this runs."""
         pushed: Snapshot | None = None
-        while pushed is not (snapshot := self._snapshots[group]):
-            pushed = snapshot
-            for number, client in enumerate(list(self._clients.get(group, ()))):
-                client.changed(snapshot)
-                if number % CLIENTS_A_TURN == CLIENTS_A_TURN - 1:
-                    await self._clock.sleep(0)
+        try:
+            while pushed is not state.served:
+                pushed = state.served
+                for number, client in enumerate(list(self.members.get(group, ())), 1):
+                    client.catch_up()
+                    if number % CLIENTS_A_TURN == 0:
+                        await clock.sleep(0)
+        finally:
+            self._pushing.discard(group)
 
-    # ----------------------------------------------------------------------------------------------------------- serving
     def services(self, services: Services | None = None) -> Services:
         """Add the discovery services to ``services``, or to new ones."""
         served = services or Services()
         for path, type_url in SERVICES.items():
             for kind in ("Stream", "Delta"):
-                served.stream(path.format(kind), partial(_Client, self, type_url, kind == "Delta"))
+                served.stream(path.format(kind), partial(Client, self, type_url, kind == "Delta"))
         return served
 
     async def start(self, host: Host) -> None:
-        self._clock = host.clock
-        host.spawn(self._tick(), name="warming")
+        self._host = host
+        host.spawn(self._tick(host.clock), name="timers")
 
     async def stop(self) -> None:
-        for task in list(self._pushes.values()):
-            task.cancel()
+        self._host = None
 
     @asynccontextmanager
     async def listening(
-        self, address: str = "127.0.0.1", port: int = 0, tls: ServerTLS | None = None
+        self, address: str = "127.0.0.1", port: int = 0, tls: ServerTLS | None = None, limits: Limits | None = None
     ) -> AsyncIterator[tuple[str, int]]:
         """Serve on a port of this machine inside the block, which gets the address."""
-        server = GrpcServer(self.services(), [TCPListener(address, port, tls=tls)])
+        server = GrpcServer(self.services(), [TCPListener(address, port, tls=tls)], limits or server_limits())
         async with running({"discovery": self, "server": server}, {"server": ("discovery",)}):
             bound = server.addresses[0]
             assert isinstance(bound, tuple), "it is no unix socket"
             yield bound
 
-    async def _tick(self) -> None:
-        """Let go on whoever has waited long enough for a client to warm its clusters."""
+    async def _tick(self, clock: Clock) -> None:
         while True:
-            await self._clock.sleep(TICK_SECONDS)
-            for group, clients in list(self._clients.items()):
-                for client in [one for one in clients if one.is_due()]:
-                    client.changed(self._snapshots.get(group, {}))
+            await clock.sleep(TICK_SECONDS)
+            now = clock.monotonic()
+            for group, clients in list(self.members.items()):
+                has_ttl = any(one.expiring for one in self.groups[group].served.values())
+                for client in list(clients):
+                    client.tick(now, has_ttl=has_ttl)
 
-    # ------------------------------------------------------------------------------------------------- what clients call
-    def join(self, client: "_Client", caller: Caller) -> tuple[str, Snapshot]:
-        """Return the client's group and what that is served.
+    def admit(self, client: "Client", caller: Caller) -> None:
+        """Have a client join its group, or end its stream with the reason why it may not."""
+        if self._host is None:
+            client.end(GrpcError(Status.UNAVAILABLE, "the server is not running"))
+        else:
+            self._host.spawn(self._admit(client, caller), name="admission")
 
-        Raises:
-            GrpcError: the caller is turned away.
+    async def _admit(self, client: "Client", caller: Caller) -> None:
+        try:
+            group = self._group_of(caller)
+            self.move(client, group if isinstance(group, str) else await group)
+        except GrpcError as error:
+            client.end(error)
+        except Exception:  # one caller's failure must not end the server
+            logger.exception("cannot admit %r", caller.node.id)
+            client.end(GrpcError(Status.INTERNAL, "admission failed; see the server's log"))
 
-        """
-        group = self._group_of(caller)
-        self._clients.setdefault(group, {})[client] = None
-        return group, self._snapshots.get(group, {})
+    def move(self, client: "Client", group: str) -> None:
+        """Make a client a member of ``group``; it gets the difference to what it has."""
+        if group not in self.groups:
+            client.end(GrpcError(Status.UNAVAILABLE, "the configuration is not ready yet"))
+        elif client.is_open:
+            self.leave(client)
+            self.members.setdefault(group, {})[client] = None
+            client.join(group)
 
-    def leave(self, client: "_Client", group: str) -> None:
-        clients = self._clients.get(group, {})
-        clients.pop(client, None)
-        if not clients:
-            self._clients.pop(group, None)
+    def leave(self, client: "Client") -> None:
+        if client.group is not None:
+            del self.members[client.group][client]
+            if not self.members[client.group]:
+                del self.members[client.group]
+            client.group = None
 
-    def snapshot(self, group: str) -> Snapshot:
-        return self._snapshots.get(group, {})
-
-    def exchange(self, client: "_Client", *, is_delta: bool) -> Exchange:
-        def refused(plan: Plan, reason: str) -> None:
-            names = tuple(one.name for one in plan.resources if one.name in reason) or tuple(
-                one.name for one in plan.resources
-            )
-            self._refused(Refusal(client.node, plan.type_url, names, reason))
-
-        return Exchange(self._planner, refused, is_delta=is_delta)
+    def quarantine(self, client: "Client", type_url: str, resources: Sequence[Resource], reason: str) -> None:
+        """Take what a client refused out of its own group; other groups are not at its mercy."""
+        if client.group is not None and resources:
+            self.groups[client.group].refuse(resources, reason)
+            self._schedule_push(client.group)
+        self._refused(Refusal(client.node, type_url, tuple(one.name for one in resources), reason))
 
 
-class _Client:
+class Client:
     """One stream, as callbacks of its gRPC call."""
+
+    __slots__ = ("_call", "_discovery", "_early", "_stall", "_type_url", "exchange", "group", "node")
 
     def __init__(self, discovery: Discovery, type_url: str, is_delta: bool, call: StreamCall) -> None:
         self._discovery = discovery
         self._type_url = type_url
-        self._decode = decode_delta_request if is_delta else decode_request
         self._call = call
-        self._group: str | None = None
-        self._is_behind = False
+        self._early: tuple[Request, ...] = ()
+        self._stall: tuple[int, float] | None = None
+        self.group: str | None = None
         self.node = Node()
-        self.exchange = discovery.exchange(self, is_delta=is_delta)
+        self.exchange = Exchange(discovery.planner, self._refused, is_delta=is_delta)
+
+    @property
+    def is_open(self) -> bool:
+        return not self._call.is_done
 
     def on_message(self, message: bytes) -> None:
         try:
-            request = self._decode(message)
-            if self._group is None:
-                self._join(request)
+            request = decode_delta_request(message) if self.exchange.is_delta else decode_request(message)
         except ProtoError as error:
-            self._call.fail(GrpcError(Status.INVALID_ARGUMENT, f"this is no discovery request: {error}"))
-            return
-        except GrpcError as error:
-            self._call.fail(error)
+            self.end(GrpcError(Status.INVALID_ARGUMENT, f"this is no discovery request: {error}"))
             return
         if not request.type_url:
-            request = Request(
-                self._type_url,
-                None,
-                request.subscribe,
-                request.unsubscribe,
-                request.versions,
-                request.nonce,
-                request.error,
-            )
+            request = replace(request, type_url=self._type_url)
         if not request.type_url or (self._type_url and request.type_url != self._type_url):
-            text = f"type_url {request.type_url!r} is not served here"
-            self._call.fail(GrpcError(Status.INVALID_ARGUMENT, text))
-            return
-        self._send(self.exchange.received(request, self._call.clock.monotonic()))
+            self.end(GrpcError(Status.INVALID_ARGUMENT, f"type_url {request.type_url!r} is not served here"))
+        elif self.group is not None:
+            self._receive(request)
+        elif len(self._early) >= MAX_EARLY_REQUESTS:
+            self.end(GrpcError(Status.RESOURCE_EXHAUSTED, "too many requests before the stream was admitted"))
+        else:
+            self._early += (request,)
+            if len(self._early) == 1:
+                self._introduce(request.node or Node())
 
-    def _join(self, request: Request) -> None:
-        """Take the node from the first request: later ones need not name it."""
-        self.node = request.node or Node()
-        caller = Caller(self.node, self._call.peer, tuple(self._call.metadata))
-        self._group, snapshot = self._discovery.join(self, caller)
-        self.exchange.changed(snapshot, self._call.clock.monotonic())
+    def _introduce(self, node: Node) -> None:
+        self.node = node
+        if node.user_agent.startswith("gRPC"):
+            self.exchange = Exchange(
+                self._discovery.planner, self._refused, is_delta=self.exchange.is_delta, has_legacy_wildcard=False
+            )
+        self._discovery.admit(self, Caller(node, self._call.peer, tuple(self._call.metadata)))
 
-    def changed(self, snapshot: Snapshot) -> None:
-        if self._is_behind or self._call.is_done:
-            return
-        if self._call.pending > MOST_PENDING_BYTES:
-            self._is_behind = True
-            self._call.watch_writable()
-            return
-        self._send(self.exchange.changed(snapshot, self._call.clock.monotonic()))
+    def join(self, group: str) -> None:
+        self.group = group
+        self.catch_up()
+        early, self._early = self._early, ()
+        for request in early:
+            self._receive(request)
 
-    def is_due(self) -> bool:
-        return self.exchange.due is not None and self.exchange.due <= self._call.clock.monotonic()
+    def catch_up(self) -> None:
+        if self.group is not None:
+            self._send(self.exchange.changed(self._discovery.groups[self.group].served, self._call.clock.monotonic()))
+
+    def tick(self, now: float, *, has_ttl: bool) -> None:
+        """Do what time asks for: stop waiting for endpoints, send heartbeats, drop a client that does not read."""
+        if self.exchange.due is not None and self.exchange.due <= now:
+            self.catch_up()
+        pending = self._call.pending
+        if not pending:
+            self._stall = None
+            if has_ttl:
+                self._send(self.exchange.heartbeats())
+        elif self._stall is None or pending < self._stall[0]:
+            self._stall = (pending, now)
+        elif now - self._stall[1] >= STALL_SECONDS:
+            self.end(GrpcError(Status.UNAVAILABLE, f"the client has read nothing for {STALL_SECONDS:g} s"))
+
+    def end(self, error: GrpcError) -> None:
+        self._call.fail(error)
+
+    def _receive(self, request: Request) -> None:
+        try:
+            self._send(self.exchange.received(request, self._call.clock.monotonic()))
+        except SubscriptionError as error:
+            self.end(GrpcError(Status.RESOURCE_EXHAUSTED, str(error)))
+
+    def _refused(self, type_url: str, resources: Sequence[Resource], reason: str) -> None:
+        self._discovery.quarantine(self, type_url, resources, reason)
 
     def _send(self, responses: Iterable[bytes]) -> None:
         for response in responses:
@@ -279,14 +332,11 @@ class _Client:
         self._call.finish()
 
     def on_writable(self) -> None:
-        self._is_behind = False
-        assert self._group is not None, "nothing waits before the first request"
-        self.changed(self._discovery.snapshot(self._group))
+        """Never asked for: at most one response of each type is under way."""
 
     def on_end(self, error: GrpcError | None) -> None:
         del error
-        if self._group is not None:
-            self._discovery.leave(self, self._group)
+        self._discovery.leave(self)
 
 
 def _resource(one: Resource | ProtobufMessage | Mapping[str, Any]) -> Resource:
@@ -295,8 +345,8 @@ def _resource(one: Resource | ProtobufMessage | Mapping[str, Any]) -> Resource:
     return resource_from(one) if isinstance(one, Mapping) else resource_of(one)
 
 
-def _log_refusal(refusal: Refusal) -> None:
-    logging.getLogger("sextant.mesh.xds").warning(
+def log_refusal(refusal: Refusal) -> None:
+    logger.warning(
         "%s refused %s %s: %s",
         refusal.node.id or "a client",
         refusal.type_url.rpartition(".")[2],

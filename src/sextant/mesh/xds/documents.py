@@ -1,55 +1,146 @@
-"""Resources from documents: Envoy's configuration in its JSON form, as its manual shows it in YAML."""
+"""Resources from documents and back: Envoy's configuration in its JSON form, as its manual shows it in YAML.
 
-from collections.abc import Mapping
-from functools import lru_cache
+Protobuf's JSON parser is written in Python and does not order the maps inside an ``Any``. Documents therefore go to the
+native message constructors, which is several times faster and gives equal bytes for equal documents.
+"""
+
+import base64
+from collections.abc import Callable, Mapping
+from functools import cache, lru_cache, partial
 from typing import Any, Final
 
 import orjson
-from google.protobuf.json_format import ParseDict, ParseError
+from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
+from google.protobuf.message import Message
 
 from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.xds.resources import PREFIX, Resource, resource_of
 from sextant.mesh.xds.types import KINDS, message_class, pool
 
 _KIND_OF: Final = {PREFIX + name: kind for kind, name in KINDS.items()}
+Converter = Callable[[Any], Any]
 
 
 class DocumentError(SextantError, ValueError):
-    """A document is no configuration of Envoy's: it has a field or a value that there is not."""
+    """A document has a field or a value that Envoy's configuration does not have."""
 
 
-def resource(kind: str, document: Mapping[str, Any]) -> Resource:
-    """Return a document as a resource; ``kind`` is ``Cluster``, ``Listener``, … Equal documents are encoded once.
+def message(kind: str, document: JSONMapping) -> Any:
+    """Return a document as a message of ``kind``. A field may be None (absent) or a message made earlier.
 
     Raises:
         DocumentError: Envoy has no such field or value.
 
     """
-    text = orjson.dumps(document, option=orjson.OPT_SORT_KEYS)
-    # keys of certificates are not kept
-    return _encode(kind, text) if kind == "Secret" else _encoded(kind, text)
+    try:
+        return _build(KINDS.get(kind, kind), document)
+    except (ParseError, ValueError, TypeError, RecursionError) as error:
+        raise DocumentError(f"{kind.rpartition('.')[2]} {document.get('name', '')!r}: {error}") from error
 
 
-def resource_from(document: Mapping[str, Any]) -> Resource:
+def resource(kind: str, document: JSONMapping) -> Resource:
+    """Return a document as a resource; ``kind`` is ``Cluster``, ``Listener``, …"""
+    return resource_of(message(kind, document))
+
+
+def resource_from(document: JSONMapping, *, ttl_seconds: int = 0) -> Resource:
     """Return a document that says by ``@type`` what it is.
 
+    With ``ttl_seconds`` a delta client drops the resource that long after it has lost the server.
+
     Raises:
-        DocumentError: it says nothing, or something that is not served.
+        DocumentError: the type is missing or is not served.
 
     """
     kind = _KIND_OF.get(document.get("@type", ""))
     if kind is None:
         raise DocumentError(f"unknown @type {document.get('@type')!r} (valid values: {sorted(_KIND_OF)})")
-    return resource(kind, {key: value for key, value in document.items() if key != "@type"})
+    return resource_of(message(kind, _without_type(document)), ttl_seconds=ttl_seconds)
 
 
-def _encode(kind: str, text: bytes) -> Resource:
-    message = message_class(kind)()
-    try:
-        ParseDict(orjson.loads(text), message, descriptor_pool=pool())
-    except ParseError as error:
-        raise DocumentError(f"{kind} {orjson.loads(text).get('name', '')!r}: {error}") from error
-    return resource_of(message)
+def document_of(source: Resource | Message) -> JSONObject:
+    """Return a resource or a message as a new document."""
+    if isinstance(source, Resource):
+        return document_of(message_class(source.type_url.removeprefix(PREFIX)).FromString(source.body))
+    # by way of JSON, as protobuf makes an OrderedDict of each Any
+    return dict(
+        orjson.loads(orjson.dumps(MessageToDict(source, preserving_proto_field_name=True, descriptor_pool=pool())))
+    )
 
 
-_encoded = lru_cache(maxsize=200_000)(_encode)
+def _without_type(document: JSONMapping) -> JSONObject:
+    return {key: value for key, value in document.items() if key != "@type"}
+
+
+def _build(name: str, document: Any) -> Any:
+    return message_class(name)(**_arguments(name, document))
+
+
+def _arguments(name: str, document: Any) -> Any:
+    """Return what the constructor of the message ``name`` takes."""
+    if not isinstance(document, dict):
+        if isinstance(document, Message):
+            return document
+        if not isinstance(document, Mapping):
+            raise TypeError(f"{name} must be an object, not {document!r}")
+    fields, arguments = _fields(name), {}
+    for key, value in document.items():
+        if key not in fields:
+            raise ValueError(f"{name} has no field {key!r}")
+        if value is not None:
+            field, convert = fields[key]
+            arguments[field] = value if convert is None else convert(value)
+    return arguments
+
+
+@cache
+def _fields(name: str) -> dict[str, tuple[str, Converter | None]]:
+    fields = message_class(name).DESCRIPTOR.fields
+    return {key: (one.name, _field_converter(one)) for one in fields for key in (one.name, one.json_name)}
+
+
+def _field_converter(field: Any) -> Converter | None:
+    if field.message_type is not None and field.message_type.GetOptions().map_entry:
+        entry = field.message_type.fields_by_name["value"]
+        inner = entry.message_type
+        is_plain = inner is not None and not inner.full_name.startswith("google.protobuf.")
+        of_value = partial(_build, inner.full_name) if is_plain else _converter(entry)
+        return of_value and (lambda given: {key: of_value(value) for key, value in dict(given).items()})
+    return partial(_items, field.name, _converter(field)) if field.is_repeated else _converter(field)
+
+
+def _items(name: str, convert: Converter | None, given: Any) -> Any:
+    if not isinstance(given, list | tuple):
+        raise TypeError(f"{name} must be a list, not {given!r}")
+    return given if convert is None else [convert(one) for one in given]
+
+
+def _converter(field: Any) -> Converter | None:
+    if field.type == FieldDescriptor.TYPE_BYTES:
+        return base64.b64decode
+    if field.cpp_type in (FieldDescriptor.CPPTYPE_INT64, FieldDescriptor.CPPTYPE_UINT64):
+        return int
+    if field.message_type is None:
+        return None
+    name = field.message_type.full_name
+    if name == "google.protobuf.Any":
+        return _packed
+    if name.startswith("google.protobuf."):
+        return lambda value: _well_known(name, orjson.dumps(value))
+    return partial(_arguments, name)
+
+
+def _packed(document: Any) -> Any:
+    type_url = str(dict(document).get("@type"))
+    name = type_url.rpartition("/")[2]
+    if name.startswith("google.protobuf."):
+        return _well_known("google.protobuf.Any", orjson.dumps(document))
+    body = _build(name, _without_type(document)).SerializeToString(deterministic=True)
+    return message_class("google.protobuf.Any")(type_url=type_url, value=body)
+
+
+@lru_cache(maxsize=4096)
+def _well_known(name: str, text: bytes) -> Any:
+    return ParseDict(orjson.loads(text), message_class(name)(), descriptor_pool=pool())

@@ -1,17 +1,29 @@
 """One stream's conversation with its client, as a state machine: requests and changes in, responses out. Pure.
 
-Promises: one response of a type waits for its answer at a time, and later changes are merged meanwhile; what a client refused is not
-sent again as it was; new clusters have their endpoints before listeners and routes may name them, and clusters go after the routes that
-named them; a client that comes back gets only what changed.
-Upstream: the xDS protocol's specification, and Envoy where that is silent.
+Promises: one response of a type waits for its answer at a time, and later changes are merged meanwhile; a refused response
+is narrowed down to the resources at fault, which are not sent again; new clusters have their endpoints before listeners
+and routes may name them, and clusters go after the routes that named them; a client that comes back gets only what changed.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+import re
+from collections.abc import Callable, Sequence
 from typing import Final
 
+from sextant.foundation.errors import SextantError
 from sextant.mesh.xds.messages import Request
-from sextant.mesh.xds.planning import NOTHING, Interest, Plan, Planner, Versions
-from sextant.mesh.xds.resources import CLUSTER, EMPTY, ENDPOINTS, LISTENER, ROUTES, SECRET, Need, Resource, Snapshot
+from sextant.mesh.xds.planning import NO_NAMES, NOTHING, Interest, Plan, Planner, Versions, shared_names
+from sextant.mesh.xds.resources import (
+    CLUSTER,
+    EMPTY,
+    ENDPOINTS,
+    EXTENSION,
+    LISTENER,
+    ROUTES,
+    SECRET,
+    Collection,
+    Resource,
+    Snapshot,
+)
 
 FIRST: Final = (CLUSTER, ENDPOINTS)
 LAST: Final = (LISTENER, ROUTES)
@@ -19,51 +31,71 @@ ORDER: Final = {type_url: place for place, type_url in enumerate((*FIRST, SECRET
 WARMING_SECONDS: Final = 5.0
 """How long listeners and routes wait for the endpoints of new clusters."""
 EVERYTHING: Final = "*"
+MAX_TYPES: Final = 32
+MAX_NAMES: Final = 200_000
 
-Refused = Callable[[Plan, str], None]
-"""Told of a response that the client refused, with its reason."""
+Refused = Callable[[str, Sequence[Resource], str], None]
+"""Told of the type, the resources at fault (none if the client's reason does not tell) and that reason."""
 
 
-class _Subscription:
+class SubscriptionError(SextantError):
+    """A client asks for more types or names than any proxy needs."""
+
+
+class Subscription:
     """One type on one stream."""
 
-    __slots__ = ("again", "held", "interest", "is_answered", "known", "last", "waiting")
+    __slots__ = ("again", "held", "interest", "known", "last", "suspects", "synced", "waiting")
 
     def __init__(self, interest: Interest, known: Versions) -> None:
         self.interest = interest
         self.known = known
-        self.again: frozenset[str] = frozenset()
+        self.again = NO_NAMES
         """Names to be sent though their version is the same: the client has dropped them, or warms them anew."""
         self.waiting: Plan | None = None
         """Sent and not yet answered."""
         self.last = 0
+        """The number of the latest response; 0 before the first."""
         self.held: Sequence[Resource] = ()
         """Of a state-of-the-world stream: all that its client has."""
-        self.is_answered = False
+        self.suspects: tuple[Sequence[Resource], ...] = ()
+        """Parts of a refused response, to be tried one after another."""
+        self.synced: Collection | None = None
+        """The collection about which nothing is left to say."""
 
 
 class Exchange:
-    """The server's side of a stream. ``now`` is any clock that does not go back."""
+    """The server's side of a stream. ``now`` is any clock that does not go back.
 
-    def __init__(self, planner: Planner, refused: Refused, *, is_delta: bool) -> None:
+    ``has_legacy_wildcard``: a first request for clusters or listeners without names means all, as it does for Envoy but not for gRPC.
+    """
+
+    __slots__ = (
+        "_has_legacy_wildcard",
+        "_planner",
+        "_refused",
+        "_snapshot",
+        "_warming",
+        "due",
+        "is_delta",
+        "subscriptions",
+    )
+
+    def __init__(self, planner: Planner, refused: Refused, *, is_delta: bool, has_legacy_wildcard: bool = True) -> None:
         self._planner = planner
         self._refused = refused
-        self._is_delta = is_delta
+        self._has_legacy_wildcard = has_legacy_wildcard
         self._snapshot: Snapshot = {}
-        self._subscriptions: dict[str, _Subscription] = {}
-        self._warming: set[Need] = set()
+        self._warming = NO_NAMES
+        self.is_delta = is_delta
+        self.subscriptions: dict[str, Subscription] = {}
         self.due: float | None = None
         """When ``changed`` is to be called though nothing has changed."""
 
     @property
-    def subscriptions(self) -> dict[str, tuple[Interest, Versions, bool]]:
-        """Of each type: what the client wants, what it was sent, and whether it has answered that."""
-        return {name: (one.interest, one.known, one.waiting is None) for name, one in self._subscriptions.items()}
-
-    @property
     def is_settled(self) -> bool:
         """Whether nothing is on its way, and nothing is held back."""
-        return self.due is None and all(one.waiting is None for one in self._subscriptions.values())
+        return self.due is None and all(one.waiting is None for one in self.subscriptions.values())
 
     def changed(self, snapshot: Snapshot, now: float) -> list[bytes]:
         """Take over what is to be served from now on and return the responses that can be sent."""
@@ -71,130 +103,168 @@ class Exchange:
         return self._respond(now)
 
     def received(self, request: Request, now: float) -> list[bytes]:
-        """Take in a request and return the responses that can be sent."""
-        subscription = self._subscriptions.get(request.type_url)
+        """Take in a request and return the responses that can be sent.
+
+        Raises:
+            SubscriptionError: it asks for too much.
+
+        """
+        subscription = self.subscriptions.get(request.type_url)
         if subscription is None:
-            self._subscriptions[request.type_url] = self._first(request)
-        elif self._is_delta:
+            subscription = self._first(request)
+        elif self.is_delta:
             self._answered(subscription, request)
             self._renew(subscription, request)
         elif request.nonce in ("", str(subscription.last)):
             self._answered(subscription, request)
             self._replace(subscription, request)
+        if len(self.subscriptions) > MAX_TYPES or len(subscription.interest.names) > MAX_NAMES:
+            raise SubscriptionError(f"a stream may subscribe to {MAX_TYPES} types and {MAX_NAMES} names of each")
         return self._respond(now)
 
-    # ---------------------------------------------------------------------------------------------------------- requests
-    def _first(self, request: Request) -> _Subscription:
-        """Whatever nonce it carries belongs to another stream. Without names it means everything, where that exists."""
-        names = frozenset(request.subscribe)
-        is_wildcard = EVERYTHING in names or (not names and request.type_url in (CLUSTER, LISTENER))
-        return _Subscription(Interest(is_wildcard, names - {EVERYTHING}), request.versions or NOTHING)
+    def heartbeats(self) -> list[bytes]:
+        """Return responses that renew the time to live of what the client has."""
+        responses = []
+        for type_url, subscription in self.subscriptions.items():
+            expiring = self._snapshot.get(type_url, EMPTY).expiring
+            alive = [one for one in expiring if subscription.known.get(one.name) == one.version]
+            if alive and self.is_delta and subscription.waiting is None:
+                responses.append(self._planner.heartbeat(type_url, alive))
+        return responses
 
-    def _answered(self, subscription: _Subscription, request: Request) -> None:
+    def _first(self, request: Request) -> Subscription:
+        """Whatever nonce a first request carries belongs to another stream."""
+        names = frozenset(request.subscribe)
+        is_legacy = self._has_legacy_wildcard and not names and request.type_url in (CLUSTER, LISTENER)
+        interest = Interest(EVERYTHING in names or is_legacy, shared_names(names - {EVERYTHING}))
+        current = self._snapshot.get(request.type_url, EMPTY).versions
+        subscription = Subscription(interest, (current if request.versions == current else request.versions) or NOTHING)
+        if request.type_url == ENDPOINTS and request.versions:
+            subscription.again = self._warming & names or NO_NAMES
+        pairs = [*self.subscriptions.items(), (request.type_url, subscription)]
+        self.subscriptions = dict(sorted(pairs, key=lambda pair: ORDER.get(pair[0], len(ORDER))))
+        return subscription
+
+    def _answered(self, subscription: Subscription, request: Request) -> None:
         plan = subscription.waiting
-        if plan is None or request.nonce != str(subscription.last):
+        if plan is None or request.nonce != plan.nonce:
             return
         subscription.waiting = None
-        self._warming.difference_update(Need(plan.type_url, one.name) for one in plan.resources)
-        self._warming.difference_update(Need(plan.type_url, name) for name in plan.removed)
+        if self._warming and plan.type_url == ENDPOINTS:
+            self._warming = self._warming - plan.names or NO_NAMES
         if request.error is not None:
-            self._refused(plan, request.error)
+            self._narrow_down(subscription, plan, request.error)
 
-    def _renew(self, subscription: _Subscription, request: Request) -> None:
+    def _narrow_down(self, subscription: Subscription, plan: Plan, reason: str) -> None:
+        """Blame what the reason names, else bisect. The client may have dropped the innocent too, so they go again."""
+        sent = plan.resources
+        words = {word.rstrip(":") for word in re.split(r"[\s,'\"]+", reason)}
+        blamed = sent if len(sent) == 1 else [one for one in sent if one.name in words]
+        if blamed or not sent or not self.is_delta:
+            self._warming -= {need.name for one in blamed for need in one.needs}
+            self._refused(plan.type_url, blamed, reason)
+        if self.is_delta and blamed:
+            subscription.suspects += ([one for one in sent if one not in blamed],)
+        elif self.is_delta:
+            subscription.suspects += (sent[: len(sent) // 2], sent[len(sent) // 2 :])
+        subscription.synced = None
+
+    def _renew(self, subscription: Subscription, request: Request) -> None:
         """Apply what a delta request adds and takes away, whatever else it is."""
         if not request.subscribe and not request.unsubscribe:
             return
         is_wildcard, names = subscription.interest
         added, gone = frozenset(request.subscribe), frozenset(request.unsubscribe)
         is_wildcard = (is_wildcard or EVERYTHING in added) and EVERYTHING not in gone
-        names = (names | added - {EVERYTHING}) - gone
-        subscription.interest = Interest(is_wildcard, names)
+        names = shared_names((names | added - {EVERYTHING}) - gone)
+        subscription.interest, subscription.synced = Interest(is_wildcard, names), None
         # the client has dropped what it asks for again, and what it no longer names but gets with everything else
         subscription.again |= added & subscription.known.keys()
         if is_wildcard:
             subscription.again |= gone - {EVERYTHING}
         elif gone:
-            subscription.known = {name: version for name, version in subscription.known.items() if name in names}
-            subscription.again &= names
+            self._forget_others(subscription, request.type_url)
 
-    def _replace(self, subscription: _Subscription, request: Request) -> None:
+    def _replace(self, subscription: Subscription, request: Request) -> None:
         """Take over the names of a state-of-the-world request: it always has all of them."""
         names = frozenset(request.subscribe)
         was = subscription.interest
         is_legacy = was.is_wildcard and not was.names and not names
-        interest = Interest(EVERYTHING in names or is_legacy, names - {EVERYTHING})
+        interest = Interest(EVERYTHING in names or is_legacy, shared_names(names - {EVERYTHING}))
         if interest != was:
-            subscription.interest = interest
-            kept = subscription.known.items() if interest.is_wildcard else self._kept(subscription, interest.names)
-            subscription.known = dict(kept)
+            subscription.interest, subscription.synced = interest, None
+            if not interest.is_wildcard:
+                self._forget_others(subscription, request.type_url)
 
-    @staticmethod
-    def _kept(subscription: _Subscription, names: frozenset[str]) -> Iterable[tuple[str, str]]:
-        return ((name, version) for name, version in subscription.known.items() if name in names)
+    def _forget_others(self, subscription: Subscription, type_url: str) -> None:
+        names = subscription.interest.names
+        kept = {name: version for name, version in subscription.known.items() if name in names}
+        current = self._snapshot.get(type_url, EMPTY).versions
+        subscription.known = current if kept == current else kept
+        subscription.again &= names
 
-    # --------------------------------------------------------------------------------------------------------- responses
     def _respond(self, now: float) -> list[bytes]:
         responses: list[bytes] = []
-        if self.due is not None and (now >= self.due or not (self._warming or self._awaits_clusters())):
-            self._warming.clear()
-            self.due = None
-        is_settled = True
-        for type_url in sorted(self._subscriptions, key=lambda name: ORDER.get(name, len(ORDER))):
+        if self.due is not None and (now >= self.due or not (self._warming or self.subscriptions[CLUSTER].waiting)):
+            self._warming, self.due = NO_NAMES, None
+        are_routes_current = True
+        for type_url, subscription in self.subscriptions.items():
             # a first answer never waits
-            if type_url in LAST and self.due is not None and self._subscriptions[type_url].is_answered:
-                is_settled = False
+            if self.due is not None and subscription.last and type_url in LAST:
+                are_routes_current = False
                 continue
-            plan = self._next(type_url, may_remove=type_url not in FIRST)
-            responses += self._sent(plan, now)
-            is_settled = is_settled and not (type_url in LAST and self._subscriptions[type_url].waiting is not None)
-        if is_settled:
-            for type_url in FIRST:
-                if type_url in self._subscriptions:
-                    responses += self._sent(self._next(type_url, may_remove=True), now)
+            if subscription.waiting is None and subscription.synced is not self._snapshot.get(type_url, EMPTY):
+                self._advance(type_url, now, responses, may_remove=type_url not in FIRST)
+            if subscription.waiting is not None and type_url in LAST:
+                are_routes_current = False
+        for type_url in FIRST if are_routes_current else ():
+            found = self.subscriptions.get(type_url)
+            if found is not None and found.waiting is None and found.synced is not self._snapshot.get(type_url, EMPTY):
+                self._advance(type_url, now, responses, may_remove=True)
         return responses
 
-    def _awaits_clusters(self) -> bool:
-        clusters = self._subscriptions.get(CLUSTER)
-        return clusters is not None and clusters.waiting is not None
-
-    def _next(self, type_url: str, *, may_remove: bool) -> Plan | None:
-        subscription = self._subscriptions[type_url]
+    def _advance(self, type_url: str, now: float, responses: list[bytes], *, may_remove: bool) -> None:
+        """Append the next response of a type, if there is something to say."""
+        subscription = self.subscriptions[type_url]
         wanted = self._snapshot.get(type_url, EMPTY)
-        if subscription.waiting is not None:
-            return None
-        if self._is_delta:
-            plan = self._planner.delta(
-                type_url, subscription.interest, subscription.known, wanted, subscription.again, may_remove=may_remove
-            )
-        else:
-            if type_url in FIRST and not may_remove:
-                wanted = self._planner.with_old(wanted, subscription.held)
-            plan = self._planner.state(type_url, subscription.interest, subscription.known, wanted)
-        is_silent = plan is None and not subscription.is_answered
-        if is_silent and (subscription.interest.is_wildcard or type_url in (CLUSTER, LISTENER)):
-            return self._planner.empty(type_url, subscription.known, is_delta=self._is_delta)
-        return plan
-
-    def _sent(self, plan: Plan | None, now: float) -> list[bytes]:
+        plan = self._plan(type_url, subscription, wanted, may_remove=may_remove)
         if plan is None:
-            return []
-        subscription = self._subscriptions[plan.type_url]
+            subscription.synced = wanted if may_remove else None
+            return
         if plan.number <= subscription.last:
             plan = self._planner.again(plan)
         subscription.waiting, subscription.last, subscription.known = plan, plan.number, plan.known
-        subscription.held = plan.resources
-        subscription.is_answered = True
-        subscription.again -= {one.name for one in plan.resources} | set(plan.removed)
-        if plan.type_url == CLUSTER:
+        subscription.held, subscription.synced = plan.resources, wanted if plan.is_complete else None
+        if subscription.again:
+            subscription.again = subscription.again - plan.names or NO_NAMES
+        if type_url == CLUSTER:
             self.due = now + WARMING_SECONDS
-        for need in {need for one in plan.resources for need in one.needs}:
-            self._warm(need)
-        return [plan.framed]
+        for needed, names in plan.needs.items():
+            self._warm(needed, names)
+        responses.append(plan.framed)
 
-    def _warm(self, need: Need) -> None:
+    def _plan(self, type_url: str, subscription: Subscription, wanted: Collection, *, may_remove: bool) -> Plan | None:
+        interest, known, again = subscription.interest, subscription.known, subscription.again
+        while subscription.suspects:
+            part, subscription.suspects = subscription.suspects[0], subscription.suspects[1:]
+            if current := [one for one in part if wanted.versions.get(one.name) == one.version]:
+                return self._planner.exactly(type_url, current, known, is_delta=True)
+        if self.is_delta:
+            # Envoy answers 500 on listeners that still drain if their filter's configuration is taken away
+            removes = may_remove and type_url != EXTENSION
+            plan = self._planner.delta(type_url, interest, known, wanted, again, may_remove=removes)
+        else:
+            kept = wanted if may_remove else self._planner.with_old(wanted, subscription.held)
+            plan = self._planner.state(type_url, interest, known, kept, again)
+        if plan is None and not subscription.last and (interest.is_wildcard or type_url in (CLUSTER, LISTENER)):
+            return self._planner.exactly(type_url, (), known, is_delta=self.is_delta)
+        return plan
+
+    def _warm(self, type_url: str, names: frozenset[str]) -> None:
         """A client waits for what a new or changed resource needs: it is sent again though it may be the same."""
-        found = self._subscriptions.get(need.type_url)
-        if found is not None and need.name in found.known:
-            found.again |= {need.name}
-        if need.type_url == ENDPOINTS and need.name in self._snapshot.get(ENDPOINTS, EMPTY).resources:
-            self._warming.add(need)
+        found = self.subscriptions.get(type_url)
+        if found is not None and (known := found.known.keys() & names):
+            found.again, found.synced = shared_names(found.again | known), None
+        if type_url == ENDPOINTS:
+            served = self._snapshot.get(ENDPOINTS, EMPTY).resources.keys() & names
+            self._warming = shared_names(self._warming | served)

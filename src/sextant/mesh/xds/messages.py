@@ -1,14 +1,16 @@
 """Discovery requests and responses on the wire, delta and state of the world. Pure."""
 
+import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any, Final
 
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import DecodeError
 from google.protobuf.struct_pb2 import Struct
 
-from sextant.mesh.xds.resources import Resource
+from sextant.mesh.xds.resources import VIRTUAL_HOST, Resource, canonical_name
 from sextant.wire.proto.codec import Schema
 
 SCHEMA: Final = Schema("""
@@ -16,8 +18,9 @@ Locality: 1 region string, 2 zone string, 3 sub_zone string
 Node: 1 id string, 2 cluster string, 3 metadata bytes, 4 locality Locality, 6 user_agent_name string, 7 user_agent_version string
 Status: 1 code int32, 2 message string
 Version: 1 key string, 2 value string
-DiscoveryRequest: 1 version_info string, 2 node Node, 3 resource_names *string, 4 type_url string, 5 response_nonce string, 6 error_detail Status
-DeltaDiscoveryRequest: 1 node Node, 2 type_url string, 3 resource_names_subscribe *string, 4 resource_names_unsubscribe *string, 5 initial_resource_versions *Version, 6 response_nonce string, 7 error_detail Status
+Locator: 1 name string
+DiscoveryRequest: 1 version_info string, 2 node Node, 3 resource_names *string, 4 type_url string, 5 response_nonce string, 6 error_detail Status, 7 resource_locators *Locator
+DeltaDiscoveryRequest: 1 node Node, 2 type_url string, 3 resource_names_subscribe *string, 4 resource_names_unsubscribe *string, 5 initial_resource_versions *Version, 6 response_nonce string, 7 error_detail Status, 8 resource_locators_subscribe *Locator, 9 resource_locators_unsubscribe *Locator
 DiscoveryTail: 1 version_info string, 4 type_url string, 5 nonce string
 DeltaDiscoveryTail: 4 type_url string, 5 nonce string, 6 removed_resources *string
 """)
@@ -62,7 +65,7 @@ def decode_request(data: bytes) -> Request:
     return Request(
         type_url=found.get("type_url", ""),
         node=_node(found.get("node")),
-        subscribe=found.get("resource_names", ()),
+        subscribe=_names(found, ""),
         nonce=found.get("response_nonce", ""),
         error=_error(found),
     )
@@ -75,12 +78,22 @@ def decode_delta_request(data: bytes) -> Request:
         ProtoError: it is none.
 
     """
+    return _short_request(data) if len(data) < 128 else _delta_request(data)
+
+
+@lru_cache(maxsize=64)
+def _short_request(data: bytes) -> Request:
+    """All clients acknowledge a shared response with the same bytes."""
+    return _delta_request(data)
+
+
+def _delta_request(data: bytes) -> Request:
     found = SCHEMA["DeltaDiscoveryRequest"].decode(data)
     return Request(
-        type_url=found.get("type_url", ""),
+        type_url=sys.intern(found.get("type_url", "")),
         node=_node(found.get("node")),
-        subscribe=found.get("resource_names_subscribe", ()),
-        unsubscribe=found.get("resource_names_unsubscribe", ()),
+        subscribe=_names(found, "_subscribe"),
+        unsubscribe=_names(found, "_unsubscribe"),
         versions={one.get("key", ""): one.get("value", "") for one in found.get("initial_resource_versions", ())},
         nonce=found.get("response_nonce", ""),
         error=_error(found),
@@ -92,9 +105,17 @@ def encode_response(type_url: str, version: str, nonce: str, resources: Iterable
     return b"".join((*(one.any_field for one in resources), SCHEMA["DiscoveryTail"].encode(tail)))
 
 
-def encode_delta_response(type_url: str, nonce: str, resources: Iterable[Resource], removed: Sequence[str]) -> bytes:
+def encode_delta_response(type_url: str, nonce: str, entries: Iterable[bytes], removed: Sequence[str] = ()) -> bytes:
     tail = {"type_url": type_url, "nonce": nonce, "removed_resources": removed}
-    return b"".join((*(one.delta_field for one in resources), SCHEMA["DeltaDiscoveryTail"].encode(tail)))
+    # a request that waits for a virtual host on demand goes on only when its alias comes back
+    denied = [Resource(type_url, name, b"").entry() for name in removed if type_url == VIRTUAL_HOST]
+    return b"".join((*entries, *denied, SCHEMA["DeltaDiscoveryTail"].encode(tail)))
+
+
+def _names(found: Mapping[str, Any], suffix: str) -> list[str]:
+    """A locator counts as its name: no resource here varies by dynamic parameters."""
+    located = [one.get("name", "") for one in found.get(f"resource_locators{suffix}", ())]
+    return [canonical_name(name) for name in (*found.get(f"resource_names{suffix}", ()), *located)]
 
 
 def _error(found: Mapping[str, Any]) -> str | None:
@@ -118,6 +139,7 @@ def _node(found: Mapping[str, Any] | None) -> Node | None:
     )
 
 
+@lru_cache(maxsize=16)
 def _metadata(encoded: bytes) -> Mapping[str, Any]:
     try:
         return MessageToDict(Struct.FromString(encoded))

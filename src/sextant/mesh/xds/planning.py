@@ -6,12 +6,12 @@ shared mapping.
 
 import itertools
 from collections.abc import Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, lru_cache
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from sextant.mesh.xds.messages import encode_delta_response, encode_response
-from sextant.mesh.xds.resources import CLUSTER, LISTENER, Collection, Resource
+from sextant.mesh.xds.resources import CLUSTER, EXTENSION, LISTENER, Collection, Resource
 from sextant.wire.grpc.framing import frame
 
 ABSENT: Final = ""
@@ -19,9 +19,16 @@ ABSENT: Final = ""
 NOTHING: Final[Mapping[str, str]] = {}
 RESPONSE_BYTES: Final = 1 << 20
 """Of a delta response; the rest follows in the next one. gRPC clients take 4 MiB."""
-MEMORY: Final = 2048
+MEMORY: Final = 512
+NO_NAMES: Final[frozenset[str]] = frozenset()
 
 Versions = Mapping[str, str]
+
+
+@lru_cache(maxsize=256)
+def shared_names(names: frozenset[str]) -> frozenset[str]:
+    """Return one object for equal sets, so that a thousand names cost each further stream one pointer."""
+    return names
 
 
 class Interest(NamedTuple):
@@ -42,15 +49,27 @@ class Plan:
         self.resources = resources
         self.removed = removed
         self.known = known
+        self.nonce = str(number)
+        self.is_complete = False
+        """Whether it is known that nothing is left to say after it."""
 
-    @property
-    def nonce(self) -> str:
-        return str(self.number)
+    @cached_property
+    def names(self) -> frozenset[str]:
+        return frozenset(one.name for one in self.resources).union(self.removed)
+
+    @cached_property
+    def needs(self) -> Mapping[str, frozenset[str]]:
+        """The names that the client asks for next, by type."""
+        needs = [need for one in self.resources for need in one.needs]
+        types = {need.type_url for need in needs}
+        return {one: frozenset(need.name for need in needs if need.type_url == one) for one in types}
 
     @cached_property
     def framed(self) -> bytes:
         """The response as gRPC sends it."""
-        return frame(encode_delta_response(self.type_url, self.nonce, self.resources, self.removed))
+        return frame(
+            encode_delta_response(self.type_url, self.nonce, (one.delta_field for one in self.resources), self.removed)
+        )
 
 
 class StatePlan(Plan):
@@ -91,11 +110,13 @@ class Planner:
             self._remember(key, self._delta(type_url, interest, known, wanted, again, may_remove), known, wanted)
         return self._plans[key][0]
 
-    def state(self, type_url: str, interest: Interest, known: Versions, wanted: Collection) -> Plan | None:
+    def state(
+        self, type_url: str, interest: Interest, known: Versions, wanted: Collection, again: frozenset[str]
+    ) -> Plan | None:
         """Return all that a client wants of a type; None if it has that, or if there is nothing that it could use."""
-        key = (type_url, interest, id(known), id(wanted))
+        key = (type_url, interest, id(known), id(wanted), again)
         if key not in self._plans:
-            self._remember(key, self._state(type_url, interest, known, wanted), known, wanted)
+            self._remember(key, self._state(type_url, interest, known, wanted, again), known, wanted)
         return self._plans[key][0]
 
     def with_old(self, wanted: Collection, held: Sequence[Resource]) -> Collection:
@@ -114,9 +135,12 @@ class Planner:
         """Return the same response under a new number: none may come twice on one stream."""
         return type(plan)(plan.type_url, next(self._numbers), plan.resources, plan.removed, plan.known)
 
-    def empty(self, type_url: str, known: Versions, *, is_delta: bool) -> Plan:
-        """Return the answer to a first request that finds nothing: without it clients wait."""
-        return (Plan if is_delta else StatePlan)(type_url, next(self._numbers), (), (), known)
+    def exactly(self, type_url: str, resources: Sequence[Resource], known: Versions, *, is_delta: bool) -> Plan:
+        """Return a response that has these resources, perhaps none, and changes nothing of what is known."""
+        return (Plan if is_delta else StatePlan)(type_url, next(self._numbers), resources, (), known)
+
+    def heartbeat(self, type_url: str, resources: Sequence[Resource]) -> bytes:
+        return frame(encode_delta_response(type_url, str(next(self._numbers)), (one.entry() for one in resources)))
 
     def _remember(self, key: object, plan: Plan | None, known: Versions, wanted: Collection) -> None:
         """Keep a plan with what its key means by identity, so that no other object takes that identity."""
@@ -144,26 +168,28 @@ class Planner:
                 break
             sent.append(resource)
             after[name] = resource.version
-        removed = []
-        if may_remove:
-            held = known.keys() | interest.names | again
-            removed = sorted(
-                name for name in held - wanted.resources.keys() if known.get(name) != ABSENT or name in again
-            )
-            for name in removed:
-                after[name] = ABSENT
-                if name not in interest.names:
-                    del after[name]
+        missing = (known.keys() | interest.names | again) - wanted.resources.keys()
+        gone = sorted(name for name in missing if known.get(name) != ABSENT or name in again)
+        # nothing can refer to what the client never had
+        removed = gone if may_remove else [name for name in gone if name not in known and type_url != EXTENSION]
+        for name in removed:
+            after[name] = ABSENT
+            if name not in interest.names:
+                del after[name]
         if not sent and not removed:
             return None
-        return Plan(type_url, next(self._numbers), sent, removed, _shared(after, wanted))
+        plan = Plan(type_url, next(self._numbers), sent, removed, _shared(after, wanted))
+        plan.is_complete = len(sent) == len(changed) and removed == gone
+        return plan
 
-    def _state(self, type_url: str, interest: Interest, known: Versions, wanted: Collection) -> Plan | None:
+    def _state(
+        self, type_url: str, interest: Interest, known: Versions, wanted: Collection, again: frozenset[str]
+    ) -> Plan | None:
         names = wanted.resources.keys() if interest.is_wildcard else interest.names & wanted.resources.keys()
         after = {name: wanted.versions[name] for name in names}
         # of clusters and listeners absence says "deleted", of the others nothing
         has_lost = type_url in (CLUSTER, LISTENER) and bool(known.keys() - after.keys())
-        if not has_lost and after.items() <= known.items():
+        if not has_lost and after.items() <= known.items() and again.isdisjoint(after):
             return None
         sent = [wanted.resources[name] for name in sorted(names)]
         return StatePlan(type_url, next(self._numbers), sent, (), _shared(after, wanted))

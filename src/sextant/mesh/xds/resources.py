@@ -16,6 +16,9 @@ ENDPOINTS: Final = f"{PREFIX}envoy.config.endpoint.v3.ClusterLoadAssignment"
 LISTENER: Final = f"{PREFIX}envoy.config.listener.v3.Listener"
 ROUTES: Final = f"{PREFIX}envoy.config.route.v3.RouteConfiguration"
 SECRET: Final = f"{PREFIX}envoy.extensions.transport_sockets.tls.v3.Secret"
+VIRTUAL_HOST: Final = f"{PREFIX}envoy.config.route.v3.VirtualHost"
+EXTENSION: Final = f"{PREFIX}envoy.config.core.v3.TypedExtensionConfig"
+RUNTIME: Final = f"{PREFIX}envoy.service.runtime.v3.Runtime"
 _EDS: Final = 3
 _CONNECTION_MANAGER: Final = "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager"
 
@@ -42,12 +45,29 @@ class ProtobufMessage(Protocol):
 class Resource:
     """One named configuration, encoded once for all who get it. ``body`` is the message without its type."""
 
-    def __init__(self, type_url: str, name: str, body: bytes, needs: frozenset[Need] = frozenset()) -> None:
+    def __init__(
+        self, type_url: str, name: str, body: bytes, needs: frozenset[Need] = frozenset(), ttl_seconds: int = 0
+    ) -> None:
         self.type_url = type_url
-        self.name = name
+        self.name = canonical_name(name)
         self.body = body
         self.needs = needs
-        self.version = blake2b(body, digest_size=8).hexdigest()
+        self.ttl_seconds = ttl_seconds
+        self.version = blake2b(body, digest_size=8, salt=encode_varint(ttl_seconds)).hexdigest()
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Resource) and (self.version, self.name, self.type_url) == (
+            other.version,
+            other.name,
+            other.type_url,
+        )
+
+    def __hash__(self) -> int:
+        return hash(self.version)
+
+    @property
+    def kind(self) -> str:
+        return self.type_url.rpartition(".")[2]
 
     @cached_property
     def any_field(self) -> bytes:
@@ -57,17 +77,32 @@ class Resource:
     @cached_property
     def delta_field(self) -> bytes:
         """The resource as one entry of ``DeltaDiscoveryResponse.resources``."""
-        return _field(2, _field(1, self.version.encode()) + self.any_field + _field(3, self.name.encode()))
+        return self.entry(self.any_field)
+
+    def entry(self, content: bytes = b"") -> bytes:
+        """Return an entry of a delta response; without content it is a heartbeat, or denies a virtual host."""
+        name = self.name.encode()
+        alias = _field(4, name) if self.type_url == VIRTUAL_HOST else b""
+        ttl = _field(6, b"\x08" + encode_varint(self.ttl_seconds)) if self.ttl_seconds else b""
+        return _field(2, _field(1, self.version.encode()) + content + _field(3, name) + alias + ttl)
 
     def __repr__(self) -> str:
-        return f"Resource({self.type_url.rpartition('.')[2]} {self.name!r} {self.version})"
+        return f"Resource({self.kind} {self.name!r} {self.version})"
+
+
+def canonical_name(name: str) -> str:
+    """Sort the context parameters of an ``xdstp://`` name, whose order has no meaning."""
+    if not name.startswith("xdstp:"):
+        return name
+    path, mark, parameters = name.partition("?")
+    return path + mark + "&".join(sorted(parameters.split("&")))
 
 
 def _field(number: int, value: bytes) -> bytes:
     return encode_varint(number << 3 | 2) + encode_varint(len(value)) + value
 
 
-def resource_of(message: ProtobufMessage) -> Resource:
+def resource_of(message: ProtobufMessage, *, ttl_seconds: int = 0) -> Resource:
     """Return a cluster, listener, route configuration, … of generated code as a resource.
 
     Raises:
@@ -78,7 +113,9 @@ def resource_of(message: ProtobufMessage) -> Resource:
     name = getattr(message, "cluster_name" if kind.endswith(".ClusterLoadAssignment") else "name", "")
     if not name:
         raise ResourceError(f"a {kind} without a name cannot be served")
-    return Resource(PREFIX + kind, name, message.SerializeToString(deterministic=True), frozenset(_needs(message)))
+    return Resource(
+        PREFIX + kind, name, message.SerializeToString(deterministic=True), frozenset(_needs(message)), ttl_seconds
+    )
 
 
 def _needs(message: Any) -> Iterable[Need]:
@@ -105,6 +142,17 @@ class Collection:
     def __init__(self, resources: Mapping[str, Resource]) -> None:
         self.resources = resources
         self.versions: Mapping[str, str] = {name: resource.version for name, resource in resources.items()}
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Collection) and self.versions == other.versions
+
+    def __hash__(self) -> int:
+        return len(self.versions)
+
+    @cached_property
+    def expiring(self) -> list[Resource]:
+        """The resources that have a time to live."""
+        return [one for one in self.resources.values() if one.ttl_seconds]
 
 
 EMPTY: Final = Collection({})

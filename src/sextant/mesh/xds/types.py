@@ -19,6 +19,9 @@ KINDS: Final = {
     "Listener": "envoy.config.listener.v3.Listener",
     "RouteConfiguration": "envoy.config.route.v3.RouteConfiguration",
     "Secret": "envoy.extensions.transport_sockets.tls.v3.Secret",
+    "Runtime": "envoy.service.runtime.v3.Runtime",
+    "TypedExtensionConfig": "envoy.config.core.v3.TypedExtensionConfig",
+    "VirtualHost": "envoy.config.route.v3.VirtualHost",
 }
 
 
@@ -32,6 +35,15 @@ def pool() -> DescriptorPool:
     return found
 
 
+@cache
 def message_class(kind: str) -> Any:
-    """Return the class of ``Cluster``, ``Listener``, …"""
-    return GetMessageClass(pool().FindMessageTypeByName(KINDS[kind]))
+    """Return the class of ``Cluster``, ``Listener``, …, or of any message by its full name.
+
+    Raises:
+        ValueError: there is no such message.
+
+    """
+    try:
+        return GetMessageClass(pool().FindMessageTypeByName(KINDS.get(kind, kind)))
+    except KeyError:
+        raise ValueError(f"Envoy has no message type {kind!r}") from None

@@ -1,0 +1,372 @@
+"""``sextant mesh``: istioctl's tools, and ``explain`` and ``plan`` beyond them."""
+
+import fnmatch
+import io
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+import msgspec
+
+from sextant.cli import exit_codes, session
+from sextant.cli.manifests import read_manifests
+from sextant.cli.options import Connection, connection_options
+from sextant.cli.tables import format_table
+from sextant.foundation import yamlio
+from sextant.foundation.jsonio import JSONObject
+
+_ALIASES = {"ps": "proxy-status", "pc": "proxy-config", "kube-inject": "inject"}
+_LEVELS = click.Choice(["Info", "Warning", "Error"], case_sensitive=False)
+_FILTERS = {
+    "fqdn": "SERVICE FQDN",
+    "port": "PORT",
+    "subset": "SUBSET",
+    "direction": "DIRECTION",
+    "name": "NAME",
+    "cluster": "CLUSTER",
+}
+
+_address = click.option(
+    "--monitoring-address",
+    "address",
+    envvar="SEXTANT_MESH_MONITORING_ADDRESS",
+    default="127.0.0.1:15014",
+    show_default=True,
+    help="The control plane's HTTP port.",
+)
+_files = click.option(
+    "-f", "--filename", "files", multiple=True, help="A manifest, a directory of them, or - for standard input."
+)
+_output = click.option(
+    "-o",
+    "--output",
+    type=click.Choice(["short", "log", "json", "yaml"]),
+    default="short",
+    help="The form of the output.",
+)
+
+
+class _AbsentError(click.ClickException):
+    """No control plane answers."""
+
+
+class _Group(click.Group):
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        return super().get_command(ctx, _ALIASES.get(cmd_name, cmd_name))
+
+
+@click.group(cls=_Group)
+def mesh() -> None:
+    """Inspect the service mesh, in istioctl's words.
+
+    \b
+    Examples:
+      sextant mesh analyze -A
+      sextant mesh proxy-config routes frontend -n shop
+      sextant mesh explain http://catalog/items --from frontend -n shop -H 'x-tester: yes'
+      sextant mesh plan -f canary.yaml
+    """
+
+
+def _documents(files: Sequence[str]) -> list[JSONObject]:
+    if not files:
+        raise click.UsageError("name the manifests with -f")
+    return [one.obj for one in read_manifests(files, recursive=True)]
+
+
+def _namespace(connection: Connection) -> str:
+    """These commands work without a kubeconfig too."""
+    has_context = not connection.namespace and any(path.exists() for path in session.kubeconfig_paths(connection))
+    return session.client_config(connection).namespace if has_context else connection.namespace or "default"
+
+
+def _ask(address: str, name: str, question: object = None) -> Any:
+    import http.client
+
+    connection = http.client.HTTPConnection(address, timeout=120)
+    try:
+        connection.request("POST", f"/debug/{name}", msgspec.json.encode(question or {}))
+        response = connection.getresponse()
+        body = response.read()
+    except (OSError, http.client.HTTPException) as error:
+        raise _AbsentError(
+            f"no mesh answers at {address} ({error}): see 'sextant status', or give --monitoring-address"
+        ) from error
+    finally:
+        connection.close()
+    if response.status != 200:
+        raise click.ClickException(body.decode(errors="replace").strip())
+    return json.loads(body)
+
+
+def _show(output: str, data: object, text: str) -> None:
+    click.echo(json.dumps(data, indent=2) if output == "json" else yamlio.dump(data) if output == "yaml" else text)
+
+
+@mesh.command()
+@click.argument("files", nargs=-1)
+@click.option("-A", "--all-namespaces", is_flag=True, help="Analyze all namespaces.")
+@click.option("-k", "--use-kube", type=bool, default=True, help="With false, analyze the files alone.")
+@click.option("--failure-threshold", type=_LEVELS, default="Error", help="The level from which the exit code is 3.")
+@click.option("-S", "--suppress", multiple=True, metavar="CODE=RESOURCE", help="Leave out, as in 'IST0103=Pod *.shop'.")
+@_output
+@connection_options
+def analyze(
+    files: Sequence[str],
+    all_namespaces: bool,
+    use_kube: bool,
+    failure_threshold: str,
+    suppress: Sequence[str],
+    output: str,
+    connection: Connection,
+) -> int:
+    """Find what is invalid, missing or shadowed in the cluster, with FILES as if they were applied."""
+    from sextant.mesh.model.world import World
+    from sextant.mesh.sources.cluster import follow_settings, read_cluster
+    from sextant.mesh.sources.files import apply, configs_of
+    from sextant.mesh.validation import analysis
+
+    world, namespace = World(), _namespace(connection)
+
+    async def read(opened: session.Session) -> int:
+        await read_cluster(opened.client, world)
+        return exit_codes.OK
+
+    if use_kube and (code := session.run(connection, read)):
+        return code
+    configs = list(configs_of(_documents(files), namespace)) if files else []
+    apply(world, configs)
+    follow_settings(world)
+    namespaces = {namespace, *(one.namespace for one in configs)}
+    found = [
+        (config, one)
+        for config, one in analysis.analyze(world)
+        if all_namespaces or config.namespace in namespaces
+        if not any(
+            fnmatch.fnmatchcase(f"{one.code}={name}", pattern)
+            for pattern in suppress
+            for name in (config.origin, f"{config.kind} {config.name}.{config.namespace}")
+        )
+    ]
+    data = [
+        {"code": one.code, "level": one.level, "origin": config.origin, "message": one.message} for config, one in found
+    ]
+    clean = f"No validation issues found when analyzing {', '.join(files) or ('all namespaces' if all_namespaces else f'namespace: {namespace}')}."
+    _show(output, data, "\n".join(one.line(config) for config, one in found) or clean)
+    failing = analysis.LEVELS[analysis.LEVELS.index(failure_threshold) :]
+    return exit_codes.FINDINGS if any(one.level in failing for _, one in found) else exit_codes.OK
+
+
+@mesh.command()
+@_files
+def validate(files: Sequence[str]) -> int:
+    """Check each object by itself, as the webhook does."""
+    from sextant.mesh.sources.files import configs_of
+    from sextant.mesh.validation.checks import problems, unknown_fields
+
+    found = [
+        f"{one.origin}: {reason}"
+        for one in configs_of(_documents(files))
+        for reason in problems(one) or unknown_fields(one)
+    ]
+    click.echo("\n".join(found) or "validation succeeded", err=bool(found))
+    return exit_codes.FAILURE if found else exit_codes.OK
+
+
+@mesh.command("proxy-status")
+@click.argument("name", default="")
+@_output
+@_address
+@connection_options
+def proxy_status(name: str, output: str, address: str, connection: Connection) -> None:
+    """Show whether each proxy has acknowledged its configuration."""
+    pattern = f"{name.rpartition('/')[2]}*"
+    found = [
+        one
+        for one in _ask(address, "syncz")
+        if fnmatch.fnmatchcase(one["proxy"], pattern) and connection.namespace in ("", one["proxy"].rpartition(".")[2])
+    ]
+    if name and not found:
+        raise click.ClickException(f"no proxy {name!r} is connected")
+    table = format_table(
+        ["NAME", "TYPE", "CDS", "LDS", "EDS", "RDS", "SDS"],
+        [[one["proxy"], one["proxy_type"], *one["states"].values()] for one in found],
+    )
+    _show(output, found, "\n".join([table, *(f"{one['proxy']}: {error}" for one in found for error in one["errors"])]))
+
+
+@mesh.command(
+    "proxy-config",
+    params=[click.Option([f"--{flag}"], help=f"Only rows with this {column}.") for flag, column in _FILTERS.items()],
+)
+@click.argument("what", metavar="{clusters|listeners|routes|endpoints|secrets|all}")
+@click.argument("proxy")
+@_output
+@_address
+@connection_options
+def proxy_config(
+    what: str, proxy: str, output: str, address: str, connection: Connection, **filters: str | None
+) -> None:
+    """Show what a proxy is served. PROXY is a pod, a deployment or an application, as NAME[.NAMESPACE]."""
+    from sextant.mesh.debug.dumps import VIEWS
+
+    views = {
+        name: view for name, view in VIEWS.items() if what == "all" or name.startswith("e" if what == "ep" else what)
+    }
+    if not views:
+        raise click.UsageError(f"{what!r} is not one of {', '.join(VIEWS)}, all")
+    wanted = {_FILTERS[flag]: value for flag, value in filters.items() if value is not None}
+    if unknown := wanted.keys() - {column for view in views.values() for column in view.columns}:
+        raise click.UsageError(f"{what} cannot be filtered by {', '.join(sorted(unknown))}")
+    dump, tables = _ask(address, "config_dump", {"proxyID": proxy, "namespace": _namespace(connection)}), []
+    for name, view in views.items():
+        rows = [
+            [[str(cell or "-") for cell in row] for row in view.rows(one) if _is_wanted(view.columns, row, wanted)]
+            for one in dump[name]
+        ]
+        dump[name] = [one for one, own in zip(dump[name], rows, strict=True) if own or not wanted]
+        tables.append(format_table(view.columns, [row for own in rows for row in own]))
+    _show(output, dump if len(views) > 1 else dump[next(iter(views))], "\n\n".join(tables))
+
+
+def _is_wanted(columns: Sequence[str], row: Sequence[object], wanted: dict[str, str]) -> bool:
+    cells = ((column, str(cell)) for column, cell in zip(columns, row, strict=True) if column in wanted)
+    return all(
+        wanted[column] in cell if column == _FILTERS["fqdn"] else wanted[column] == cell for column, cell in cells
+    )
+
+
+@mesh.command()
+@click.argument("url")
+@click.option(
+    "--from", "source", default="", help="The pod, application or gateway that sends it; by default any sidecar."
+)
+@click.option("-X", "--method", default="GET", help="The request's method.")
+@click.option("-H", "--header", "headers", multiple=True, metavar="'NAME: VALUE'", help="A header of the request.")
+@_files
+@_output
+@_address
+@connection_options
+def explain(
+    url: str,
+    source: str,
+    method: str,
+    headers: Sequence[str],
+    files: Sequence[str],
+    output: str,
+    address: str,
+    connection: Connection,
+) -> None:
+    """Say where a request goes, and which object and field send it there. With -f, by these manifests alone."""
+    if malformed := [one for one in headers if ":" not in one]:
+        raise click.UsageError(f"header {malformed[0]!r} is not 'NAME: VALUE'")
+    pairs = {name.strip(): value.strip() for name, _, value in (one.partition(":") for one in headers)}
+    question = {
+        "url": url,
+        "source": source,
+        "namespace": _namespace(connection),
+        "method": method.upper(),
+        "headers": pairs,
+    }
+    found = _explain_files(files, question) if files else _ask(address, "explain", question)
+    rows = [[one["stage"], one["decision"], f"{one['origin']} {one['field']}".strip()] for one in found["steps"]]
+    _show(output, found, format_table(["STEP", "DECISION", "BECAUSE OF"], rows))
+
+
+def _explain_files(files: Sequence[str], question: JSONObject) -> Any:
+    from sextant.mesh.debug import explain as explaining
+    from sextant.mesh.generate.snapshot import snapshot_for
+    from sextant.mesh.model.world import World
+    from sextant.mesh.sources.cluster import follow_settings
+    from sextant.mesh.sources.files import apply, configs_of
+
+    world = World()
+    if refusals := apply(world, configs_of(_documents(files), question["namespace"])):
+        raise click.ClickException("\n".join(refusals))
+    follow_settings(world)
+    return msgspec.to_builtins(
+        explaining.explain(world, lambda proxy: snapshot_for(world, proxy, ()), explaining.Question(**question))
+    )
+
+
+@mesh.command()
+@_files
+@click.option("--delete", is_flag=True, help="Plan to delete the objects instead.")
+@click.option("--diff", is_flag=True, help="Show how each resource changes.")
+@_output
+@_address
+@connection_options
+def plan(files: Sequence[str], delete: bool, diff: bool, output: str, address: str, connection: Connection) -> int:
+    """Say what applying manifests would change in which proxies. Exits with 3 if it would bring new errors."""
+    found = _ask(
+        address, "plan", {"documents": _documents(files), "namespace": _namespace(connection), "delete": delete}
+    )
+    lines = []
+    for one in found["changes"]:
+        more = f" and {len(one['proxies']) - 3} more" if one["proxies"][3:] else ""
+        lines += [
+            f"{one['action']} {one['kind']} {one['name']} in {', '.join(one['proxies'][:3])}{more}",
+            *([one["diff"]] if diff else []),
+        ]
+    _show(output, found, "\n".join([*(lines or ["No proxy would change."]), *found["findings"]]))
+    return exit_codes.FINDINGS if any(one.startswith("Error") for one in found["findings"]) else exit_codes.OK
+
+
+@mesh.command()
+@_files
+@_address
+@connection_options
+def inject(files: Sequence[str], address: str, connection: Connection) -> None:
+    """Print manifests with a proxy in each pod template."""
+    documents, namespace = _documents(files), _namespace(connection)
+    try:
+        injected = _ask(address, "inject", {"documents": documents, "namespace": namespace})
+    except _AbsentError:
+        from sextant.mesh.inject.pods import Installation, inject_manifest
+        from sextant.mesh.model.world import World
+
+        default = Installation()
+        click.echo(
+            f"warning: no mesh answers at {address}; using {default.image} and {default.discovery_address}", err=True
+        )
+        injected = [inject_manifest(World(), default, one, namespace) for one in documents]
+    click.echo(yamlio.dump_all(injected), nl=False)
+
+
+@mesh.command()
+@click.argument("name", default="istio-ingressgateway")
+@click.option(
+    "-n", "--namespace", default="istio-system", show_default=True, help="Where it runs and finds its Secrets."
+)
+@click.option(
+    "--service-type",
+    type=click.Choice(["LoadBalancer", "NodePort", "ClusterIP"]),
+    default="LoadBalancer",
+    help="The type of its Service.",
+)
+def gateway(name: str, namespace: str, service_type: str) -> None:
+    """Print the manifests of a gateway for Istio's Gateway kind: istio-ingressgateway, istio-egressgateway, ..."""
+    from sextant.mesh.inject.gateways import classic_gateway
+
+    home = (
+        [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}]
+        if namespace == "istio-system"
+        else []
+    )
+    click.echo(yamlio.dump_all([*home, *classic_gateway(name, namespace, service_type)]), nl=False)
+
+
+@mesh.command()
+@click.argument("archive", type=click.Path(path_type=Path, dir_okay=False))
+def image(archive: Path) -> None:
+    """Write the proxies' image as an OCI archive, for nodes on other machines."""
+    from sextant.images.oci.layout import write_archive
+    from sextant.mesh.inject.image import CONFIG, write_proxy_layer
+    from sextant.mesh.inject.pods import DEFAULT_IMAGE
+
+    layer = io.BytesIO()
+    write_proxy_layer(layer)
+    digest = write_archive(archive, [layer.getvalue()], name=DEFAULT_IMAGE, config=CONFIG)
+    click.echo(f"wrote {DEFAULT_IMAGE} ({digest}) to {archive}")

@@ -1,0 +1,87 @@
+"""Who a caller is: proved by a service account's token, or by a certificate of the mesh."""
+
+import re
+from collections.abc import Iterable
+from ipaddress import ip_address
+from typing import Final, NamedTuple
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.rest import RestClient
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.grpc.framing import GrpcError, Status
+from sextant.wire.http.messages import Peer, TransportError
+
+AUDIENCE: Final = "istio-ca"
+
+
+class Identity(NamedTuple):
+    """A service account, and the pod that its token is bound to, if any."""
+
+    namespace: str
+    account: str
+    pod: str = ""
+
+
+def is_local(peer: Peer) -> bool:
+    try:
+        return ip_address(peer.address.rpartition(":")[0].strip("[]")).is_loopback
+    except ValueError:
+        return False
+
+
+class Authenticator:
+    """Asks the cluster, if there is one."""
+
+    def __init__(self, client: RestClient | None = None) -> None:
+        self._client = client
+
+    async def identify(self, peer: Peer, metadata: Iterable[tuple[str, str | bytes]]) -> Identity | None:
+        """Return None for a plain-text caller without proof. In plain text only this machine's tokens count.
+
+        Raises:
+            GrpcError: the proof is wrong, is missing over TLS, or cannot be checked now.
+
+        """
+        token = str(dict(metadata).get("authorization", "")).removeprefix("Bearer ").strip()
+        if token and (peer.is_tls or is_local(peer)):
+            return await self.review(token)
+        for uri in peer.identity.uris if peer.identity else ():
+            if found := re.fullmatch(r"spiffe://[^/]+/ns/([^/]+)/sa/([^/]+)", uri):
+                return Identity(found[1], found[2])
+        if peer.is_tls:
+            raise GrpcError(Status.UNAUTHENTICATED, "a service account's token or a workload's certificate is required")
+        return None
+
+    async def review(self, token: str) -> Identity:
+        status = await self._ask("authentication", "TokenReview", {"token": token, "audiences": [AUDIENCE]})
+        user = status.get("user") or {}
+        found = re.fullmatch(r"system:serviceaccount:([^:]+):([^:]+)", user.get("username", ""))
+        if not (found and status.get("authenticated") and AUDIENCE in (status.get("audiences") or ())):
+            raise GrpcError(
+                Status.UNAUTHENTICATED, f"not a valid token of a service account for the audience {AUDIENCE}"
+            )
+        return Identity(
+            found[1], found[2], "".join((user.get("extra") or {}).get("authentication.kubernetes.io/pod-name", ()))
+        )
+
+    async def may_read_secrets(self, identity: Identity) -> bool:
+        """Without a cluster, whoever holds a certificate for a namespace may."""
+        if self._client is None:
+            return True
+        user = f"system:serviceaccount:{identity.namespace}:{identity.account}"
+        spec = {
+            "user": user,
+            "resourceAttributes": {"namespace": identity.namespace, "verb": "list", "resource": "secrets"},
+        }
+        return bool((await self._ask("authorization", "SubjectAccessReview", spec)).get("allowed"))
+
+    async def _ask(self, group: str, kind: str, spec: JSONObject) -> JSONObject:
+        if self._client is None:
+            return {}
+        review = {"apiVersion": f"{group}.k8s.io/v1", "kind": kind, "spec": spec}
+        try:
+            return dict(
+                (await self._client.call("POST", f"/apis/{group}.k8s.io/v1/{kind.lower()}s", body=review))["status"]
+            )
+        except (StatusError, TransportError, OSError) as error:
+            raise GrpcError(Status.UNAVAILABLE, f"{kind} failed: {error}") from error

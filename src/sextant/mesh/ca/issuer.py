@@ -1,0 +1,79 @@
+"""Certificates for workloads: as secrets over xDS, and through Istio's API for certificate requests."""
+
+from hashlib import sha256
+from typing import Final
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+
+from sextant.mesh.ca.authority import DAY, Authority, AuthorityError
+from sextant.mesh.ca.identity import Authenticator
+from sextant.mesh.generate.secrets import authority_secret, certificate_secret
+from sextant.mesh.generate.tls import OWN_CERTIFICATE, ROOT_CERTIFICATE
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.resources import Resource
+from sextant.wire.grpc.calls import UnaryCall
+from sextant.wire.grpc.framing import GrpcError, Status
+from sextant.wire.proto.codec import ProtoError, Schema
+
+CREATE_CERTIFICATE: Final = "/istio.v1.auth.IstioCertificateService/CreateCertificate"
+SCHEMA: Final = Schema("""
+Request: 1 csr string, 3 validity_duration int64
+Response: 1 cert_chain *string
+""")
+REMEMBERED_REQUESTS: Final = 100_000
+
+
+class Issuer:
+    """Certificates last ``lifetime`` seconds and are replaced after half of that."""
+
+    def __init__(self, world: World, authority: Authority, authenticator: Authenticator, lifetime: float = DAY) -> None:
+        self.authority = authority
+        self.authenticator = authenticator
+        self.lifetime = lifetime
+        self._world = world
+        self._issued: dict[str, tuple[float, Authority, dict[str, Resource]]] = {}
+        self._requests: dict[bytes, None] = {}
+
+    def secrets(self, workload: Workload, now: float) -> dict[str, Resource]:
+        """Return ``default`` and ``ROOTCA``. An anonymous proxy gets a certificate that nobody trusts, so that it starts."""
+        name = (
+            self._world.settings.spiffe_id(workload.namespace, workload.service_account)
+            if workload.is_authenticated
+            else ""
+        )
+        if name not in self._issued:
+            signer = self.authority if name else Authority.create("anonymous", now)
+            own = certificate_secret(OWN_CERTIFICATE, *signer.issue([name or "anonymous.invalid"], now, self.lifetime))
+            secrets = {OWN_CERTIFICATE: own, ROOT_CERTIFICATE: authority_secret(ROOT_CERTIFICATE, self.authority.roots)}
+            self._issued[name] = now + self.lifetime / 2, self.authority, secrets
+        return self._issued[name][2]
+
+    def expire(self, now: float) -> None:
+        """Forget the certificates that are due or are of an earlier authority."""
+        due = [name for name, (end, signer, _) in self._issued.items() if end <= now or signer is not self.authority]
+        for name in due:
+            del self._issued[name]
+
+    async def create_certificate(self, message: bytes, call: UnaryCall) -> bytes:
+        """Sign a request for the caller's own identity, once."""
+        identity = await self.authenticator.identify(call.peer, call.metadata)
+        if identity is None:
+            raise GrpcError(Status.UNAUTHENTICATED, "request authenticate failure")
+        name = self._world.settings.spiffe_id(identity.namespace, identity.account)
+        try:
+            fields = SCHEMA["Request"].decode(message)
+            request = x509.load_pem_x509_csr(fields.get("csr", "").encode())
+            chain = self.authority.sign(
+                request, name, call.clock.now(), max(fields.get("validity_duration", 0), 0) or self.lifetime
+            )
+        except (ProtoError, ValueError, UnsupportedAlgorithm, AuthorityError) as error:
+            raise GrpcError(Status.INVALID_ARGUMENT, f"CSR signing error ({error})") from error
+        digest = sha256(request.tbs_certrequest_bytes).digest()
+        if digest in self._requests:
+            raise GrpcError(Status.ALREADY_EXISTS, "this request has been signed before; make one with a new key")
+        self._requests[digest] = None
+        if len(self._requests) > REMEMBERED_REQUESTS:
+            del self._requests[next(iter(self._requests))]
+        return SCHEMA["Response"].encode({"cert_chain": chain})

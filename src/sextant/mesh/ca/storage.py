@@ -1,0 +1,38 @@
+"""Where the authority is kept: in a directory, or as istiod keeps it, in a Secret that all replicas share."""
+
+import base64
+from pathlib import Path
+from typing import Final
+
+from sextant.client.resources import NAMESPACES, SECRETS
+from sextant.client.rest import RestClient
+from sextant.foundation.files import make_dir, write_atomic
+from sextant.mesh.ca.authority import FILES, Authority
+from sextant.mesh.kubernetes.objects import ensure, find
+
+PLUGGED_IN: Final = "cacerts"
+SELF_SIGNED: Final = "istio-ca-secret"
+
+
+async def load_authority(
+    fresh: Authority, directory: Path | None, client: RestClient | None, namespace: str
+) -> Authority:
+    """Return the user's own authority, else the one kept before, else ``fresh``, which is kept if there is a place."""
+    secret = await find(client, SECRETS, PLUGGED_IN, namespace) if client else None
+    if secret is None and directory is not None:
+        if not (directory / "ca-cert.pem").exists():
+            make_dir(directory)
+            for name, content in fresh.files.items():
+                write_atomic(directory / name, content)
+        return Authority({name: (directory / name).read_bytes() for name in FILES if (directory / name).exists()})
+    if client is None:
+        return fresh
+    if secret is None:
+        data = {name: base64.b64encode(content).decode() for name, content in fresh.files.items()}
+        await ensure(client, NAMESPACES, {"metadata": {"name": namespace}})
+        secret = await ensure(
+            client,
+            SECRETS,
+            {"metadata": {"name": SELF_SIGNED, "namespace": namespace}, "type": "istio.io/ca-root", "data": data},
+        )
+    return Authority({name: base64.b64decode(content or "") for name, content in (secret.get("data") or {}).items()})

@@ -1,0 +1,363 @@
+"""Where a request goes, and which object and field send it there.
+
+The answer comes from the very resources that the proxies are served, patches included.
+"""
+
+import base64
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+from urllib.parse import urlsplit
+
+import msgspec
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.regex import Regex
+from sextant.mesh.debug.matching import ExplainError, Probe, filter_chain, holds, mismatch, virtual_host
+from sextant.mesh.generate.envoy import origin_of
+from sextant.mesh.generate.routes import REDIRECT_CODES
+from sextant.mesh.generate.virtualhosts import service_domains
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
+from sextant.mesh.model.policies import applying_to, hierarchy, own_ports
+from sextant.mesh.model.services import services_in
+from sextant.mesh.model.workloads import ANY_ADDRESS, GATEWAY_NAME, LOOPBACK, ROUTER, Workload, pod_workload
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.documents import document_of
+from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, Snapshot
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """``source`` is a pod, an application or a gateway, as ``NAME[.NAMESPACE]``; "" is any sidecar of the namespace."""
+
+    url: str
+    source: str = ""
+    namespace: str = "default"
+    method: str = "GET"
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    stage: str
+    decision: str
+    origin: str = ""
+    field: str = ""
+
+
+@dataclass(slots=True)
+class Explanation:
+    """``clusters`` has each destination's percentage. ``status`` is what a proxy answers in the application's place, else 0."""
+
+    steps: list[Step] = field(default_factory=list)
+    clusters: dict[str, float] = field(default_factory=dict)
+    status: int = 0
+
+
+def find_source(world: World, text: str, namespace: str) -> tuple[Workload, str]:
+    """Return the workload that a name means, and its address if it has one.
+
+    Raises:
+        ExplainError: there are pods, and none is meant.
+
+    """
+    name, _, given = text.rpartition("/")[2].partition(".")
+    namespace = given or namespace
+    for pod in world.all("Pod", namespace) if name else ():
+        workload = pod_workload(world, pod)
+        if name in (pod.name, workload.name, pod.labels.get(GATEWAY_NAME), pod.name.rsplit("-", 2)[0]):
+            return workload, pod.spec["address"]
+    if world.get(KUBERNETES_GATEWAY, namespace, name):
+        return Workload(ROUTER, namespace, frozenset({(GATEWAY_NAME, name)})), ""
+    if gateway := world.get("Gateway", namespace, name):
+        return Workload(ROUTER, namespace, frozenset(gateway.selector.items())), ""
+    if name and world.all("Pod"):
+        raise ExplainError(f"no pod, application or gateway {name!r} in namespace {namespace}")
+    return Workload(namespace=namespace, label_items=frozenset({("app", name)} if name else ())), ""
+
+
+def explain(world: World, served: Callable[[Workload], Snapshot], question: Question) -> Explanation:
+    """Follow a request through the client's proxy and the server's. A bearer token is taken to be valid.
+
+    Raises:
+        ExplainError: the URL or the source is not usable.
+
+    """
+    source, address = find_source(world, question.source, question.namespace)
+    journey = _Journey(world, served, source)
+    journey.send(replace(_probe(world, source, question), source_address=address))
+    return journey.found
+
+
+def _probe(world: World, source: Workload, question: Question) -> Probe:
+    try:
+        url = urlsplit(question.url if "://" in question.url else f"http://{question.url}")
+        port, host = url.port or {"http": 80, "https": 443}.get(url.scheme), url.hostname
+    except ValueError as error:
+        raise ExplainError(f"invalid URL {question.url!r}: {error}") from error
+    if not (port and host and url.scheme in ("http", "https", "tcp")):
+        raise ExplainError(f"{question.url!r} is not http://HOST, https://HOST or tcp://HOST:PORT")
+    headers = {name.lower(): value for name, value in question.headers.items()}
+    target = f"{url.path or '/'}?{url.query}".rstrip("?")
+    headers |= {
+        ":authority": headers.get("host", url.netloc),
+        ":path": target,
+        ":method": question.method,
+        ":scheme": url.scheme,
+    }
+    named = (one for one in services_in(world, "") if host in service_domains(world, source.namespace, one))
+    address = next((address for one in named for address in one.addresses if "/" not in address), host)
+    probe = Probe(
+        headers,
+        port,
+        _claims(headers.get("authorization", "")),
+        address,
+        protocols=("http/1.1",) if url.scheme == "http" else (),
+    )
+    return replace(probe, server_name=host, transport="tls") if url.scheme == "https" else probe
+
+
+def _claims(authorization: str) -> JSONObject:
+    """What is no JWT has no claims."""
+    try:
+        claims = msgspec.json.decode(base64.urlsafe_b64decode(authorization.split(".")[1] + "=="), type=dict[str, Any])
+    except (IndexError, ValueError, msgspec.DecodeError):
+        return {}
+    return claims | {key: claims[key].split() for key in ("scope", "permission") if isinstance(claims.get(key), str)}
+
+
+class _Journey:
+    def __init__(self, world: World, served: Callable[[Workload], Snapshot], source: Workload) -> None:
+        self.found = Explanation()
+        self._world = world
+        self._served = served
+        self._source = source
+
+    def _note(self, stage: str, decision: str, origin: tuple[str, str] = ("", ""), status: int = 0) -> None:
+        self.found.steps.append(Step(stage, f"{decision}: {status}" if status else decision, *origin))
+        self.found.status = status or self.found.status
+
+    def _first(self, workload: Workload, type_url: str, *names: str) -> JSONObject:
+        resources = self._served(workload)[type_url].resources
+        return next((document_of(resources[name]) for name in names if name in resources), {})
+
+    def send(self, probe: Probe) -> None:
+        if self._source.type == ROUTER:
+            targets = {port.number: target for _, port, target in own_ports(self._world, self._source)}
+            probe = replace(probe, port=targets.get(probe.port, probe.port))
+        listener = self._first(
+            self._source,
+            LISTENER,
+            *(f"{host}_{probe.port}" for host in (probe.address, ANY_ADDRESS, LOOPBACK)),
+            "virtualOutbound",
+        )
+        chain = filter_chain(listener, probe)
+        if chain is None:
+            self._note("listener", f"nothing takes this connection on port {probe.port}")
+            return
+        last = chain["filters"][-1]["typed_config"]
+        self._note(
+            "listener", f"{listener['name']}, as {'HTTP' if 'http_filters' in last else 'TCP'}", origin_of(chain)
+        )
+        if not self._is_authorized(self._source, chain, probe):
+            return
+        if "http_filters" in last:
+            self._route(
+                last.get("route_config") or self._first(self._source, ROUTES, last["rds"]["route_config_name"]), probe
+            )
+        else:
+            self._forward(last, probe)
+
+    def _route(self, table: JSONMapping, probe: Probe) -> None:
+        host = virtual_host(table, probe) or {}
+        self._note("host", host.get("name", f"none for {probe.headers[':authority']}"))
+        if host.get("require_tls") and probe.transport != "tls":
+            self._note("route", "redirected to HTTPS", status=301)
+            return
+        for route in host.get("routes", ()):
+            if part := mismatch(route["match"], probe):
+                self._note("skipped", f"{part} does not match", origin_of(route))
+            else:
+                self._act(route, probe)
+                return
+        self._note("route", "no route matches (NR)", status=404)
+
+    def _act(self, route: JSONMapping, probe: Probe) -> None:
+        origin, action = origin_of(route), route.get("route")
+        self._note("route", route.get("name") or "matches", origin)
+        faults = route.get("typed_per_filter_config", {}).get("envoy.filters.http.fault", {})
+        for name in sorted(faults.keys() & {"delay", "abort"}, reverse=True):
+            share = faults[name].get("percentage", {}).get("numerator", 0) / 10_000
+            value = next(value for key, value in faults[name].items() if key != "percentage")
+            self._note("fault", f"{name} {value} for {share:g}%", origin)
+            if name == "abort" and share == 100:
+                self.found.status = faults[name].get("http_status", 200)
+                return
+        if "redirect" in route:
+            codes = {name: code for code, name in REDIRECT_CODES.items()}
+            self._note("answer", "redirected", origin, codes.get(route["redirect"].get("response_code"), 301))
+        elif action is None:
+            self._note("answer", "by the proxy itself", origin, route["direct_response"]["status"])
+        else:
+            changed = _rewritten(route, probe)
+            if changed != probe.headers:
+                self._note(
+                    "rewrite",
+                    ", ".join(
+                        f"{name}={changed.get(name, '')}"
+                        for name in sorted({name for name, _ in changed.items() ^ probe.headers.items()})
+                    ),
+                    origin,
+                )
+            if action.get("timeout", "0s") != "0s":
+                self._note("timeout", action["timeout"], origin)
+            for mirror in action.get("request_mirror_policies", ()):
+                self._note("mirror", mirror["cluster"], origin)
+            self._forward(action, replace(probe, headers=changed, transport="raw_buffer", protocols=("http/1.1",)))
+
+    def _forward(self, action: JSONMapping, probe: Probe) -> None:
+        targets = action.get("weighted_clusters", {}).get("clusters") or [
+            {"name": action.get("cluster", ""), "weight": 1}
+        ]
+        for target in targets:
+            name, share = target["name"], 100 * target["weight"] / sum(one["weight"] for one in targets)
+            self.found.clusters[name] = self.found.clusters.get(name, 0) + share
+            if cluster := self._first(self._source, CLUSTER, name):
+                self._note("cluster", f"{share:.4g}% {name}", origin_of(cluster))
+                self._connect(cluster, probe)
+            else:
+                self._note(
+                    "cluster",
+                    f"{share:.4g}% {name}: no such service, port or subset (NC)",
+                    status=500 if "cluster_not_found_response_code" in action else 503,
+                )
+
+    def _connect(self, cluster: JSONMapping, probe: Probe) -> None:
+        if cluster.get("type") == "ORIGINAL_DST":
+            self._note("endpoints", "the address that the application asked for")
+            return
+        assignment = cluster.get("load_assignment") or self._first(self._source, ENDPOINTS, cluster["name"])
+        endpoints = [
+            one
+            for group in assignment.get("endpoints", ())
+            if not group.get("priority")
+            for one in group.get("lb_endpoints", ())
+        ]
+        if not endpoints:
+            self._note("endpoints", "none is ready (UH)", status=503)
+            return
+        matched = (
+            cluster["transport_socket_matches"][0]
+            if "transport_socket_matches" in cluster and "metadata" in endpoints[0]
+            else cluster
+        )
+        context = matched.get("transport_socket", {}).get("typed_config", {})
+        alpn = context.get("common_tls_context", {}).get("alpn_protocols", ())
+        sockets = [one["endpoint"]["address"].get("socket_address", {}) for one in endpoints]
+        listed = ", ".join(f"{one.get('address', 'unix')}:{one.get('port_value', '')}" for one in sockets[:3]) + (
+            f" and {len(sockets) - 3} more" if sockets[3:] else ""
+        )
+        self._note(
+            "endpoints", f"{listed} by {'mutual TLS' if 'istio' in alpn else 'TLS' if context else 'plain text'}"
+        )
+        probe = replace(probe, address=sockets[0].get("address", ""), port=sockets[0].get("port_value", 0))
+        if context:
+            principal = (
+                self._world.settings.spiffe_id(self._source.namespace, self._source.service_account)
+                if "istio" in alpn
+                else ""
+            )
+            probe = replace(
+                probe,
+                transport="tls",
+                protocols=alpn if probe.protocols else alpn[-1:],
+                server_name=context.get("sni", ""),
+                principal=principal,
+            )
+        for pod in [
+            one for one in self._world.all("Pod") if one.spec["address"] == probe.address and one.spec["hasProxy"]
+        ][:1]:
+            self._receive(pod, probe)
+
+    def _receive(self, pod: Config, probe: Probe) -> None:
+        server = pod_workload(self._world, pod)
+        if server.type == ROUTER:
+            self._note("server", f"the gateway {pod.name}.{pod.namespace}, which routes it anew")
+            return
+        chain = filter_chain(self._first(server, LISTENER, f"{ANY_ADDRESS}_{probe.port}", "virtualInbound"), probe)
+        origin = next(
+            ((one.origin, "spec") for one in reversed(hierarchy(self._world, "PeerAuthentication", server))), ("", "")
+        )
+        self._note(
+            "server", f"{pod.name} {'takes' if chain else 'refuses'} the connection", origin, 0 if chain else 503
+        )
+        if chain:
+            self._is_authorized(server, chain, probe)
+
+    def _is_authorized(self, proxy: Workload, chain: JSONMapping, probe: Probe) -> bool:
+        seen = replace(probe, claims={})
+        for one in (*chain["filters"], *chain["filters"][-1]["typed_config"].get("http_filters", ())):
+            config = one.get("typed_config", {})
+            if one["name"].endswith(".jwt_authn") and probe.claims:
+                is_known = any(
+                    provider.get("issuer") in (None, probe.claims.get("iss"))
+                    for provider in config["providers"].values()
+                )
+                self._note(
+                    "token", "taken to be valid" if is_known else "unknown issuer", status=0 if is_known else 401
+                )
+                if not is_known:
+                    return False
+                seen = probe
+            elif one["name"].endswith(".rbac") and not self._passes(proxy, config, seen):
+                return False
+        return True
+
+    def _passes(self, proxy: Workload, config: JSONMapping, probe: Probe) -> bool:
+        if shadow := _matching_rule(config.get("shadow_rules", {}), probe):
+            is_custom = "ext_authz" in config.get("shadow_rules_stat_prefix", "")
+            self._note("policy", "an external authorizer decides" if is_custom else "matches in a dry run", shadow)
+        if "rules" not in config:
+            return True
+        action, rule = config["rules"].get("action", "ALLOW"), _matching_rule(config["rules"], probe)
+        if rule:
+            self._note(
+                "policy",
+                {"ALLOW": "allowed", "DENY": "denied", "LOG": "audited"}[action],
+                rule,
+                403 if action == "DENY" else 0,
+            )
+        elif action == "ALLOW":
+            asked = (
+                one.origin
+                for one in applying_to(self._world, "AuthorizationPolicy", proxy)
+                if one.spec.get("action", action) == action
+            )
+            self._note("policy", "no rule allows it", (", ".join(asked), "spec.rules"), 403)
+        return bool(action != ("DENY" if rule else "ALLOW"))
+
+
+def _matching_rule(rules: JSONMapping, probe: Probe) -> tuple[str, str] | None:
+    for name, policy in sorted(rules.get("policies", {}).items()):
+        if all(any(holds(term, probe) for term in policy[side]) for side in ("principals", "permissions")):
+            found = re.fullmatch(r"ns\[(.*)\]-policy\[(.*)\]-rule(.*)", name)
+            return (f"AuthorizationPolicy {found[1]}/{found[2]}", f"spec.rules{found[3]}") if found else (name, "")
+    return None
+
+
+def _rewritten(route: JSONMapping, probe: Probe) -> dict[str, str]:
+    action, removed = route["route"], [name.lower() for name in route.get("request_headers_to_remove", ())]
+    headers = {name: value for name, value in probe.headers.items() if name not in removed}
+    for one in route.get("request_headers_to_add", ()):
+        name, value = one["header"]["key"].lower(), one["header"].get("value", "")
+        headers[name] = f"{headers[name]},{value}" if name in headers and "append_action" not in one else value
+    if "prefix_rewrite" in action:
+        headers[":path"] = action["prefix_rewrite"] + headers[":path"][len(route["match"].get("prefix", probe.path)) :]
+    if rewrite := action.get("regex_rewrite"):
+        template = re.sub(r"\\(\d)", r"${\1}", rewrite.get("substitution", "").replace("$", "$$"))
+        headers[":path"] = (
+            Regex(rewrite["pattern"]["regex"]).replace_all(probe.path, template) + headers[":path"][len(probe.path) :]
+        )
+    return headers | {":authority": action.get("host_rewrite_literal", headers[":authority"])}

@@ -1,0 +1,177 @@
+"""Envoy's matchers, evaluated for one request."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from ipaddress import ip_address, ip_network
+from typing import Any
+
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONMapping
+from sextant.foundation.regex import Regex
+from sextant.mesh.model.hosts import covers, specificity
+
+
+class ExplainError(SextantError):
+    """A question cannot be answered."""
+
+
+@dataclass(frozen=True, slots=True)
+class Probe:
+    """A request as one proxy sees it. ``headers`` have lower-case names and include ``:path`` and its like."""
+
+    headers: Mapping[str, str]
+    port: int
+    claims: JSONMapping = field(default_factory=dict)
+    address: str = ""
+    source_address: str = ""
+    principal: str = ""
+    server_name: str = ""
+    transport: str = "raw_buffer"
+    protocols: Sequence[str] = ()
+
+    @property
+    def path(self) -> str:
+        return self.headers[":path"].partition("?")[0]
+
+
+def _is_text(matcher: JSONMapping, text: object) -> bool:
+    if not isinstance(text, str):
+        return False
+    if "safe_regex" in matcher:
+        return Regex(matcher["safe_regex"]["regex"]).fullmatch(text)
+    tests: dict[str, Callable[[str, str], bool]] = {
+        "exact": str.__eq__,
+        "prefix": str.startswith,
+        "suffix": str.endswith,
+        "contains": str.__contains__,
+    }
+    fold = str.lower if matcher.get("ignore_case") else str
+    return any(test(fold(text), fold(matcher[key])) for key, test in tests.items() if key in matcher)
+
+
+def _is_named(matcher: JSONMapping, value: str | None) -> bool:
+    if value is None and matcher.get("treat_missing_header_as_empty"):
+        value = ""
+    if "string_match" in matcher:
+        return value is not None and _is_text(matcher["string_match"], value) != bool(matcher.get("invert_match"))
+    return bool(((value is not None) == matcher.get("present_match", True)) != bool(matcher.get("invert_match")))
+
+
+def _is_value(matcher: JSONMapping, value: object) -> bool:
+    if "or_match" in matcher:
+        return any(_is_value(one, value) for one in matcher["or_match"]["value_matchers"])
+    if "list_match" in matcher:
+        return isinstance(value, list) and any(_is_value(matcher["list_match"]["one_of"], one) for one in value)
+    return _is_text(matcher.get("string_match", {}), value)
+
+
+def _is_claim(matcher: JSONMapping, probe: Probe) -> bool:
+    value: Any = {"payload": probe.claims}
+    for step in matcher["path"]:
+        value = value.get(step["key"]) if isinstance(value, Mapping) else None
+    return _is_value(matcher["value"], value) != bool(matcher.get("invert"))
+
+
+def _is_within(subnet: JSONMapping, address: str) -> bool:
+    try:
+        return ip_address(address) in ip_network(f"{subnet['address_prefix']}/{subnet.get('prefix_len', 0)}")
+    except ValueError:  # a name whose address is not known here
+        return False
+
+
+def mismatch(match: JSONMapping, probe: Probe) -> str:
+    """Return which part of a request does not meet a route's match; "" if all do."""
+    case = {"ignore_case": not match.get("case_sensitive", True)}
+    if "path_separated_prefix" in match:
+        is_path = _is_text({"prefix": match["path_separated_prefix"] + "/", **case}, probe.path + "/")
+    elif "path" in match:
+        is_path = _is_text({"exact": match["path"], **case}, probe.path)
+    else:
+        is_path = _is_text({**match, **case}, probe.headers[":path"] if "prefix" in match else probe.path)
+    query = dict(pair.partition("=")[::2] for pair in reversed(probe.headers[":path"].partition("?")[2].split("&")))
+    failed = [
+        *([] if is_path else ["the path"]),
+        *(
+            f"header {one['name']}"
+            for one in match.get("headers", ())
+            if not _is_named(one, probe.headers.get(one["name"].lower()))
+        ),
+        *(
+            f"parameter {one['name']}"
+            for one in match.get("query_parameters", ())
+            if not _is_named(one, query.get(one["name"]))
+        ),
+        *(f"claim {one['path'][-1]['key']}" for one in match.get("dynamic_metadata", ()) if not _is_claim(one, probe)),
+    ]
+    return next(iter(failed), "")
+
+
+def virtual_host(table: JSONMapping, probe: Probe) -> JSONMapping | None:
+    name = probe.headers[":authority"].lower()
+    if table.get("ignore_port_in_host_matching") and name.rpartition(":")[2].isdecimal():
+        name = name.rpartition(":")[0]
+    found = {
+        specificity(domain): host
+        for host in table.get("virtual_hosts", ())
+        for domain in host["domains"]
+        if covers(domain, name)
+    }
+    return found[max(found)] if found else None
+
+
+def filter_chain(listener: JSONMapping, probe: Probe) -> JSONMapping | None:
+    """Narrow the chains down criterion by criterion, and never go back."""
+    chains: list[JSONMapping] = listener.get("filter_chains", [])
+    for key in ("destination_port", "prefix_ranges", "server_names", "transport_protocol", "application_protocols"):
+        ranks = [_fit(key, one.get("filter_chain_match", {}).get(key), probe) for one in chains]
+        chains = [one for one, rank in zip(chains, ranks, strict=True) if rank == max(0, *ranks)]
+    return chains[0] if chains else listener.get("default_filter_chain")
+
+
+def _fit(key: str, wanted: Any, probe: Probe) -> int:
+    """0 for a chain that does not ask, less for one that does not fit, more the better it fits."""
+    if not wanted:
+        return 0
+    match key:
+        case "prefix_ranges":
+            fits = [1 + one.get("prefix_len", 0) for one in wanted if _is_within(one, probe.address)]
+        case "server_names":
+            fits = [len(one.lstrip("*")) for one in wanted if covers(one, probe.server_name)]
+        case "application_protocols":
+            fits = [rank for rank, one in enumerate(reversed(probe.protocols), 1) if one in wanted]
+        case _:
+            fits = [1] if wanted in (probe.port, probe.transport) else []
+    return max(fits, default=-1)
+
+
+def holds(term: JSONMapping, probe: Probe) -> bool:
+    """Evaluate a principal or a permission of RBAC.
+
+    Raises:
+        ExplainError: a patch has added a matcher that is not known here.
+
+    """
+    ((kind, value),) = term.items()
+    match kind:
+        case "any":
+            return True
+        case "and_ids" | "and_rules" | "or_ids" | "or_rules":
+            operator, _, items = kind.partition("_")
+            return (all if operator == "and" else any)(holds(one, probe) for one in value[items])
+        case "not_id" | "not_rule":
+            return not holds(value, probe)
+        case "authenticated":
+            return _is_text(value["principal_name"], probe.principal or None)
+        case "header":
+            return _is_named(value, probe.headers.get(value["name"].lower()))
+        case "url_path":
+            return _is_text(value["path"], probe.path)
+        case "metadata":
+            return _is_claim(value, probe)
+        case "requested_server_name":
+            return _is_text(value, probe.server_name)
+        case "destination_port":
+            return bool(value == probe.port)
+        case "destination_ip" | "direct_remote_ip" | "remote_ip":
+            return _is_within(value, probe.address if kind == "destination_ip" else probe.source_address)
+    raise ExplainError(f"the RBAC matcher {kind} cannot be evaluated")

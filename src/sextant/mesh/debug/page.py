@@ -1,0 +1,120 @@
+"""The mesh on one page: who calls whom, the services, the proxies, what is wrong, and a request explained."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from html import escape
+from typing import Final
+
+from sextant.foundation.jsonio import JSONMapping
+from sextant.mesh.debug.dumps import SERVICES
+from sextant.mesh.debug.explain import Step
+
+MAX_ROWS: Final = 500
+MAX_EDGES: Final = 60
+_COLUMN, _ROW, _BOX = 290, 64, 170
+_MOODS: Final = {"SYNCED": "good", "STALE": "warn", "Warning": "warn", "ERROR": "bad", "Error": "bad"}
+
+
+def _table(columns: Sequence[str], rows: Sequence[Iterable[object]], empty: str) -> str:
+    if not rows:
+        return f"<p>{empty}</p>"
+    head = "".join(f'<th scope="col">{name}</th>' for name in columns)
+    cells = (
+        "".join(f'<td class="{_MOODS.get(str(cell), "")}">{escape(str(cell))}</td>' for cell in row)
+        for row in rows[:MAX_ROWS]
+    )
+    more = f"<p>and {len(rows) - MAX_ROWS} more</p>" if len(rows) > MAX_ROWS else ""
+    return f"<table><tr>{head}</tr>{''.join(f'<tr>{row}</tr>' for row in cells)}</table>{more}"
+
+
+def _places(edges: Sequence[JSONMapping]) -> dict[str, tuple[int, int]]:
+    """Callers stand left of what they call, as far as circles allow."""
+    left = {name for one in edges for name in (one["source"], one["destination"])}
+    places: dict[str, tuple[int, int]] = {}
+    column = 0
+    while left:
+        uncalled = left - {one["destination"] for one in edges if one["source"] in left - {one["destination"]}} or {
+            min(left)
+        }
+        places |= {name: (2 + column * _COLUMN, 24 + row * _ROW) for row, name in enumerate(sorted(uncalled))}
+        left, column = left - uncalled, column + 1
+    return places
+
+
+def _graph(edges: Sequence[JSONMapping]) -> str:
+    if not edges:
+        return "<p>No proxy has reported a request yet.</p>"
+    places, parts = _places(edges), []
+    for one in edges:
+        (x, y), (to_x, to_y) = places[one["source"]], places[one["destination"]]
+        curve = f"M{x + _BOX} {y} C{x + _BOX + 60} {y} {to_x - 60} {to_y} {to_x} {to_y} m-8 -4 l8 4 l-8 4"
+        parts.append(f'<path class="{"bad" if one["errors"] else "good"}" d="{curve}"/>')
+    for name, (x, y) in places.items():
+        label = escape(name if len(name) <= 24 else f"{name[:23]}…")
+        parts.append(
+            f'<rect x="{x}" y="{y - 18}" width="{_BOX}" height="36" rx="6"/><text x="{x + _BOX // 2}" y="{y + 5}">{label}</text>'
+        )
+    width, height = max(x for x, _ in places.values()) + _BOX + 4, max(y for _, y in places.values()) + 24
+    return (
+        f'<svg role="img" aria-label="Calls between services" width="{width}" height="{height}">{"".join(parts)}</svg>'
+    )
+
+
+def _form(asked: Mapping[str, str]) -> str:
+    fields = {
+        "source": ("From", "frontend.shop"),
+        "url": ("URL", "http://catalog/items"),
+        "header": ("Header", "x-tester: yes"),
+    }
+    inputs = (
+        f'<label>{label} <input name="{name}" value="{escape(asked.get(name, ""))}" placeholder="{hint}"></label>'
+        for name, (label, hint) in fields.items()
+    )
+    return f'<form action="#explain">{"".join(inputs)}<button>Explain</button></form>'
+
+
+def render(
+    services: Sequence[JSONMapping],
+    proxies: Sequence[JSONMapping],
+    edges: Sequence[JSONMapping],
+    findings: Sequence[Sequence[str]],
+    asked: Mapping[str, str],
+    steps: Sequence[Step],
+) -> str:
+    of_services = [
+        (
+            one["hostname"],
+            ", ".join(f"{port['port']} {port['protocol']}" for port in one["ports"]),
+            one["endpoints"],
+            one["sidecars"],
+        )
+        for one in services
+    ]
+    of_proxies = [
+        (one["proxy"], one["proxy_type"], *one["states"].values(), "; ".join(one["errors"])) for one in proxies
+    ]
+    sections = {
+        "Traffic": _graph(edges[:MAX_EDGES])
+        + _table(("From", "To", "Requests", "Errors"), [one.values() for one in edges], ""),
+        "Explain": _form(asked)
+        + _table(
+            ("Step", "Decision", "Because of"),
+            [(one.stage, one.decision, f"{one.origin} {one.field}") for one in steps],
+            "",
+        ),
+        "Findings": _table(("Level", "Code", "Object", "Message"), findings, "No validation issues found."),
+        "Proxies": _table(
+            ("Name", "Type", *SERVICES, "Errors"),
+            of_proxies,
+            "No proxy is connected. Label a namespace <code>istio-injection=enabled</code> and restart its pods.",
+        ),
+        "Services": _table(("Host", "Ports", "Ready endpoints", "With sidecar"), of_services, "There are no services."),
+    }
+    links = "".join(f'<a href="#{name.lower()}">{name}</a>' for name in sections)
+    body = "".join(
+        f'<section id="{name.lower()}"><h2>{name}</h2>{content}</section>' for name, content in sections.items()
+    )
+    return (
+        '<!doctype html><html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">'
+        '<title>Sextant mesh</title><link rel="stylesheet" href="page.css">'
+        f"<header><h1>Sextant mesh</h1><nav>{links}</nav></header><main>{body}</main></html>"
+    )

@@ -1,0 +1,87 @@
+"""What a change of objects would do to which proxies, before it is made."""
+
+import difflib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from sextant.foundation import yamlio
+from sextant.foundation.jsonio import JSONObject
+from sextant.mesh.debug.dumps import public_document
+from sextant.mesh.generate.envoy import origin_of
+from sextant.mesh.generate.snapshot import snapshot_for
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.patches import Patch
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.world import World
+from sextant.mesh.sources.cluster import follow_settings
+from sextant.mesh.sources.files import apply, withdraw
+from sextant.mesh.validation.analysis import analyze
+from sextant.mesh.xds.documents import document_of
+from sextant.mesh.xds.resources import Resource
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """``action`` is ``add``, ``change`` or ``remove``."""
+
+    action: str
+    kind: str
+    name: str
+    proxies: list[str]
+    diff: str
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """``findings`` are those that analysis does not have today."""
+
+    changes: list[Change]
+    findings: list[str]
+
+
+def plan(
+    world: World,
+    proxies: Mapping[Workload, Sequence[str]],
+    patches: tuple[Patch, ...],
+    configs: Sequence[Config],
+    *,
+    delete: bool = False,
+) -> Plan:
+    future = world.copy()
+    if delete:
+        for config in configs:
+            withdraw(future, config.key)
+    else:
+        apply(future, configs)
+    follow_settings(future)
+    affected: dict[tuple[Resource | None, Resource | None], list[str]] = {}
+    for workload, names in proxies.items():
+        before, after = snapshot_for(world, workload, patches), snapshot_for(future, workload, patches)
+        for type_url, old in before.items():
+            for name in sorted({name for name, _ in old.versions.items() ^ after[type_url].versions.items()}):
+                affected.setdefault((old.resources.get(name), after[type_url].resources.get(name)), []).extend(names)
+    known = {(config.key, finding) for config, finding in analyze(world)}
+    findings = [finding.line(config) for config, finding in analyze(future) if (config.key, finding) not in known]
+    return Plan([_change(*pair, sorted(names)) for pair, names in affected.items()], findings)
+
+
+def _change(old: Resource | None, new: Resource | None, proxies: list[str]) -> Change:
+    before, after = (yamlio.dump(public_document(one)).splitlines() if one else [] for one in (old, new))
+    either = old or new
+    assert either is not None, "they differ"
+    lines = list(difflib.unified_diff(before, after, lineterm=""))[2:]
+    return Change(
+        "change" if old and new else "add" if new else "remove", either.kind, either.name, proxies, "\n".join(lines)
+    )
+
+
+def origins_of_change(old: Resource | None, new: Resource) -> set[str]:
+    """Return the objects behind the parts of a resource that its earlier version did not have."""
+    before = list(_attributed(old)) if old else []
+    return {origin_of(part)[0] for part in _attributed(new) if part not in before}
+
+
+def _attributed(resource: Resource) -> Iterator[JSONObject]:
+    document = document_of(resource)
+    routes = (route for host in document.get("virtual_hosts", ()) for route in host.get("routes", ()))
+    return (part for part in (document, *routes, *document.get("filter_chains", ())) if origin_of(part)[0])

@@ -1,0 +1,110 @@
+"""Which routes attach to which listeners and services."""
+
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from sextant.foundation.jsonio import JSONMapping
+from sextant.mesh.gatewayapi.listeners import Listener, admits, gateway_above, listeners_of
+from sextant.mesh.gatewayapi.references import Problem
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.hosts import intersection
+from sextant.mesh.model.kinds import GATEWAY_API, KUBERNETES_GATEWAY, NETWORKING, ROUTE_KINDS
+from sextant.mesh.model.services import Port, Service
+from sextant.mesh.model.world import Key, World
+
+_PARENT_KINDS: Final = {
+    (GATEWAY_API, "Gateway"): KUBERNETES_GATEWAY,
+    (GATEWAY_API, "ListenerSet"): "ListenerSet",
+    ("", "Service"): "Service",
+    ("core", "Service"): "Service",
+    (NETWORKING, "ServiceEntry"): "ServiceEntry",
+}
+
+
+class Attachment(NamedTuple):
+    """What became of one of a route's ``parentRefs``."""
+
+    route: Config
+    ref: JSONMapping
+    parent: Key
+    listeners: Sequence[str] = ()
+    problem: Problem | None = None
+
+
+def hostnames(route: Config, listener: Listener) -> list[str]:
+    found = (intersection(listener.hostname, host) for host in route.spec.get("hostnames") or ["*"])
+    return list(dict.fromkeys(filter(None, found)))
+
+
+@derived
+def attachments(world: World, route: Config) -> Sequence[Attachment]:
+    """Return an attachment for each parent that is ours to judge."""
+    found = []
+    for ref in route.spec.get("parentRefs", ()):
+        kind = _PARENT_KINDS.get((ref.get("group", GATEWAY_API), ref.get("kind", "Gateway")), "")
+        key = kind, ref.get("namespace", route.namespace), ref["name"]
+        parent = world.get(*key)
+        if kind.startswith("Service"):
+            missing = None if parent else Problem("NoMatchingParent", f"{kind} {key[1]}/{key[2]} not found")
+            found.append(Attachment(route, ref, key, (), missing))
+        elif parent and (gateway := gateway_above(world, parent)):
+            own = [one for one in listeners_of(world, gateway) if one.owner.key == key]
+            found.append(Attachment(route, ref, key, *_select(world, route, ref, own)))
+    return found
+
+
+def _select(
+    world: World, route: Config, ref: JSONMapping, listeners: Sequence[Listener]
+) -> tuple[list[str], Problem | None]:
+    named = [one for one in listeners if _names(ref, one.name, one.port)]
+    if not named:
+        return [], Problem("NoMatchingParent", "no listener has this section name and port")
+    allowing = [
+        one
+        for one in named
+        if route.kind in one.kinds
+        and admits(world, one.spec.get("allowedRoutes", {}), one.owner.namespace, route.namespace, "Same")
+    ]
+    if not allowing:
+        return [], Problem("NotAllowedByListeners", f"no listener allows a {route.kind} of namespace {route.namespace}")
+    names = [one.name for one in allowing if hostnames(route, one)]
+    return names, None if names else Problem(
+        "NoMatchingListenerHostname", "no listener has one of the route's hostnames"
+    )
+
+
+def _names(ref: JSONMapping, section: str, port: int) -> bool:
+    return (ref.get("sectionName", section), ref.get("port", port)) == (section, port)
+
+
+@derived
+def _by_parent(world: World) -> Mapping[Key, Sequence[Attachment]]:
+    found: dict[Key, list[Attachment]] = {}
+    for kind in ROUTE_KINDS:
+        for route in world.all(kind):
+            for one in attachments(world, route):
+                found.setdefault(one.parent, []).append(one)
+    return found
+
+
+@derived
+def _attached_to(world: World, parent: Key) -> Sequence[Attachment]:
+    return _by_parent(world).get(parent, ())
+
+
+def listener_routes(world: World, listener: Listener) -> list[Config]:
+    return list(
+        dict.fromkeys(one.route for one in _attached_to(world, listener.owner.key) if listener.name in one.listeners)
+    )
+
+
+def service_routes(world: World, namespace: str, service: Service, port: Port, kinds: Sequence[str]) -> list[Config]:
+    """Return the routes for a service's port: those of the client's namespace, else those of the service's."""
+    attached = _attached_to(world, service.source.key)
+    routes = dict.fromkeys(
+        one.route for one in attached if one.route.kind in kinds and _names(one.ref, port.name, port.number)
+    )
+    return [one for one in routes if one.namespace == namespace] or [
+        one for one in routes if one.namespace == service.namespace
+    ]

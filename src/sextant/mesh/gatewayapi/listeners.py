@@ -1,0 +1,185 @@
+"""Our gateways and their listeners, those of ListenerSets included."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from sextant.apimachinery.labels import selector_from_label_selector
+from sextant.foundation.jsonio import JSONMapping
+from sextant.mesh.gatewayapi.references import Problem, authorities, certificate
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.kinds import GATEWAY_API, KUBERNETES_GATEWAY
+from sextant.mesh.model.services import Service, services_named
+from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
+from sextant.mesh.model.world import World
+
+CONTROLLER: Final = "istio.io/gateway-controller"
+DEFAULT_CLASS: Final = "istio"
+_KINDS: Final = {
+    "HTTP": ("HTTPRoute", "GRPCRoute"),
+    "HTTPS": ("HTTPRoute", "GRPCRoute"),
+    "TLS": ("TLSRoute",),
+    "TCP": ("TCPRoute",),
+    "UDP": ("UDPRoute",),
+}
+
+
+@dataclass(slots=True)
+class Listener:
+    """A listener of ``owner``, a Gateway or a ListenerSet. ``problems`` are by the type of their condition."""
+
+    owner: Config
+    name: str
+    port: int
+    protocol: str
+    hostname: str
+    spec: JSONMapping
+    kinds: Sequence[str] = ()
+    certificates: list[str] = field(default_factory=list)
+    client_authorities: str = ""
+    requires_client: bool = False
+    problems: dict[str, Problem] = field(default_factory=dict)
+
+    @property
+    def is_served(self) -> bool:
+        return "Programmed" not in self.problems
+
+
+def is_ours(world: World, gateway: Config) -> bool:
+    name = gateway.spec["gatewayClassName"]
+    found = world.get("GatewayClass", "", name)
+    return bool(found.spec["controllerName"] == CONTROLLER if found else name == DEFAULT_CLASS)
+
+
+def refusal(gateway: Config) -> Problem | None:
+    """Return why a gateway is not accepted at all."""
+    if "parametersRef" in gateway.spec.get("infrastructure", {}):
+        return Problem("InvalidParameters", "infrastructure.parametersRef is not supported")
+    if any(one.get("type", "IPAddress") not in ("IPAddress", "Hostname") for one in gateway.spec.get("addresses", ())):
+        return Problem("UnsupportedAddress", "an address must be an IPAddress or a Hostname")
+    return None
+
+
+def deployment_name(gateway: Config) -> str:
+    """The name of a gateway's Deployment, Service and ServiceAccount."""
+    default = f"{gateway.name}-{gateway.spec['gatewayClassName']}".replace(".", "-")
+    return gateway.annotations.get("gateway.istio.io/name-override", default)
+
+
+def manual_hosts(gateway: Config) -> list[str]:
+    """Return the services of a gateway that the user deploys: its addresses of the type Hostname."""
+    return [
+        one["value"] for one in gateway.spec.get("addresses", ()) if one.get("type") == "Hostname" and "value" in one
+    ]
+
+
+def services_of(world: World, gateway: Config) -> list[Service]:
+    hosts = (world.hostname(one, gateway.namespace) for one in manual_hosts(gateway) or [deployment_name(gateway)])
+    return [service for host in hosts for service in services_named(world, host, gateway.namespace)]
+
+
+@derived
+def gateways_of(world: World, workload: Workload) -> Sequence[Config]:
+    """Return the gateways that a proxy implements. They are in its own namespace."""
+    return [
+        gateway
+        for gateway in world.all(KUBERNETES_GATEWAY, workload.namespace)
+        if is_ours(world, gateway) and not refusal(gateway)
+        if workload.labels.get(GATEWAY_NAME) == gateway.name
+        or any(one.selects(workload.labels) for one in services_of(world, gateway))
+    ]
+
+
+def admits(world: World, allowed: JSONMapping, home: str, namespace: str, default: str) -> bool:
+    """Whether ``allowedRoutes`` or ``allowedListeners`` of an object in ``home`` admit a namespace."""
+    rule = allowed.get("namespaces", {})
+    source: str = rule.get("from", default)
+    if source != "Selector":
+        return source == "All" or (source == "Same" and namespace == home)
+    found = world.get("Namespace", "", namespace)
+    labels = {**(found.labels if found else {}), "kubernetes.io/metadata.name": namespace}
+    return selector_from_label_selector(rule.get("selector")).matches(labels)
+
+
+def gateway_above(world: World, owner: Config) -> Config | None:
+    """Return a Gateway itself, or the parent of a ListenerSet, if it is ours."""
+    ref = owner.spec.get("parentRef")
+    found = world.get(KUBERNETES_GATEWAY, ref.get("namespace", owner.namespace), ref["name"]) if ref else owner
+    return found if found and is_ours(world, found) else None
+
+
+@derived
+def listeners_of(world: World, gateway: Config) -> Sequence[Listener]:
+    """Return a gateway's listeners in the order of precedence: of two that conflict the later is not served."""
+    sets = [
+        one
+        for one in world.all("ListenerSet")
+        if gateway_above(world, one) == gateway
+        and admits(world, gateway.spec.get("allowedListeners", {}), gateway.namespace, one.namespace, "None")
+    ]
+    found: list[Listener] = []
+    for owner in (gateway, *sets):
+        for spec in owner.spec["listeners"]:
+            listener = Listener(owner, spec["name"], spec["port"], spec["protocol"], spec.get("hostname", "*"), spec)
+            _resolve_kinds(listener)
+            if listener.protocol in ("HTTPS", "TLS") and spec.get("tls", {}).get("mode") != "Passthrough":
+                _resolve_certificates(world, listener)
+            if listener.protocol == "HTTPS":
+                _resolve_client_validation(world, gateway, listener)
+            if conflict := _conflict(listener, found):
+                listener.problems |= dict.fromkeys(("Accepted", "Programmed", "Conflicted"), conflict)
+            found.append(listener)
+    return found
+
+
+def _fail(listener: Listener, condition: str, problem: Problem) -> None:
+    listener.problems |= {condition: problem, "Programmed": Problem("Invalid", problem.message)}
+
+
+def _resolve_kinds(listener: Listener) -> None:
+    listener.kinds = possible = _KINDS.get(listener.protocol, ())
+    if not possible:
+        _fail(listener, "Accepted", Problem("UnsupportedProtocol", f"the protocol must be one of {', '.join(_KINDS)}"))
+    if asked := listener.spec.get("allowedRoutes", {}).get("kinds"):
+        listener.kinds = [
+            one["kind"] for one in asked if one["kind"] in possible and one.get("group", GATEWAY_API) == GATEWAY_API
+        ]
+        if len(listener.kinds) < len(asked):
+            listener.problems["ResolvedRefs"] = Problem(
+                "InvalidRouteKinds", f"{listener.protocol} takes only {', '.join(possible)}"
+            )
+
+
+def _resolve_certificates(world: World, listener: Listener) -> None:
+    found = [certificate(world, listener.owner, ref) for ref in listener.spec.get("tls", {}).get("certificateRefs", ())]
+    for one in found or [Problem("InvalidCertificateRef", "terminating TLS needs certificateRefs")]:
+        if isinstance(one, Problem):
+            _fail(listener, "ResolvedRefs", one)
+        else:
+            listener.certificates.append(one)
+
+
+def _resolve_client_validation(world: World, gateway: Config, listener: Listener) -> None:
+    frontend = gateway.spec.get("tls", {}).get("frontend", {})
+    by_port = {one["port"]: one["tls"] for one in frontend.get("perPort", ())}
+    if validation := by_port.get(listener.port, frontend.get("default", {})).get("validation"):
+        found = authorities(world, gateway, validation["caCertificateRefs"])
+        if isinstance(found, Problem):
+            _fail(listener, "ResolvedRefs", found)
+            _fail(listener, "Accepted", Problem("NoValidCACertificate", found.message))
+        else:
+            listener.client_authorities = found
+            listener.requires_client = validation.get("mode") != "AllowInsecureFallback"
+
+
+def _conflict(listener: Listener, earlier: Sequence[Listener]) -> Problem | None:
+    for other in earlier:
+        protocols = {listener.protocol, other.protocol}
+        if other.port != listener.port or "Accepted" in other.problems or ("UDP" in protocols and len(protocols) > 1):
+            continue
+        if len(protocols) > 1 and protocols != {"HTTPS", "TLS"}:
+            return Problem("ProtocolConflict", f"port {other.port} speaks {other.protocol} for listener {other.name}")
+        if other.hostname == listener.hostname:
+            return Problem("HostnameConflict", f"listener {other.name} has {other.hostname} on port {other.port}")
+    return None

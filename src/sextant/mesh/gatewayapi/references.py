@@ -1,0 +1,109 @@
+"""What Gateway API objects may refer to: backends, certificates and CA bundles, across namespaces only by grant."""
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from sextant.foundation.jsonio import JSONMapping
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.credentials import ca_bundle, key_pair
+from sextant.mesh.model.kinds import GATEWAY_API, KINDS, NETWORKING
+from sextant.mesh.model.services import Service, services_named
+from sextant.mesh.model.world import World
+
+
+class Problem(NamedTuple):
+    """Why a condition does not hold; ``reason`` is one of the Gateway API's."""
+
+    reason: str
+    message: str
+
+
+def _denial(world: World, source: Config, kind: str, ref: JSONMapping) -> Problem | None:
+    namespace = ref.get("namespace", source.namespace)
+    origin = {"group": GATEWAY_API, "kind": KINDS[source.kind].kind, "namespace": source.namespace}
+    if namespace == source.namespace or any(
+        (target["group"], target["kind"], target.get("name", ref["name"])) == ("", kind, ref["name"])
+        for grant in world.all("ReferenceGrant", namespace)
+        if origin in grant.spec["from"]
+        for target in grant.spec["to"]
+    ):
+        return None
+    return Problem("RefNotPermitted", f"no ReferenceGrant allows the reference to {kind} {namespace}/{ref['name']}")
+
+
+def backend(world: World, route: Config, ref: JSONMapping) -> Service | Problem:
+    """Resolve a Service, or Istio's ``Hostname`` of a ServiceEntry."""
+    kind = ref.get("group", ""), ref.get("kind", "Service")
+    if kind not in (("", "Service"), (NETWORKING, "Hostname")):
+        return Problem("InvalidKind", f"backend {ref['name']} is a {kind[1]}, not a Service or a Hostname")
+    hostname = world.hostname(ref["name"], ref.get("namespace", route.namespace))
+    if denial := _denial(world, route, "Service", ref):
+        return denial
+    for service in services_named(world, hostname, route.namespace):
+        is_meant = service.source.kind == "ServiceEntry" or service.namespace == ref.get("namespace", route.namespace)
+        if is_meant and service.port(ref.get("port", 0)):
+            return service
+    return Problem("BackendNotFound", f"backend {hostname} with port {ref.get('port')} not found")
+
+
+def unresolved(world: World, route: Config) -> Iterator[Problem]:
+    for rule in route.spec.get("rules", ()):
+        mirrors = [one["requestMirror"]["backendRef"] for one in rule.get("filters", ()) if "requestMirror" in one]
+        found = (backend(world, route, ref) for ref in (*rule.get("backendRefs", ()), *mirrors))
+        yield from (one for one in found if isinstance(one, Problem))
+        yield from (
+            Problem("InvalidKind", f"filter {name} is not supported here") for name in unsupported_filters(rule)
+        )
+
+
+def unsupported_filters(rule: JSONMapping) -> list[str]:
+    """Return the filters that cannot be applied. Requests that would pass one fail: none may be skipped."""
+    headers = ("RequestHeaderModifier", "ResponseHeaderModifier")
+    known = (*headers, "RequestMirror", "RequestRedirect", "URLRewrite", "CORS")
+    of_backends = [one["type"] for ref in rule.get("backendRefs", ()) for one in ref.get("filters", ())]
+    own = [one["type"] for one in rule.get("filters", ())]
+    return [name for name in own if name not in known] + [name for name in of_backends if name not in headers]
+
+
+def certificate(world: World, owner: Config, ref: JSONMapping, reason: str = "InvalidCertificateRef") -> str | Problem:
+    """Return ``NAMESPACE/NAME`` of a usable Secret."""
+    namespace = ref.get("namespace", owner.namespace)
+    if (ref.get("group", ""), ref.get("kind", "Secret")) != ("", "Secret"):
+        return Problem(reason, f"certificate {ref['name']} is not a Secret")
+    if denial := _denial(world, owner, "Secret", ref):
+        return denial
+    if key_pair(world, namespace, ref["name"]) is None:
+        return Problem(reason, f"Secret {namespace}/{ref['name']} is missing or has no certificate with its key")
+    return f"{namespace}/{ref['name']}"
+
+
+def client_certificate(world: World, gateway: Config) -> str | Problem:
+    """Return the Secret that a gateway presents to backends; "" for none."""
+    ref = gateway.spec.get("tls", {}).get("backend", {}).get("clientCertificateRef")
+    return certificate(world, gateway, ref, "InvalidClientCertificateRef") if ref else ""
+
+
+def authorities(world: World, owner: Config, refs: Iterable[JSONMapping]) -> str | Problem:
+    """Return the PEM of the CA certificates referred to."""
+    bundles = []
+    for ref in refs:
+        if ref["group"] or ref["kind"] not in ("ConfigMap", "Secret"):
+            reason = "InvalidKind" if owner.kind == "BackendTLSPolicy" else "InvalidCACertificateKind"
+            return Problem(reason, f"{ref['name']} is a {ref['kind']}, not a ConfigMap or a Secret")
+        if denial := _denial(world, owner, ref["kind"], ref):
+            return denial
+        bundles.append(ca_bundle(world, ref["kind"], ref.get("namespace", owner.namespace), ref["name"]))
+        if not bundles[-1]:
+            return Problem("InvalidCACertificateRef", f"{ref['kind']} {ref['name']} is missing or has no valid ca.crt")
+    return "\n".join(bundles)
+
+
+def backend_tls_policy(world: World, service: Config, port_name: str) -> Config | None:
+    """Return the oldest policy for a service's port, else the oldest for the whole service."""
+    policies = world.all("BackendTLSPolicy", service.namespace)
+    for section in (port_name, ""):
+        for policy in policies:
+            targets = ((one["kind"], one["name"], one.get("sectionName", "")) for one in policy.targets)
+            if (service.kind, service.name, section) in targets:
+                return policy
+    return None

@@ -1,0 +1,161 @@
+"""The status of Gateway API objects. Conditions get their times when they are written."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.mesh.gatewayapi.attachment import attachments, listener_routes
+from sextant.mesh.gatewayapi.listeners import CONTROLLER, Listener, gateway_above, listeners_of, refusal, services_of
+from sextant.mesh.gatewayapi.references import (
+    Problem,
+    authorities,
+    backend,
+    backend_tls_policy,
+    client_certificate,
+    unresolved,
+)
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.kinds import GATEWAY_API, KUBERNETES_GATEWAY, ROUTE_KINDS
+from sextant.mesh.model.services import Service
+from sextant.mesh.model.world import World
+
+_FEATURES: Final = """
+    BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule Gateway GatewayAddressEmpty
+    GatewayBackendClientCertificate GatewayFrontendClientCertificateValidation
+    GatewayFrontendClientCertificateValidationInsecureFallback GatewayHTTPListenerIsolation
+    GatewayHTTPSListenerDetectMisdirectedRequests GatewayInfrastructurePropagation GatewayPort8080 HTTPRoute
+    HTTPRoute303RedirectStatusCode HTTPRoute307RedirectStatusCode HTTPRoute308RedirectStatusCode HTTPRouteBackendProtocolH2C
+    HTTPRouteBackendProtocolWebSocket HTTPRouteBackendRequestHeaderModification HTTPRouteBackendTimeout HTTPRouteCORS
+    HTTPRouteDestinationPortMatching HTTPRouteHostRewrite HTTPRouteMethodMatching HTTPRouteNamedRouteRule
+    HTTPRouteParentRefPort HTTPRoutePathRedirect HTTPRoutePathRewrite HTTPRoutePortRedirect HTTPRouteQueryParamMatching
+    HTTPRouteRequestMirror HTTPRouteRequestMultipleMirrors HTTPRouteRequestPercentageMirror HTTPRouteRequestTimeout
+    HTTPRouteResponseHeaderModification HTTPRouteSchemeRedirect ListenerSet ReferenceGrant TCPRoute TLSRoute
+    TLSRouteModeMixed TLSRouteModeTerminate
+"""
+_INVALID_LISTENERS: Final = Problem("ListenersNotValid", "see the conditions of the listeners")
+
+
+def condition(config: Config, name: str, problem: Problem | None = None) -> JSONObject:
+    reason, message = problem or (name, "")
+    status = str(problem is None)
+    return {
+        "type": name,
+        "status": status,
+        "reason": reason,
+        "message": message[:4096],
+        "observedGeneration": config.generation,
+    }
+
+
+@derived
+def status_of(world: World, config: Config, fault: str) -> JSONObject | None:
+    """Return our part of an object's status; None if it is another controller's. ``fault`` says why it is not in force."""
+    if config.kind in ROUTE_KINDS:
+        return {"parents": list(_parents(world, config, fault))}
+    if config.kind == "BackendTLSPolicy":
+        return {"ancestors": _ancestors(world, config)}
+    if config.kind == "GatewayClass" and config.spec["controllerName"] == CONTROLLER:
+        problem = (
+            Problem("InvalidParameters", "parametersRef is not supported") if "parametersRef" in config.spec else None
+        )
+        features = [{"name": name} for name in _FEATURES.split()]
+        return {"conditions": [condition(config, "Accepted", problem)], "supportedFeatures": features}
+    if config.kind in (KUBERNETES_GATEWAY, "ListenerSet") and (gateway := gateway_above(world, config)):
+        if fault:
+            return {
+                "conditions": [
+                    condition(config, name, Problem("Invalid", fault)) for name in ("Accepted", "Programmed")
+                ]
+            }
+        own = [one for one in listeners_of(world, gateway) if one.owner.key == config.key]
+        status = _listener_set(config, own) if config.kind == "ListenerSet" else _gateway(world, config, own)
+        return status | {"listeners": [_listener(world, one) for one in own]}
+    return None
+
+
+def _parents(world: World, route: Config, fault: str) -> Iterator[JSONObject]:
+    resolved = condition(route, "ResolvedRefs", next(unresolved(world, route), None))
+    for one in attachments(world, route):
+        accepted = condition(route, "Accepted", Problem("UnsupportedValue", fault) if fault else one.problem)
+        yield {"parentRef": one.ref, "controllerName": CONTROLLER, "conditions": [accepted, resolved]}
+
+
+def _listener(world: World, listener: Listener) -> JSONObject:
+    owner, problems = listener.owner, listener.problems
+    conditions = [condition(owner, name, problems.get(name)) for name in ("Accepted", "Programmed", "ResolvedRefs")]
+    conflicted = condition(owner, "Conflicted", problems.get("Conflicted", Problem("NoConflicts", "")))
+    return {
+        "name": listener.name,
+        "supportedKinds": [{"group": GATEWAY_API, "kind": kind} for kind in listener.kinds],
+        "attachedRoutes": len(listener_routes(world, listener)),
+        "conditions": [*conditions, conflicted | {"status": str("Conflicted" in problems)}],
+    }
+
+
+def _listener_set(config: Config, listeners: Sequence[Listener]) -> JSONObject:
+    problem = None if any(one.is_served for one in listeners) else _INVALID_LISTENERS
+    if not listeners:
+        problem = Problem("NotAllowed", "the gateway's allowedListeners do not admit this namespace")
+    return {"conditions": [condition(config, name, problem) for name in ("Accepted", "Programmed")]}
+
+
+def _gateway(world: World, gateway: Config, listeners: Sequence[Listener]) -> JSONObject:
+    invalid = ["Accepted" in one.problems for one in listeners]
+    refused = refusal(gateway) or (_INVALID_LISTENERS if all(invalid) else None)
+    accepted = condition(gateway, "Accepted", refused or (_INVALID_LISTENERS if any(invalid) else None))
+    addresses = [address for service in services_of(world, gateway) for address in _addresses(service)]
+    asked = {
+        one["value"] for one in gateway.spec.get("addresses", ()) if one.get("type") != "Hostname" and one.get("value")
+    }
+    pending = None
+    if refused:
+        pending = Problem("Invalid", refused.message)
+    elif not addresses:
+        pending = Problem("AddressNotAssigned", "the gateway's Service has no address yet")
+    elif missing := asked - {one["value"] for one in addresses}:
+        pending = Problem("AddressNotUsable", f"no load balancer has assigned {', '.join(sorted(missing))}")
+    presented = client_certificate(world, gateway)
+    conditions = [
+        accepted | {"status": str(not refused)},
+        condition(gateway, "Programmed", pending),
+        condition(gateway, "ResolvedRefs", presented if isinstance(presented, Problem) else None),
+    ]
+    if any(one.client_authorities and not one.requires_client for one in listeners):
+        conditions.append(condition(gateway, "InsecureFrontendValidationMode") | {"reason": "ConfigurationChanged"})
+    sets = {one.owner.key for one in listeners_of(world, gateway) if one.is_served} - {gateway.key}
+    return {"addresses": addresses, "conditions": conditions, "attachedListenerSets": len(sets)}
+
+
+def _addresses(service: Service) -> list[JSONObject]:
+    """Those of the load balancer; until there is one, the cluster IP."""
+    found = service.source.spec.get("ingress") or [{"ip": one} for one in service.addresses]
+    types = {"ip": "IPAddress", "hostname": "Hostname"}
+    return [{"type": kind, "value": one[key]} for one in found for key, kind in types.items() if one.get(key)]
+
+
+def _ancestors(world: World, policy: Config) -> list[JSONObject]:
+    found = authorities(world, policy, policy.spec["validation"].get("caCertificateRefs", ()))
+    broken = found if isinstance(found, Problem) else None
+    refused = Problem("NoValidCACertificate", broken.message) if broken else None
+    users: set[tuple[str, str]] = set()
+    for target in policy.targets:
+        if service := world.get(target["kind"], policy.namespace, target["name"]):
+            users.update(_gateways_using(world, service))
+            winner = backend_tls_policy(world, service, target.get("sectionName", ""))
+            if winner and winner.key != policy.key:
+                refused = Problem("Conflicted", f"{winner.origin} is older and has the same target")
+    conditions = [condition(policy, "Accepted", refused), condition(policy, "ResolvedRefs", broken)]
+    refs = [
+        {"group": GATEWAY_API, "kind": "Gateway", "namespace": where, "name": name} for where, name in sorted(users)
+    ]
+    return [{"ancestorRef": ref, "controllerName": CONTROLLER, "conditions": conditions} for ref in refs[:16]]
+
+
+def _gateways_using(world: World, service: Config) -> Iterator[tuple[str, str]]:
+    for route in (one for kind in ROUTE_KINDS for one in world.all(kind)):
+        used = (
+            backend(world, route, ref) for rule in route.spec.get("rules", ()) for ref in rule.get("backendRefs", ())
+        )
+        if any(isinstance(one, Service) and one.source.key == service.key for one in used):
+            yield from (one.parent[1:] for one in attachments(world, route) if one.parent[0] == KUBERNETES_GATEWAY)

@@ -1,0 +1,88 @@
+"""RequestAuthentication: a token that is present must be valid, and its claims become metadata."""
+
+import base64
+import re
+from collections.abc import Sequence
+from hashlib import sha256
+from typing import Final
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.generate.envoy import extension
+from sextant.mesh.model.kinds import KEY_SET
+from sextant.mesh.model.policies import applying_to
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.world import World
+
+DISCOVERY_PATH: Final = "/.well-known/openid-configuration"
+_POINT: Final = base64.urlsafe_b64encode(sha256(b"no key set").digest()).decode().rstrip("=")
+_NOBODYS_KEY: Final = f'{{"keys":[{{"kty":"OKP","crv":"Ed25519","x":"{_POINT}"}}]}}'
+"""A public key made of a hash, so nobody has its private half: all tokens fail until the issuer's keys are known."""
+
+
+def key_set_uri(rule: JSONMapping) -> str:
+    """Return where a rule's keys are fetched; "" if it has them itself."""
+    discovered = rule.get("issuer", "").rstrip("/") + DISCOVERY_PATH
+    return "" if rule.get("jwks") else rule.get("jwksUri") or rule.get("jwks_uri") or discovered
+
+
+def claim_path(text: str) -> list[str]:
+    """Read ``[a][b]`` or ``.a.b``."""
+    return re.findall(r"\[([^]]+)\]", text) if text.startswith("[") else text[1:].split(".")
+
+
+def claim_matcher(path: Sequence[str], wanted: JSONMapping) -> JSONObject:
+    """Match a claim that is such a string, or a list with one."""
+    value = {"string_match": wanted}
+    return {
+        "filter": "envoy.filters.http.jwt_authn",
+        "path": [{"key": key} for key in ("payload", *path)],
+        "value": {"or_match": {"value_matchers": [value, {"list_match": {"one_of": value}}]}},
+    }
+
+
+def jwt_filters(world: World, workload: Workload) -> list[JSONObject]:
+    rules = [
+        rule for one in applying_to(world, "RequestAuthentication", workload) for rule in one.spec.get("jwtRules", ())
+    ]
+    if not rules:
+        return []
+    named = {f"origins-{index}": rule for index, rule in enumerate(rules)}
+    requires: JSONObject = {
+        "requires_any": {"requirements": [*({"provider_name": name} for name in named), {"allow_missing": {}}]}
+    }
+    if required := [{"provider_name": name} for name, rule in named.items() if rule.get("presence") == "REQUIRED"]:
+        requires = {"requires_all": {"requirements": [*required, requires]}}
+    providers = {name: _provider(world, rule) for name, rule in named.items()}
+    everywhere = [{"match": {"prefix": "/"}, "requires": requires}]
+    return [
+        extension(
+            "filters.http.jwt_authn.v3.JwtAuthentication",
+            providers=providers,
+            rules=everywhere,
+            bypass_cors_preflight=True,
+        )
+    ]
+
+
+def _provider(world: World, rule: JSONMapping) -> JSONObject:
+    fetched = world.get(KEY_SET, "", key_set_uri(rule))
+    return {
+        "issuer": rule.get("issuer"),
+        "audiences": rule.get("audiences"),
+        "local_jwks": {"inline_string": rule.get("jwks") or (fetched.spec["jwks"] if fetched else _NOBODYS_KEY)},
+        "forward": rule.get("forwardOriginalToken"),
+        "forward_payload_header": rule.get("outputPayloadToHeader"),
+        "from_headers": [
+            {"name": one["name"], "value_prefix": one.get("prefix")} for one in rule.get("fromHeaders", ())
+        ],
+        "from_params": rule.get("fromParams"),
+        "from_cookies": rule.get("fromCookies"),
+        "claim_to_headers": [
+            {"header_name": one["header"], "claim_name": one["claim"]} for one in rule.get("outputClaimToHeaders", ())
+        ],
+        "payload_in_metadata": "payload",
+        "normalize_payload_in_metadata": {
+            "space_delimited_claims": ["scope", "permission", *rule.get("spaceDelimitedClaims", ())]
+        },
+        "clear_route_cache": True,
+    }

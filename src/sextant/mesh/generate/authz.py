@@ -1,0 +1,250 @@
+"""AuthorizationPolicy as Envoy's RBAC filters: CUSTOM, then AUDIT, DENY and ALLOW.
+
+On a connection that is not HTTP, a rule that needs HTTP allows nothing, and denies as if those conditions held.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.generate.authn import claim_matcher, claim_path
+from sextant.mesh.generate.envoy import cidr, duration, extension, glob, regex
+from sextant.mesh.generate.telemetry import grpc_service, provider_cluster
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.policies import applying_to
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.world import World
+
+_FIELDS: Final = {
+    "principals": "source.principal",
+    "requestPrincipals": "request.auth.principal",
+    "namespaces": "source.namespace",
+    "serviceAccounts": "source.serviceAccount",
+    "trustDomains": "source.trustDomain",
+    "ipBlocks": "source.ip",
+    "remoteIpBlocks": "remote.ip",
+    "hosts": "request.host",
+    "methods": "request.method",
+    "paths": "request.path",
+    "ports": "destination.port",
+}
+_OF_PERMISSIONS: Final = ("destination.", "connection.")
+_ADDRESSES: Final = {"source.ip": "direct_remote_ip", "remote.ip": "remote_ip", "destination.ip": "destination_ip"}
+_CLAIMS: Final = {"request.auth.audiences": "aud", "request.auth.presenter": "azp"}
+_ANY: Final = {"any": True}
+
+
+class _Condition(NamedTuple):
+    key: str
+    values: Sequence[str]
+    not_values: Sequence[str]
+
+
+def rbac_filters(world: World, workload: Workload, *, is_http: bool) -> list[JSONObject]:
+    filters = []
+    for action, effect in (("AUDIT", "LOG"), ("DENY", "DENY"), ("ALLOW", "ALLOW")):
+        fields: JSONObject = {}
+        for config in _with_action(world, workload, action):
+            where = "shadow_rules" if config.annotations.get("istio.io/dry-run") == "true" else "rules"
+            fields.setdefault(where, {"action": effect, "policies": {}})["policies"] |= policies(
+                world, config, is_http=is_http
+            )
+        if fields:
+            filters.append(
+                _rbac(fields | {"shadow_rules_stat_prefix": f"istio_dry_run_{action.lower()}_"}, is_http=is_http)
+            )
+    return filters
+
+
+def custom_filters(world: World, workload: Workload, *, is_http: bool) -> Iterator[JSONObject]:
+    """Yield filters that ask an external authorizer where a policy matches. Without a usable provider that is a denial."""
+    by_provider: dict[str, JSONObject] = {}
+    for config in _with_action(world, workload, "CUSTOM"):
+        by_provider.setdefault(config.spec["provider"]["name"], {}).update(policies(world, config, is_http=is_http))
+    layer = "http" if is_http else "network"
+    for name, found in by_provider.items():
+        rules, prefix = {"action": "DENY", "policies": found}, f"istio_ext_authz_{name}_"
+        authorizer = _authorizer(world.settings.provider(name), is_http=is_http)
+        if authorizer is None:
+            yield _rbac({"rules": rules}, is_http=is_http)
+            continue
+        yield _rbac({"shadow_rules": rules, "shadow_rules_stat_prefix": prefix}, is_http=is_http)
+        matched = {
+            "filter": f"envoy.filters.{layer}.rbac",
+            "path": [{"key": f"{prefix}shadow_engine_result"}],
+            "value": {"string_match": {"exact": "denied"}},
+        }
+        yield extension(f"filters.{layer}.ext_authz.v3.ExtAuthz", filter_enabled_metadata=matched, **authorizer)
+
+
+def _with_action(world: World, workload: Workload, action: str) -> list[Config]:
+    return [
+        one for one in applying_to(world, "AuthorizationPolicy", workload) if one.spec.get("action", "ALLOW") == action
+    ]
+
+
+def _rbac(fields: JSONMapping, *, is_http: bool) -> JSONObject:
+    if is_http:
+        return extension("filters.http.rbac.v3.RBAC", **fields)
+    return extension("filters.network.rbac.v3.RBAC", stat_prefix="tcp.", **fields)
+
+
+def _authorizer(provider: JSONMapping, *, is_http: bool) -> JSONObject | None:
+    spec = provider.get("envoyExtAuthzGrpc") or (is_http and provider.get("envoyExtAuthzHttp"))
+    if not spec:
+        return None
+    timeout = duration(spec.get("timeout", "600s"))
+    fields = {"stat_prefix": "mesh", "transport_api_version": "V3", "failure_mode_allow": spec.get("failOpen")}
+    if is_http:
+        fields |= {
+            "status_on_error": {"code": int(spec.get("statusOnError", 403))},
+            "with_request_body": spec.get("includeRequestBodyInCheck"),
+        }
+    if "envoyExtAuthzGrpc" in provider:
+        return fields | {"grpc_service": grpc_service(spec) | {"timeout": timeout}}
+
+    def names(key: str) -> JSONObject | None:
+        return {"patterns": [_wildcard(name) | {"ignore_case": True} for name in spec[key]]} if spec.get(key) else None
+
+    added = [{"key": key, "value": value} for key, value in spec.get("includeAdditionalHeadersInCheck", {}).items()]
+    service = {
+        "server_uri": {"uri": f"http://{spec['service']}", "cluster": provider_cluster(spec), "timeout": timeout},
+        "path_prefix": spec.get("pathPrefix"),
+        "authorization_request": {"headers_to_add": added},
+        "authorization_response": {
+            "allowed_upstream_headers": names("headersToUpstreamOnAllow"),
+            "allowed_client_headers": names("headersToDownstreamOnDeny"),
+            "allowed_client_headers_on_success": names("headersToDownstreamOnAllow"),
+        },
+    }
+    return fields | {
+        "http_service": service,
+        "allowed_headers": names("includeRequestHeadersInCheck") or names("includeHeadersInCheck"),
+    }
+
+
+def policies(world: World, config: Config, *, is_http: bool) -> JSONObject:
+    """Return a policy's rules under Istio's names.
+
+    Raises:
+        ValueError: a condition has an unknown key or a malformed value.
+
+    """
+    found = {}
+    for index, rule in enumerate(config.spec.get("rules", ())):
+        when = [_Condition(one["key"], one.get("values", ()), one.get("notValues", ())) for one in rule.get("when", ())]
+        of_target = [one for one in when if one.key.startswith(_OF_PERMISSIONS)]
+        of_source = [one for one in when if one not in of_target]
+        sources = [[*_conditions(one.get("source", {})), *of_source] for one in rule.get("from") or [{}]]
+        targets = [[*_conditions(one.get("operation", {})), *of_target] for one in rule.get("to") or [{}]]
+        if not is_http:
+            kept = [
+                [[one for one in each if not one.key.startswith("request.")] for each in side]
+                for side in (sources, targets)
+            ]
+            if kept != [sources, targets] and config.spec.get("action", "ALLOW") == "ALLOW":
+                continue
+            sources, targets = kept
+        found[f"ns[{config.namespace}]-policy[{config.name}]-rule[{index}]"] = {
+            "principals": [_all(world, config, each, "id") for each in sources],
+            "permissions": [_all(world, config, each, "rule") for each in targets],
+        }
+    return found
+
+
+def _conditions(holder: JSONMapping) -> Iterator[_Condition]:
+    for field, key in _FIELDS.items():
+        condition = _Condition(key, holder.get(field, ()), holder.get(f"not{field[0].upper()}{field[1:]}", ()))
+        if condition.values or condition.not_values:
+            yield condition
+
+
+def _all(world: World, config: Config, conditions: Sequence[_Condition], word: str) -> JSONObject:
+    """Envoy's operators end in ``id`` for principals and in ``rule`` for permissions."""
+    terms: list[JSONObject] = []
+    for key, values, not_values in conditions:
+        for is_negated, given in ((False, values), (True, not_values)):
+            if given:
+                matchers = [
+                    _matcher(key, one, config.namespace) for value in given for one in _aliases(world, key, value)
+                ]
+                either = {f"or_{word}s": {f"{word}s": matchers}}
+                terms.append({f"not_{word}": either} if is_negated else either)
+    return {f"and_{word}s": {f"{word}s": terms or [_ANY]}}
+
+
+def _aliases(world: World, key: str, value: str) -> list[str]:
+    """``cluster.local`` stands for the mesh's trust domain under all of its names."""
+    domains = (world.settings.trust_domain, *world.settings.trust_domain_aliases)
+    domain, slash, rest = value.partition("/")
+    is_ours = key in ("source.principal", "source.trustDomain") and domain in (*domains, "cluster.local")
+    return [one + slash + rest for one in domains] if is_ours else [value]
+
+
+def _wildcard(value: str) -> JSONObject:
+    if value == "*":
+        return regex(".+")
+    return (
+        {"suffix": value[1:]}
+        if value.startswith("*")
+        else {"prefix": value[:-1]}
+        if value.endswith("*")
+        else {"exact": value}
+    )
+
+
+def _matcher(key: str, value: str, namespace: str) -> JSONObject:
+    if key in _ADDRESSES:
+        return {_ADDRESSES[key]: cidr(value)}
+    if key in _CLAIMS:
+        return {"metadata": claim_matcher([_CLAIMS[key]], _wildcard(value))}
+    if found := re.fullmatch(r"request\.auth\.claims((?:\[[^]]+\])+)", key):
+        return {"metadata": claim_matcher(claim_path(found[1]), _wildcard(value))}
+    if found := re.fullmatch(r"request\.headers\[([^]\s]+)\]", key):
+        return {
+            "header": {
+                "name": found[1],
+                **({"present_match": True} if value == "*" else {"string_match": _wildcard(value)}),
+            }
+        }
+    match key:
+        case "source.principal" | "source.namespace" | "source.serviceAccount" | "source.trustDomain":
+            return {"authenticated": {"principal_name": _peer(key, value, namespace)}}
+        case "request.auth.principal":
+            return _request_principal(value)
+        case "request.host":
+            return {"header": {"name": ":authority", "string_match": _wildcard(value) | {"ignore_case": value != "*"}}}
+        case "request.method":
+            return {"header": {"name": ":method", "string_match": _wildcard(value)}}
+        case "request.path":
+            template = re.escape(value).replace(r"\{\*\*\}", ".*").replace(r"\{\*\}", "[^/]+")
+            return {"url_path": {"path": regex(template) if "{*" in value else _wildcard(value)}}
+        case "connection.sni":
+            return {"requested_server_name": _wildcard(value)}
+        case "destination.port":
+            if not value.isdecimal() or int(value) > 65535:
+                raise ValueError(f"invalid port {value!r}")
+            return {"destination_port": int(value)}
+    raise ValueError(f"unknown attribute {key!r}")
+
+
+def _peer(key: str, value: str, namespace: str) -> JSONObject:
+    if key == "source.principal":
+        return _wildcard(value if value.startswith("*") else f"spiffe://{value}")
+    if key == "source.serviceAccount":
+        home, _, account = value.rpartition("/")
+        return {"suffix": f"/ns/{home or namespace}/sa/{account}"}
+    return regex(("spiffe://[^/]+/ns/" if key == "source.namespace" else "spiffe://") + glob(value, "[^/]*") + "/.*")
+
+
+def _request_principal(value: str) -> JSONObject:
+    """``ISSUER/SUBJECT``. Either may hold slashes, so every slash may be the one between them."""
+    splits = [(value[: found.start()], value[found.end() :]) for found in re.finditer("/", value)]
+    if value.startswith("*"):
+        splits.append(("*", value))
+    elif value.endswith("*"):
+        splits.append((value, "*"))
+    pairs = (zip(("iss", "sub"), split, strict=True) for split in splits or [(value, "")])
+    both = ([{"metadata": claim_matcher([claim], _wildcard(text))} for claim, text in pair] for pair in pairs)
+    return {"or_ids": {"ids": [{"and_ids": {"ids": ids}} for ids in both]}}

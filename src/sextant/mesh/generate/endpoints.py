@@ -1,0 +1,97 @@
+"""Load assignments: a cluster's endpoints by locality, in the order in which a proxy should try them."""
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Final
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.generate.envoy import address
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.endpoints import TOPOLOGY_LABELS, Endpoint, Locality, endpoints_of
+from sextant.mesh.model.policies import mtls_mode, subsets_of, traffic_policy
+from sextant.mesh.model.services import Port, Service, cluster_name
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.world import World
+
+_MUTUAL: Final = {"filter_metadata": {"envoy.transport_socket_match": {"tlsMode": "istio"}}}
+
+
+def takes_mtls(world: World, service: Service, endpoint: Endpoint, port: Port) -> bool:
+    if not endpoint.has_proxy or not world.all("PeerAuthentication"):
+        return endpoint.has_proxy
+    server = Workload(namespace=service.namespace, label_items=frozenset(endpoint.labels.items()))
+    return mtls_mode(world, server, endpoint.ports.get(port.name, 0)) != "DISABLE"
+
+
+def locality_setting(world: World, policy: JSONMapping) -> JSONMapping | None:
+    """Return how locality counts, if it does: failover needs outlier detection to tell when."""
+    setting: JSONMapping = policy.get("loadBalancer", {}).get("localityLbSetting", world.settings.locality_lb_setting)
+    return (
+        setting if setting.get("enabled", True) and ("distribute" in setting or "outlierDetection" in policy) else None
+    )
+
+
+def load_assignment(
+    world: World, client: Workload, service: Service, rule: Config | None, port: Port, subset: str
+) -> JSONObject:
+    labels = subsets_of(rule)[subset].get("labels", {}).items()
+    setting = locality_setting(world, traffic_policy(rule, port.number, subset))
+    groups: dict[tuple[tuple[int, int], Locality], dict[tuple[str, int], JSONObject]] = {}
+    for one in endpoints_of(world, service):
+        if port.name in one.ports and labels <= one.labels.items():
+            rank = (0, 0) if setting is None or "distribute" in setting else _rank(setting, client, one)
+            groups.setdefault((rank, one.locality), {})[one.address, one.ports[port.name]] = {
+                "endpoint": {"address": address(one.address, one.ports[port.name])},
+                "health_status": "HEALTHY",
+                "load_balancing_weight": one.weight,
+                "metadata": _MUTUAL if takes_mtls(world, service, one, port) else None,
+            }
+    ranks = sorted({rank for rank, _ in groups})
+    weights = {key: sum(one["load_balancing_weight"] for one in members.values()) for key, members in groups.items()}
+    shares = _shares(setting or {}, client.locality, {locality: weight for (_, locality), weight in weights.items()})
+    endpoints = [
+        {
+            "locality": locality._asdict(),
+            "lb_endpoints": list(groups[rank, locality].values()),
+            "priority": ranks.index(rank),
+            "load_balancing_weight": weights[rank, locality] if shares is None else shares[locality],
+        }
+        for rank, locality in sorted(groups)
+        if shares is None or shares.get(locality)
+    ]
+    return {"cluster_name": cluster_name(service.hostname, port.number, subset), "endpoints": endpoints}
+
+
+def _rank(setting: JSONMapping, client: Workload, endpoint: Endpoint) -> tuple[int, int]:
+    """How far an endpoint is: by the labels of ``failoverPriority``, then by locality."""
+    ours, theirs = (
+        {**dict(zip(TOPOLOGY_LABELS, one.locality, strict=True)), **one.labels} for one in (client, endpoint)
+    )
+    wanted = [text.partition("=") for text in setting.get("failoverPriority", ())]
+    by_labels = _distance([theirs.get(key) == (value or ours.get(key)) for key, _, value in wanted])
+    if wanted and "failover" not in setting:
+        return by_labels, 0
+    distance = _distance([near == far for near, far in zip(client.locality, endpoint.locality, strict=True)])
+    preferred = [one.get("to") for one in setting.get("failover", ()) if one.get("from") == client.locality.region]
+    is_last_resort = distance == 3 and bool(preferred) and endpoint.locality.region not in preferred
+    return by_labels, distance + is_last_resort
+
+
+def _distance(agreements: list[bool]) -> int:
+    return len(agreements) - [*agreements, False].index(False)
+
+
+def _is_in(pattern: str, locality: Locality) -> bool:
+    return all(wanted in ("*", "", part) for wanted, part in zip(pattern.split("/"), locality, strict=False))
+
+
+def _shares(setting: JSONMapping, origin: Locality, weights: Mapping[Locality, int]) -> Mapping[Locality, int] | None:
+    """Return the weights that ``distribute`` gives; localities under one pattern divide its share."""
+    rule = next((one for one in setting.get("distribute", ()) if _is_in(one.get("from", ""), origin)), None)
+    if rule is None:
+        return None
+    shares = Counter[Locality]()
+    for pattern, share in rule.get("to", {}).items():
+        matched = {locality: weight for locality, weight in weights.items() if _is_in(pattern, locality)}
+        shares.update({locality: -(-share * weight // sum(matched.values())) for locality, weight in matched.items()})
+    return shares

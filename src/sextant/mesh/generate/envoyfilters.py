@@ -1,0 +1,208 @@
+"""EnvoyFilter: patches of the generated configuration."""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Final
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.workloads import ROUTER
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.documents import document_of, message, resource
+from sextant.mesh.xds.resources import CLUSTER, EXTENSION, LISTENER, ROUTES, Resource
+
+MESSAGES: Final = {
+    "CLUSTER": "Cluster",
+    "LISTENER": "Listener",
+    "LISTENER_FILTER": "envoy.config.listener.v3.ListenerFilter",
+    "FILTER_CHAIN": "envoy.config.listener.v3.FilterChain",
+    "NETWORK_FILTER": "envoy.config.listener.v3.Filter",
+    "HTTP_FILTER": "envoy.extensions.filters.network.http_connection_manager.v3.HttpFilter",
+    "ROUTE_CONFIGURATION": "RouteConfiguration",
+    "VIRTUAL_HOST": "VirtualHost",
+    "HTTP_ROUTE": "envoy.config.route.v3.Route",
+    "EXTENSION_CONFIG": "TypedExtensionConfig",
+}
+_WHOLE: Final = {"CLUSTER": CLUSTER, "LISTENER": LISTENER, "EXTENSION_CONFIG": EXTENSION}
+_OF_ROUTES: Final = ("ROUTE_CONFIGURATION", "VIRTUAL_HOST", "HTTP_ROUTE")
+_Place = tuple[list[JSONObject], Callable[[JSONObject], bool]]
+"""A list that a patch changes, and which of its items the patch means."""
+
+
+@derived
+def additions(_world: World, config: Config, proxy_type: str, type_url: str) -> Sequence[Resource]:
+    return [
+        resource(MESSAGES[patch["applyTo"]], patch["patch"]["value"])
+        for patch in config.spec.get("configPatches", ())
+        if is_addition(patch) and _WHOLE[patch["applyTo"]] == type_url
+        if _context(patch) == "ANY" or (_context(patch) == "GATEWAY") == (proxy_type == ROUTER)
+    ]
+
+
+@derived
+def patched(
+    _world: World, config: Config, proxy_type: str, original: Resource
+) -> tuple[Sequence[Resource], frozenset[int]]:
+    """Return what is left of a resource, and the indexes of the patches that have found something in it."""
+    patches = [
+        (index, one)
+        for index, one in enumerate(config.spec.get("configPatches", ()))
+        if _concerns(one, original.type_url)
+    ]
+    if not patches:
+        return [original], frozenset()
+    documents, used = [document_of(original)], set[int]()
+    is_inbound = original.name.lower().startswith("inbound") or documents[0].get("traffic_direction") == "INBOUND"
+    context = "GATEWAY" if proxy_type == ROUTER else "SIDECAR_INBOUND" if is_inbound else "SIDECAR_OUTBOUND"
+    for index, patch in patches:
+        if documents and _context(patch) in ("ANY", context):
+            places = _PLACES[original.type_url](documents, patch["applyTo"], patch.get("match", {}))
+            used.update(index for place in places if _apply(patch, *place))
+    return [resource(original.kind, one) for one in documents], frozenset(used)
+
+
+def _context(patch: JSONMapping) -> str:
+    return str(patch.get("match", {}).get("context", "ANY"))
+
+
+def is_addition(patch: JSONMapping) -> bool:
+    return patch["applyTo"] in _WHOLE and patch["patch"]["operation"] == "ADD"
+
+
+def _concerns(patch: JSONMapping, type_url: str) -> bool:
+    level = patch["applyTo"]
+    types = (ROUTES, LISTENER) if level in _OF_ROUTES else (_WHOLE.get(level, LISTENER),)
+    return type_url in types and type_url in _PLACES and not is_addition(patch)
+
+
+def _agrees(match: JSONMapping, **actual: object) -> bool:
+    return all(match[key] == value for key, value in actual.items() if match.get(key))
+
+
+def _named(match: JSONMapping) -> Callable[[JSONObject], bool]:
+    return lambda item: _agrees(match, name=item.get("name"))
+
+
+def _in_cluster(documents: list[JSONObject], _level: str, match: JSONMapping) -> Iterator[_Place]:
+    name = documents[0]["name"]
+    _, port, subset, host = name.split("|") if name.count("|") == 3 else ("", "", "", "")
+    number = int(port) if port.isdecimal() else 0
+    yield (
+        documents,
+        lambda _: _agrees(match.get("cluster", {}), name=name, portNumber=number, subset=subset, service=host),
+    )
+
+
+def _in_routes(documents: list[JSONObject], level: str, match: JSONMapping) -> Iterator[_Place]:
+    wanted, name = match.get("routeConfiguration", {}), documents[0].get("name", "")
+    parts = name.replace("|", ".").replace(":", ".").split(".")
+    port = next((int(part) for part in parts if part.isdecimal()), 0)
+    port_name, gateway = (parts[2], f"{parts[4]}/{parts[3]}") if parts[0] == "https" and len(parts) > 4 else ("", "")
+    if not _agrees(wanted, name=name, portNumber=port, portName=port_name, gateway=gateway):
+        return
+    host, hosts = wanted.get("vhost", {}), documents[0].setdefault("virtual_hosts", [])
+    route = host.get("route", {})
+
+    def is_host(one: JSONObject) -> bool:
+        return _named(host)(one) and host.get("domainName") in (None, *one.get("domains", ()))
+
+    if level == "HTTP_ROUTE":
+        for found in filter(is_host, hosts):
+            yield (
+                found.setdefault("routes", []),
+                lambda one: _named(route)(one) and route.get("action", "ANY").lower() in ("any", *one),
+            )
+    else:
+        yield (hosts, is_host) if level == "VIRTUAL_HOST" else (documents, bool)
+
+
+def _in_listener(documents: list[JSONObject], level: str, match: JSONMapping) -> Iterator[_Place]:
+    wanted, listener = match.get("listener", {}), documents[0]
+    port, of_chain = (
+        listener.get("address", {}).get("socket_address", {}).get("port_value"),
+        wanted.get("filterChain", {}),
+    )
+    # the application's ports are chains of one listener
+    if (
+        listener["name"] == "virtualInbound"
+        and wanted.get("portNumber", port) != port
+        and not level.startswith("LISTENER")
+    ):
+        port, of_chain = wanted["portNumber"], {**of_chain, "destinationPort": wanted["portNumber"]}
+    if not _agrees(wanted, name=listener["name"], portNumber=port):
+        return
+    chains = listener.setdefault("filter_chains", [])
+    if level == "LISTENER":
+        yield documents, bool
+    elif level == "LISTENER_FILTER":
+        yield listener.setdefault("listener_filters", []), _named({"name": wanted.get("listenerFilter")})
+    elif level == "FILTER_CHAIN":
+        yield chains, lambda one: _is_chain(of_chain, one)
+    else:
+        for chain in filter(None, (*chains, listener.get("default_filter_chain"))):
+            if _is_chain(of_chain, chain):
+                yield from _in_chain(chain.setdefault("filters", []), level, of_chain.get("filter", {}), match)
+
+
+def _is_chain(wanted: JSONMapping, chain: JSONMapping) -> bool:
+    match = chain.get("filter_chain_match", {})
+    return (
+        _agrees(
+            wanted,
+            name=chain.get("name"),
+            transportProtocol=match.get("transport_protocol"),
+            destinationPort=match.get("destination_port"),
+        )
+        and wanted.get("sni") in (None, *match.get("server_names", ()))
+        and set(wanted.get("applicationProtocols", "").split(",")) <= {"", *match.get("application_protocols", ())}
+    )
+
+
+def _in_chain(filters: list[JSONObject], level: str, wanted: JSONMapping, match: JSONMapping) -> Iterator[_Place]:
+    if level == "NETWORK_FILTER":
+        yield filters, _named(wanted)
+    for manager in (one.get("typed_config", {}) for one in filter(_named(wanted), filters)):
+        if level == "HTTP_FILTER" and "http_filters" in manager:
+            yield manager["http_filters"], _named(wanted.get("subFilter", {}))
+        elif level in _OF_ROUTES and "route_config" in manager:
+            yield from _in_routes([manager["route_config"]], level, match)
+
+
+_PLACES: Final[dict[str, Callable[[list[JSONObject], str, JSONMapping], Iterator[_Place]]]] = {
+    CLUSTER: _in_cluster,
+    ROUTES: _in_routes,
+    LISTENER: _in_listener,
+}
+
+
+def _apply(patch: JSONMapping, items: list[JSONObject], is_meant: Callable[[JSONObject], bool]) -> bool:
+    kind, operation = MESSAGES[patch["applyTo"]], patch["patch"]["operation"]
+    value = message(kind, patch["patch"].get("value", {}))
+    meant = [index for index, item in enumerate(items) if is_meant(item)]
+    if operation == "ADD":
+        # the router and the TCP proxy end their lists
+        items.insert(len(items) - (patch["applyTo"] in ("HTTP_FILTER", "NETWORK_FILTER")), document_of(value))
+    elif operation == "INSERT_FIRST":
+        items.insert(0, document_of(value))
+    elif not meant:
+        return False
+    elif operation.startswith("INSERT"):
+        items.insert(meant[0] if operation == "INSERT_BEFORE" else meant[-1] + 1, document_of(value))
+    else:
+        for index in reversed(meant):
+            if operation.startswith("MERGE"):
+                _merge(items[index], document_of(value), extends=operation == "MERGE")
+            else:
+                items[index : index + 1] = [document_of(value)] if operation == "REPLACE" else []
+    return True
+
+
+def _merge(target: JSONObject, patch: JSONMapping, *, extends: bool) -> None:
+    """Merge as protobuf does. A patched field moves to the end, where it wins over the others of its ``oneof``."""
+    for key, value in patch.items():
+        old: Any = target.pop(key, None)
+        if isinstance(old, dict) and isinstance(value, dict) and old.get("@type") == value.get("@type"):
+            _merge(old, value, extends=extends)
+            target[key] = old
+        else:
+            target[key] = old + value if extends and isinstance(old, list) and isinstance(value, list) else value

@@ -1,0 +1,138 @@
+"""The filters of a chain: the HTTP connection manager or the TCP proxy, behind the policies that guard them."""
+
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.generate.authn import jwt_filters
+from sextant.mesh.generate.authz import custom_filters, rbac_filters
+from sextant.mesh.generate.envoy import ADS, ROUTER_FILTER, cidr, duration, extension, provenance
+from sextant.mesh.generate.telemetry import CLIENT, SERVER, access_logs, tracing
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.policies import destination_rule, traffic_policy
+from sextant.mesh.model.services import Protocol, services_named
+from sextant.mesh.model.workloads import ROUTER, Workload
+from sextant.mesh.model.world import World
+
+CONNECTION_MANAGER: Final = "filters.network.http_connection_manager.v3.HttpConnectionManager"
+FAULT_FILTER: Final = extension("filters.http.fault.v3.HTTPFault")
+_NOT_HTTP: Final = extension(
+    "filters.network.set_filter_state.v3.Config",
+    on_new_connection=[
+        {
+            "object_key": "envoy.network.application_protocols",
+            "format_string": {"text_format_source": {"inline_string": "istio"}},
+        }
+    ],
+)
+"""The cluster of a port without a declared protocol announces HTTP to the next sidecar; this takes that back."""
+
+
+class Forwarding(NamedTuple):
+    """Connections for some server names and subnets, or all, go to weighted clusters."""
+
+    targets: tuple[tuple[str, int], ...]
+    server_names: tuple[str, ...] = ()
+    subnets: tuple[str, ...] = ()
+    source: Config | None = None
+    field: str = ""
+
+
+def http_manager(
+    world: World, proxy: Workload, prefix: str, routes: str | JSONMapping, mode: str = CLIENT
+) -> JSONObject:
+    """Return a connection manager with routes, inline or by name."""
+    is_gateway, normalization = proxy.type == ROUTER, world.settings.path_normalization.get("normalization", "BASE")
+    fields: JSONObject = (
+        {"rds": {"route_config_name": routes, "config_source": ADS}}
+        if isinstance(routes, str)
+        else {"route_config": routes}
+    )
+    guards: list[JSONObject] = []
+    if is_gateway or mode == SERVER:
+        guards = [
+            *custom_filters(world, proxy, is_http=True),
+            *jwt_filters(world, proxy),
+            *rbac_filters(world, proxy, is_http=True),
+        ]
+        fields |= {
+            "server_name": "istio-envoy",
+            "forward_client_cert_details": "SANITIZE_SET" if is_gateway else "APPEND_FORWARD",
+            "set_current_client_cert_details": {"subject": True, "uri": True, "dns": True},
+        }
+    if is_gateway:
+        fields["xff_num_trusted_hops"] = world.settings.default_config.get("gatewayTopology", {}).get(
+            "numTrustedProxies"
+        )
+    return extension(
+        CONNECTION_MANAGER,
+        stat_prefix=prefix,
+        http_filters=[*guards, FAULT_FILTER, extension("filters.http.cors.v3.Cors"), ROUTER_FILTER],
+        use_remote_address=is_gateway,
+        http_protocol_options={"accept_http_10": True},
+        upgrade_configs=[{"upgrade_type": "websocket"}],
+        stream_idle_timeout="0s",
+        normalize_path=normalization != "NONE",
+        merge_slashes="MERGE_SLASHES" in normalization,
+        path_with_escaped_slashes_action="UNESCAPE_AND_FORWARD" if "DECODE" in normalization else "KEEP_UNCHANGED",
+        access_log=access_logs(world, proxy, mode, is_http=True),
+        tracing=tracing(world, proxy, mode),
+        **fields,
+    )
+
+
+def tcp_chain(world: World, proxy: Workload, forwarding: Forwarding, mode: str = CLIENT) -> JSONObject:
+    first = forwarding.targets[0][0]
+    weighted = [{"name": name, "weight": weight} for name, weight in forwarding.targets]
+    fields: JSONObject = {"cluster": first} if len(weighted) == 1 else {"weighted_clusters": {"clusters": weighted}}
+    filters: list[JSONObject] = []
+    if proxy.type == ROUTER or mode == SERVER:
+        filters = [*custom_filters(world, proxy, is_http=False), *rbac_filters(world, proxy, is_http=False)]
+    protocol, policy = _destination(world, proxy, first)
+    if protocol is Protocol.AUTO and policy.get("tls", {}).get("mode") not in ("SIMPLE", "MUTUAL"):
+        filters.append(_NOT_HTTP)
+    if policy.get("loadBalancer", {}).get("consistentHash", {}).get("useSourceIp"):
+        fields["hash_policy"] = [{"source_ip": {}}]
+    if tunnel := policy.get("tunnel"):
+        fields["tunneling_config"] = {
+            "hostname": f"{tunnel['targetHost']}:{tunnel['targetPort']}",
+            "use_post": tunnel.get("protocol") == "POST",
+        }
+    pool = policy.get("connectionPool", {}).get("tcp", {})
+    fields |= {
+        "idle_timeout": duration(pool.get("idleTimeout")),
+        "max_downstream_connection_duration": duration(pool.get("maxConnectionDuration")),
+    }
+    logs = access_logs(world, proxy, mode, is_http=False)
+    filters.append(extension("filters.network.tcp_proxy.v3.TcpProxy", stat_prefix=first, access_log=logs, **fields))
+    return {
+        "filter_chain_match": {
+            "server_names": forwarding.server_names,
+            "prefix_ranges": [cidr(one) for one in forwarding.subnets],
+        },
+        "filters": filters,
+        "metadata": provenance(forwarding.source, forwarding.field) if forwarding.source else None,
+    }
+
+
+def _destination(world: World, proxy: Workload, cluster: str) -> tuple[Protocol, JSONMapping]:
+    if cluster.startswith("outbound|"):
+        _, number, subset, host = cluster.split("|", 3)
+        for service in services_named(world, host, proxy.namespace):
+            if port := service.port(int(number)):
+                return port.protocol, traffic_policy(destination_rule(world, proxy, service), port.number, subset)
+    return Protocol.TCP, {}
+
+
+def distinct(chains: Iterable[JSONObject]) -> Iterator[JSONObject]:
+    """Yield chains without the names and subnets that earlier ones have taken: Envoy refuses a listener with overlaps."""
+    taken: set[tuple[str, str]] = set()
+    for chain in chains:
+        match = chain.get("filter_chain_match", {})
+        asked = [name.lower() for name in match.get("server_names") or ["*"]]
+        for subnet in match.get("prefix_ranges") or [None]:
+            names = sorted({name for name in (["*"] if "*" in asked else asked) if (name, str(subnet)) not in taken})
+            taken.update((name, str(subnet)) for name in names)
+            left = ({"prefix_ranges": [subnet]} if subnet else {}) | ({} if "*" in names else {"server_names": names})
+            if names:
+                yield chain | {"filter_chain_match": left}

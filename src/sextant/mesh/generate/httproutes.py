@@ -1,0 +1,165 @@
+"""The rules of the Gateway API's routes as Envoy's routes."""
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.gatewayapi.references import Problem, backend, unsupported_filters
+from sextant.mesh.generate.envoy import duration, glob, header_values, provenance, regex
+from sextant.mesh.generate.filters import Forwarding
+from sextant.mesh.generate.routes import EVERY_PATH, REDIRECT_CODES, Site, cors_policy, mirror_policy, route_action
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.services import cluster_name
+from sextant.mesh.model.world import World
+
+HTTP_KINDS: Final = ("HTTPRoute", "GRPCRoute")
+UNKNOWN_SERVICE: Final = "UnknownService"
+"""No cluster has this name: an invalid backend's share of the requests fails."""
+_PATH_RANKS: Final = {"Exact": 3, "PathPrefix": 2, "RegularExpression": 1}
+_ANY_PATH: Final = {"type": "PathPrefix", "value": "/"}
+
+
+def ranked_routes(site: Site, configs: Iterable[Config]) -> list[JSONObject]:
+    """Return the routes of one host, the most specific match first; among equals the older object, then its order."""
+    matches = [
+        (config, index, rule, match)
+        for config in configs
+        for index, rule in enumerate(config.spec.get("rules", ()))
+        for match in rule.get("matches") or [{}]
+    ]
+    matches.sort(key=lambda one: _precedence(one[3]), reverse=True)
+    return [
+        {
+            "name": rule.get("name", f"{config.namespace}.{config.name}.{index}"),
+            "match": _match(match),
+            "metadata": provenance(config, f"spec.rules[{index}]"),
+            **_header_changes(rule),
+            **_action(site, config, rule, match),
+        }
+        for config, index, rule, match in matches
+    ]
+
+
+def forwarding(world: World, route: Config, server_names: Iterable[str] = ()) -> Forwarding:
+    """Return where a TCPRoute, TLSRoute or UDPRoute leads."""
+    targets = tuple(
+        (one["name"], one["weight"]) for rule in route.spec["rules"] for one in _targets(world, route, rule)
+    )
+    return Forwarding(targets or ((UNKNOWN_SERVICE, 1),), tuple(server_names), (), route, "spec.rules")
+
+
+def _precedence(match: JSONMapping) -> tuple[int, ...]:
+    method, path = match.get("method"), match.get("path", _ANY_PATH)
+    counts = len(match.get("headers", ())), len(match.get("queryParams", ()))
+    if isinstance(method, dict):
+        return 3, len(method.get("service", "")), len(method.get("method", "")), *counts
+    return 0 if path == _ANY_PATH else _PATH_RANKS[path["type"]], len(path["value"]), bool(method), *counts
+
+
+def _value_matches(matches: Iterable[JSONMapping]) -> Iterator[JSONObject]:
+    for one in matches:
+        wanted = regex(one["value"]) if one.get("type") == "RegularExpression" else {"exact": one["value"]}
+        yield {"name": one["name"], "string_match": wanted}
+
+
+def _match(match: JSONMapping) -> JSONObject:
+    method, headers = match.get("method"), list(_value_matches(match.get("headers", ())))
+    if isinstance(method, str):
+        headers.append({"name": ":method", "string_match": {"exact": method}})
+    path = _grpc_path(method) if isinstance(method, dict) else _path(match.get("path", _ANY_PATH))
+    return {**path, "headers": headers, "query_parameters": list(_value_matches(match.get("queryParams", ())))}
+
+
+def _path(path: JSONMapping) -> JSONMapping:
+    if path["type"] != "PathPrefix":
+        return {"path": path["value"]} if path["type"] == "Exact" else regex(path["value"])
+    prefix = path["value"].rstrip("/")
+    return {"path_separated_prefix": prefix} if prefix else EVERY_PATH
+
+
+def _grpc_path(match: JSONMapping) -> JSONObject:
+    service, method = match.get("service"), match.get("method")
+    if match.get("type") == "RegularExpression" or not service:
+        return regex(f"/(?:{service or '[^/]+'})/(?:{method or '[^/]+'})")
+    return {"path": f"/{service}/{method}"} if method else {"prefix": f"/{service}/"}
+
+
+def _filters(holder: JSONMapping, name: str) -> list[JSONMapping]:
+    return [one[name] for one in holder.get("filters", ()) if name in one]
+
+
+def _header_changes(holder: JSONMapping) -> JSONObject:
+    """Values are plain text here, so Envoy's ``%`` is escaped."""
+    fields: JSONObject = {}
+    for side in ("request", "response"):
+        for changes in _filters(holder, f"{side}HeaderModifier"):
+            replaced, added = (
+                [(one["name"], one["value"].replace("%", "%%")) for one in changes.get(key, ())]
+                for key in ("set", "add")
+            )
+            fields[f"{side}_headers_to_add"] = header_values(replaced, append=False) + header_values(added, append=True)
+            fields[f"{side}_headers_to_remove"] = changes.get("remove")
+    return fields
+
+
+def _cluster(world: World, route: Config, ref: JSONMapping) -> str:
+    service = backend(world, route, ref)
+    return UNKNOWN_SERVICE if isinstance(service, Problem) else cluster_name(service.hostname, ref["port"])
+
+
+def _targets(world: World, route: Config, rule: JSONMapping) -> list[JSONObject]:
+    refs = (ref for ref in rule.get("backendRefs", ()) if ref.get("weight", 1))
+    return [
+        {"name": _cluster(world, route, ref), "weight": ref.get("weight", 1), **_header_changes(ref)} for ref in refs
+    ]
+
+
+def _path_rewrite(spec: JSONMapping, match: JSONMapping) -> JSONObject | None:
+    if "path" not in spec:
+        return None
+    if "replaceFullPath" in spec["path"]:
+        pattern, text = "^/.*", spec["path"]["replaceFullPath"]
+    else:
+        old, new = (
+            match.get("path", _ANY_PATH)["value"].rstrip("/"),
+            spec["path"].get("replacePrefixMatch", "").rstrip("/"),
+        )
+        pattern, text = (f"^{re.escape(old)}", new) if old and new else (f"^{re.escape(old)}/?", f"{new}/")
+    return {"pattern": {"regex": pattern}, "substitution": text.replace("\\", "\\\\")}
+
+
+def _redirect(site: Site, spec: JSONMapping, match: JSONMapping) -> JSONObject:
+    return {
+        "host_redirect": spec.get("hostname"),
+        "scheme_redirect": spec.get("scheme"),
+        "port_redirect": site.redirect_port(spec.get("scheme"), spec.get("port", 0 if "scheme" in spec else site.port)),
+        "regex_rewrite": _path_rewrite(spec, match),
+        "response_code": REDIRECT_CODES[spec.get("statusCode", 302)],
+    }
+
+
+def _action(site: Site, route: Config, rule: JSONMapping, match: JSONMapping) -> JSONObject:
+    targets, redirects = _targets(site.world, route, rule), _filters(rule, "requestRedirect")
+    if unsupported_filters(rule) or not (targets or redirects):
+        return {"direct_response": {"status": 500}}
+    if redirects:
+        return {"redirect": _redirect(site, redirects[0], match)}
+    action, timeouts = route_action(site, targets), rule.get("timeouts", {})
+    action["cluster_not_found_response_code"] = "INTERNAL_SERVER_ERROR" if route.kind == "HTTPRoute" else None
+    action["timeout"] = duration(timeouts.get("request", "0s"))
+    if "backendRequest" in timeouts:
+        action["retry_policy"] = {"num_retries": 0, "per_try_timeout": duration(timeouts["backendRequest"])}
+    for spec in _filters(rule, "urlRewrite"):
+        action |= {"host_rewrite_literal": spec.get("hostname"), "regex_rewrite": _path_rewrite(spec, match)}
+    for spec in _filters(rule, "requestMirror"):
+        share = spec.get("fraction", {"numerator": spec.get("percent", 100)})
+        mirror = mirror_policy(
+            _cluster(site.world, route, spec["backendRef"]), 100 * share["numerator"] / share.get("denominator", 100)
+        )
+        action.setdefault("request_mirror_policies", []).append(mirror)
+    fields = {"route": action}
+    for spec in _filters(rule, "cors"):
+        origins = [regex(glob(one)) if "*" in one else {"exact": one} for one in spec.get("allowOrigins", ())]
+        fields["typed_per_filter_config"] = cors_policy(spec, origins, spec.get("maxAge", 5), forwards=False)
+    return fields

@@ -1,0 +1,188 @@
+"""A sidecar's listeners and clusters for what its application receives. Policies hold on ports without a service too."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.generate import tls
+from sextant.mesh.generate.clusters import ORIGINAL_DESTINATION, connection_pool
+from sextant.mesh.generate.envoy import (
+    BLACK_HOLE,
+    HTTP_INSPECTOR,
+    INBOUND_PORT,
+    INBOUND_SOURCE,
+    PLAIN_HTTP,
+    TLS_INSPECTOR,
+    address,
+    extension,
+    static_cluster,
+)
+from sextant.mesh.generate.filters import Forwarding, http_manager, tcp_chain
+from sextant.mesh.generate.routes import EVERY_PATH
+from sextant.mesh.generate.telemetry import SERVER
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.policies import (
+    destination_rule,
+    hierarchy,
+    mtls_mode,
+    own_ports,
+    scope_of,
+    sidecar_spec,
+    traffic_policy,
+)
+from sextant.mesh.model.services import Protocol, istio_port
+from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK, Workload
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.documents import resource
+from sextant.mesh.xds.resources import Resource
+
+_PASSTHROUGH: Final = "InboundPassthroughCluster"
+
+
+class _Inlet(NamedTuple):
+    """A port of the workload; 0 stands for all others. ``spec`` has the form of a Sidecar's ingress."""
+
+    port: int
+    protocol: Protocol
+    spec: JSONMapping
+    is_bound: bool = False
+
+    @property
+    def cluster(self) -> str:
+        return f"inbound|{self.port}||" if self.port else _PASSTHROUGH
+
+
+@derived
+def _inlets(world: World, workload: Workload) -> Sequence[_Inlet]:
+    sidecar, found = sidecar_spec(world, workload), {}
+    shared = {"connectionPool": sidecar["inboundConnectionPool"]} if "inboundConnectionPool" in sidecar else {}
+    for spec in sidecar.get("ingress", ()):
+        port = istio_port(spec["port"])
+        protocol = (
+            Protocol.HTTP if "tls" in spec and spec["port"].get("protocol", "").upper() == "HTTPS" else port.protocol
+        )
+        found[port.number] = _Inlet(
+            port.number, protocol, shared | spec, spec.get("captureMode") == "NONE" or not workload.captures
+        )
+    if workload.captures:
+        for service, port, target in own_ports(world, workload) if not found else ():
+            if port.protocol is not Protocol.UDP:
+                policy = traffic_policy(destination_rule(world, scope_of(world, workload), service), port.number, "")
+                found.setdefault(
+                    target, _Inlet(target, port.protocol, {"connectionPool": policy.get("connectionPool", {})} | shared)
+                )
+        special = (
+            int(key)
+            for one in hierarchy(world, "PeerAuthentication", workload)
+            for key in one.spec.get("portLevelMtls", ())
+        )
+        for number in (0, *special):
+            found.setdefault(number, _Inlet(number, Protocol.AUTO, shared))
+    return [found[number] for number in sorted(found) if number != INBOUND_PORT]
+
+
+@derived
+def inbound_clusters(world: World, workload: Workload) -> Sequence[Resource]:
+    return [
+        resource("Cluster", _cluster(one) | connection_pool(world, one.spec.get("connectionPool", {}), one.protocol))
+        for one in _inlets(world, workload)
+    ]
+
+
+def _cluster(inlet: _Inlet) -> JSONObject:
+    endpoint = inlet.spec.get("defaultEndpoint", "")
+    if endpoint.startswith("unix://"):
+        return static_cluster(inlet.cluster, endpoint, 0)
+    host, _, port = endpoint.rpartition(":")
+    if endpoint and (host != ANY_ADDRESS or inlet.is_bound):
+        return static_cluster(inlet.cluster, LOOPBACK if host in ("", ANY_ADDRESS) else host.strip("[]"), int(port))
+    return {
+        "name": inlet.cluster,
+        **ORIGINAL_DESTINATION,
+        "original_dst_lb_config": {"upstream_port_override": int(port)} if port else None,
+        "upstream_bind_config": {"source_address": {"address": INBOUND_SOURCE, "port_value": 0}},
+    }
+
+
+@derived
+def inbound_listeners(world: World, workload: Workload) -> Sequence[Resource]:
+    inlets = _inlets(world, workload)
+    listeners = [
+        _listener(world, workload, one.spec.get("bind", workload.bind), one.port, [one])
+        for one in inlets
+        if one.is_bound
+    ]
+    if workload.captures:
+        virtual = _listener(world, workload, workload.bind, INBOUND_PORT, [one for one in inlets if not one.is_bound])
+        loop = tcp_chain(world, workload, Forwarding(((BLACK_HOLE, 1),)))
+        virtual["filter_chains"].insert(
+            0, loop | {"name": "virtualInbound-blackhole", "filter_chain_match": {"destination_port": INBOUND_PORT}}
+        )
+        virtual["listener_filters"].insert(0, extension("filters.listener.original_dst.v3.OriginalDst"))
+        listeners.append(virtual | {"name": "virtualInbound"})
+    return [resource("Listener", one) for one in listeners]
+
+
+def _listener(world: World, workload: Workload, host: str, port: int, inlets: Sequence[_Inlet]) -> JSONObject:
+    """Inspectors wait for the client's first bytes, so they are off where nothing depends on them."""
+    declared = [one.port for one in inlets if one.protocol is not Protocol.AUTO]
+    plain = [number for number in declared if mtls_mode(world, workload, number) == "DISABLE"]
+    return {
+        "name": f"{host}_{port}",
+        "address": address(host, port),
+        "traffic_direction": "INBOUND",
+        "listener_filters": [_except_on(plain, TLS_INSPECTOR), _except_on(declared, HTTP_INSPECTOR)],
+        "listener_filters_timeout": "0s",
+        "filter_chains": [chain for one in inlets for chain in _chains(world, workload, one)],
+    }
+
+
+def _except_on(ports: Sequence[int], inspector: JSONObject) -> JSONObject:
+    rules = [{"destination_port_range": {"start": port, "end": port + 1}} for port in ports]
+    return inspector | {
+        "filter_disabled": {"or_match": {"rules": rules}} if len(rules) > 1 else next(iter(rules), None)
+    }
+
+
+def _chains(world: World, workload: Workload, inlet: _Inlet) -> Iterator[JSONObject]:
+    mode, protocol = mtls_mode(world, workload, inlet.port), inlet.protocol
+    name = f"{ANY_ADDRESS}_{inlet.port}" if inlet.port else "virtualInbound"
+    action = {
+        "cluster": inlet.cluster,
+        "timeout": "0s",
+        "retry_policy": {"retry_on": "reset-before-request", "num_retries": 2},
+    }
+    host = {
+        "name": f"inbound|http|{inlet.port}",
+        "domains": ["*"],
+        "routes": [{"name": "default", "match": EVERY_PATH, "route": action}],
+    }
+    routes = {"name": inlet.cluster, "virtual_hosts": [host], "validate_clusters": False}
+    http = [http_manager(world, workload, f"inbound_{name}", routes, SERVER)]
+    tcp = tcp_chain(world, workload, Forwarding(((inlet.cluster, 1),)), SERVER)["filters"]
+    usual = tcp if protocol.may_be_tcp else http
+
+    def chain(
+        transport: str, alpn: Sequence[str], filters: list[JSONObject], socket: JSONObject | None = None
+    ) -> JSONObject:
+        match = {"destination_port": inlet.port or None, "transport_protocol": transport, "application_protocols": alpn}
+        return {"name": name, "filter_chain_match": match, "filters": filters, "transport_socket": socket}
+
+    if mode == "DISABLE" and "tls" in inlet.spec:
+        yield chain("", (), usual, tls.terminating(world, workload, inlet.spec["tls"], is_http=usual is http))
+        return
+    if mode != "DISABLE":
+        mutual = tls.downstream(
+            tls.mutual(world, workload) | {"alpn_protocols": tls.HTTP_ALPN if usual is http else ()},
+            requires_client=True,
+        )
+        if protocol is Protocol.AUTO:
+            yield chain("tls", tls.MESH_HTTP, http, mutual)
+        ours = tls.MESH_TCP if protocol is Protocol.AUTO else (*tls.MESH_TCP, *tls.MESH_HTTP)
+        yield chain("tls", () if mode == "STRICT" else ours, usual, mutual)
+    if mode != "STRICT":
+        if protocol is Protocol.AUTO:
+            yield chain("raw_buffer", PLAIN_HTTP, http)
+        yield chain("raw_buffer", (), usual)
+        if protocol.may_be_tcp:
+            yield chain("tls", (), tcp)

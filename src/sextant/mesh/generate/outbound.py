@@ -1,0 +1,176 @@
+"""A sidecar's listeners for what its application sends.
+
+Captured connections arrive at ``virtualOutbound``, which hands each to the listener of its original destination. Without
+capture, listeners bind on loopback.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.mesh.gatewayapi.attachment import service_routes
+from sextant.mesh.generate.envoy import (
+    BLACK_HOLE,
+    HTTP_INSPECTOR,
+    INBOUND_PORT,
+    OUTBOUND_PORT,
+    PLAIN_HTTP,
+    TLS_INSPECTOR,
+    address,
+)
+from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tcp_chain
+from sextant.mesh.generate.httproutes import forwarding
+from sextant.mesh.generate.routes import Site, forwardings
+from sextant.mesh.generate.virtualhosts import HTTP_PROXY, hosts_by_port, sidecar_routes, unknown_destination
+from sextant.mesh.model.endpoints import endpoints_of
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.policies import imports, sidecar_spec, virtual_service_for, visible_services
+from sextant.mesh.model.services import Port, Protocol, Service, cluster_name
+from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK, Workload
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.documents import resource
+from sextant.mesh.xds.resources import Resource
+
+
+class _Socket(NamedTuple):
+    host: str
+    port: int
+    is_bound: bool = False
+
+
+_Claim = tuple[_Socket, str | Forwarding]
+"""What is to happen at a socket: HTTP by the routes of this name, or forwarding."""
+
+
+@derived
+def outbound_listeners(world: World, scope: Workload) -> Sequence[Resource]:
+    uses: dict[_Socket, dict[str | Forwarding, None]] = {one: {HTTP_PROXY: None} for one in _http_proxies(world, scope)}
+    for service in visible_services(world, scope):
+        for socket, use in _claims(world, scope, service):
+            uses.setdefault(socket, {})[use] = None
+    listeners = [_listener(world, scope, socket, tuple(found)) for socket, found in uses.items()]
+    return [*listeners, _virtual_outbound(world, scope)] if scope.captures else listeners
+
+
+@derived
+def outbound_routes(world: World, scope: Workload) -> Sequence[Resource]:
+    names = {need.name for listener in outbound_listeners(world, scope) for need in listener.needs}
+    return [
+        sidecar_routes(world, scope, name) for name in sorted(names.union(map(str, hosts_by_port(world, scope, False))))
+    ]
+
+
+def _http_proxies(world: World, scope: Workload) -> Iterator[_Socket]:
+    if port := scope.http_proxy_port or world.settings.proxy_http_port:
+        yield _Socket(LOOPBACK, port, is_bound=True)
+    for one in sidecar_spec(world, scope).get("egress", ()):
+        if one.get("port", {}).get("protocol", "").upper() == "HTTP_PROXY":
+            yield _Socket(one.get("bind", LOOPBACK), one["port"]["number"], is_bound=True)
+
+
+def _sockets(world: World, scope: Workload, service: Service, port: Port) -> list[_Socket]:
+    for one in sidecar_spec(world, scope).get("egress", ()):
+        is_bound = one.get("captureMode") == "NONE" or not scope.captures
+        if one.get("port", {}).get("number") == port.number and (is_bound or "bind" in one):
+            return [_Socket(one.get("bind", LOOPBACK), port.number, is_bound)]
+    if not scope.captures:
+        return [] if scope.http_proxy_port else [_Socket(LOOPBACK, port.number, is_bound=True)]
+    hosts: Sequence[str] = [ANY_ADDRESS]
+    if port.protocol.may_be_tcp and service.is_headless:
+        hosts = [one.address for one in endpoints_of(world, service)]
+    elif port.protocol.may_be_tcp and service.addresses:
+        hosts = [ANY_ADDRESS if "/" in one else one for one in service.addresses]
+    return [
+        _Socket(host, port.number)
+        for host in hosts
+        if host != ANY_ADDRESS or port.number not in (OUTBOUND_PORT, INBOUND_PORT)
+    ]
+
+
+@derived
+def _claims(world: World, scope: Workload, service: Service) -> Sequence[_Claim]:
+    found: list[_Claim] = []
+    for port in service.ports:
+        if not imports(world, scope, service.namespace, service.hostname, port.number):
+            continue
+        for socket in _sockets(world, scope, service, port):
+            is_shared = socket.is_bound or socket.host == ANY_ADDRESS
+            if port.protocol.may_be_http:
+                found.append(
+                    (
+                        socket,
+                        str(port.number)
+                        if is_shared or not port.protocol.may_be_tcp
+                        else f"{service.hostname}:{port.number}",
+                    )
+                )
+            # an alias has no address of its own, and must not take the port's connections to everybody else
+            if port.protocol.may_be_tcp and (socket.is_bound or "externalName" not in service.source.spec):
+                subnets = tuple(one for one in service.addresses if "/" in one and socket.host == ANY_ADDRESS)
+                by_name = port.protocol is Protocol.TLS and is_shared and not service.addresses
+                for one in _forwardings(world, scope, service, port):
+                    names = one.server_names or ((service.hostname,) if by_name else ())
+                    found.append((socket, one._replace(subnets=one.subnets or subnets, server_names=names)))
+    return found
+
+
+def _forwardings(world: World, scope: Workload, service: Service, port: Port) -> Iterator[Forwarding]:
+    for route in service_routes(world, scope.namespace, service, port, ("TLSRoute", "TCPRoute")):
+        yield forwarding(world, route, route.spec.get("hostnames", ()))
+    for section in ("tls", "tcp"):
+        if config := virtual_service_for(world, scope, service.hostname, section):
+            yield from forwardings(Site(world, scope, port.number), config, section)
+    yield Forwarding(((cluster_name(service.hostname, port.number), 1),))
+
+
+def _chain_to(world: World, scope: Workload, cluster: str, name: str) -> JSONObject:
+    return tcp_chain(world, scope, Forwarding(((cluster, 1),))) | {"name": name}
+
+
+@derived
+def _listener(world: World, scope: Workload, socket: _Socket, uses: tuple[str | Forwarding, ...]) -> Resource:
+    name = f"{socket.host}_{socket.port}"
+    chains = list(distinct(tcp_chain(world, scope, one) for one in uses if isinstance(one, Forwarding)))
+    inspectors = [TLS_INSPECTOR] if any("server_names" in one["filter_chain_match"] for one in chains) else []
+    general = next((one for one in chains if not one["filter_chain_match"]), None)
+    default = (
+        None
+        if socket.is_bound or general
+        else _chain_to(world, scope, unknown_destination(world, scope), "PassthroughFilterChain")
+    )
+    if routes := next((one for one in uses if isinstance(one, str)), None):
+        http: JSONObject = {"filters": [http_manager(world, scope, f"outbound_{name}", routes)]}
+        if chains or default:
+            http["filter_chain_match"] = {"transport_protocol": "raw_buffer", "application_protocols": PLAIN_HTTP}
+            inspectors.append(HTTP_INSPECTOR)
+        # Envoy does not go back to a less specific chain when plain text turns out not to be HTTP
+        chains, default = [http, *(one for one in chains if one is not general)], general or default
+    listener = {
+        "name": name,
+        "address": address(socket.host, socket.port),
+        "bind_to_port": None if socket.is_bound else False,
+        "traffic_direction": "OUTBOUND",
+        "filter_chains": chains,
+        "default_filter_chain": default,
+        "listener_filters": inspectors,
+        "listener_filters_timeout": "0s",
+    }
+    return resource("Listener", listener)
+
+
+@derived
+def _virtual_outbound(world: World, scope: Workload) -> Resource:
+    loop = _chain_to(world, scope, BLACK_HOLE, "virtualOutbound-blackhole") | {
+        "filter_chain_match": {"destination_port": OUTBOUND_PORT}
+    }
+    listener = {
+        "name": "virtualOutbound",
+        "address": address(scope.bind, OUTBOUND_PORT),
+        "use_original_dst": True,
+        "traffic_direction": "OUTBOUND",
+        "filter_chains": [
+            loop,
+            _chain_to(world, scope, unknown_destination(world, scope), "virtualOutbound-catchall-tcp"),
+        ],
+    }
+    return resource("Listener", listener)

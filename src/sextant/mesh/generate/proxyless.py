@@ -1,0 +1,79 @@
+"""Listeners and routes for gRPC's own xDS clients and servers."""
+
+from collections.abc import Sequence
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.mesh.generate import tls
+from sextant.mesh.generate.authz import rbac_filters
+from sextant.mesh.generate.envoy import ADS, ROUTER_FILTER, address, extension, glob, regex, typed
+from sextant.mesh.generate.filters import CONNECTION_MANAGER, FAULT_FILTER
+from sextant.mesh.generate.routes import EVERY_PATH
+from sextant.mesh.generate.virtualhosts import routes_to, service_domains
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.policies import mtls_mode, own_ports, scope_of, visible_services
+from sextant.mesh.model.services import Service, cluster_name
+from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK, Workload
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.documents import resource
+from sextant.mesh.xds.resources import Resource
+
+
+@derived
+def proxyless_resources(world: World, workload: Workload) -> Sequence[Resource]:
+    scope = scope_of(world, workload)
+    targets = [one for service in visible_services(world, scope) for one in _targets(world, scope, service)]
+    hosts = (ANY_ADDRESS, LOOPBACK, "[::]")
+    return [
+        *targets,
+        *(_server(world, workload, host, port) for _, _, port in own_ports(world, workload) for host in hosts),
+    ]
+
+
+@derived
+def _targets(world: World, scope: Workload, service: Service) -> Sequence[Resource]:
+    """A channel to ``xds:///HOST:PORT`` asks for the listener of that name."""
+    found = []
+    for port in service.ports:
+        name, domains = cluster_name(service.hostname, port.number), service_domains(world, scope.namespace, service)
+        targets = [f"{domain}:{port.number}" for domain in domains]
+        routes = [_for_grpc(one) for one in routes_to(world, scope, service, port)]
+        host = {"name": targets[0], "domains": [*domains, *targets], "routes": routes}
+        found.append(resource("RouteConfiguration", {"name": name, "virtual_hosts": [host]}))
+        manager = typed(
+            CONNECTION_MANAGER,
+            rds={"route_config_name": name, "config_source": ADS},
+            http_filters=[FAULT_FILTER, ROUTER_FILTER],
+        )
+        found += [
+            resource("Listener", {"name": target, "api_listener": {"api_listener": manager}}) for target in targets
+        ]
+    return found
+
+
+def _for_grpc(route: JSONObject) -> JSONObject:
+    """Say the same in the fields that gRPC reads, and leave out the filter that it would refuse."""
+    match = dict(route["match"])
+    if prefix := match.pop("path_separated_prefix", None):
+        match |= regex(f"{glob(prefix)}(/.*)?")
+    if action := route.get("route"):
+        action["max_stream_duration"] = {"max_stream_duration": action["timeout"]}
+    route.get("typed_per_filter_config", {}).pop("envoy.filters.http.cors", None)
+    return route | {"match": match}
+
+
+def _server(world: World, workload: Workload, host: str, port: int) -> Resource:
+    routes = {
+        "name": "inbound",
+        "virtual_hosts": [{"domains": ["*"], "routes": [{"match": EVERY_PATH, "non_forwarding_action": {}}]}],
+    }
+    guards = [
+        one | {"name": f"{one['name']}.{index}"}
+        for index, one in enumerate(rbac_filters(world, workload, is_http=True))
+    ]
+    chain: JSONObject = {
+        "filters": [extension(CONNECTION_MANAGER, route_config=routes, http_filters=[*guards, ROUTER_FILTER])]
+    }
+    if mtls_mode(world, workload, port) == "STRICT":
+        chain["transport_socket"] = tls.downstream(tls.mutual(world, workload), requires_client=True)
+    name = f"xds.istio.io/grpc/lds/inbound/{host}:{port}"
+    return resource("Listener", {"name": name, "address": address(host.strip("[]"), port), "filter_chains": [chain]})

@@ -1,0 +1,68 @@
+"""Users' certificates for the proxies that refer to them and have proved their right to them."""
+
+from collections.abc import Iterator, Sequence
+
+from sextant.mesh.gatewayapi.listeners import deployment_name, gateways_of, listeners_of
+from sextant.mesh.gatewayapi.references import client_certificate
+from sextant.mesh.generate.tls import CA_SUFFIX, CREDENTIAL, GATEWAY_CREDENTIAL
+from sextant.mesh.model.config import Config, walk
+from sextant.mesh.model.credentials import ca_bundle, key_pair
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.workloads import ROUTER, Workload
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.documents import resource
+from sextant.mesh.xds.resources import Resource
+
+
+def certificate_secret(name: str, chain: str, key: str) -> Resource:
+    pair = {"certificate_chain": {"inline_string": chain}, "private_key": {"inline_string": key}}
+    return resource("Secret", {"name": name, "tls_certificate": pair})
+
+
+def authority_secret(name: str, bundle: str, revoked: str = "") -> Resource:
+    context = {"trusted_ca": {"inline_string": bundle}, "crl": {"inline_string": revoked} if revoked else None}
+    return resource("Secret", {"name": name, "validation_context": context})
+
+
+def credential_names(config: Config) -> Iterator[str]:
+    for path, name, value in walk(config.spec):
+        if name in ("credentialName", "caCertCredentialName", "credentialNames") and path.endswith(f".tls.{name}"):
+            yield from [value] if isinstance(value, str) else value
+
+
+@derived
+def user_secrets(world: World, workload: Workload) -> Sequence[Resource]:
+    """A ``credentialName`` is a Secret in the proxy's namespace, which its account must be allowed to read.
+
+    The account of a Gateway API gateway gets what that gateway refers to.
+    """
+    found: list[Resource] = []
+    if workload.may_read_secrets:
+        gateways = [one for one in world.all("Gateway") if workload.type == ROUTER and one.selects(workload.labels)]
+        rules = [
+            one
+            for one in world.all("DestinationRule")
+            if one.is_visible(workload.namespace)
+            and (workload.type == ROUTER or (one.selector and one.namespace == workload.namespace))
+        ]
+        for name in sorted({name for one in (*gateways, *rules) for name in credential_names(one)}):
+            found += _credential(world, workload.namespace, name)
+    for gateway in gateways_of(world, workload) if workload.is_authenticated and workload.type == ROUTER else ():
+        if workload.may_read_secrets or workload.service_account == deployment_name(gateway):
+            served = (name for listener in listeners_of(world, gateway) for name in listener.certificates)
+            for ref in (*served, client_certificate(world, gateway)):
+                if ref and isinstance(ref, str) and (pair := key_pair(world, *ref.split("/", 1))):
+                    found.append(certificate_secret(GATEWAY_CREDENTIAL + ref, *pair))
+    return found
+
+
+def _credential(world: World, namespace: str, name: str) -> Iterator[Resource]:
+    if pair := key_pair(world, namespace, name):
+        yield certificate_secret(CREDENTIAL + name, *pair)
+    for holder in (name + CA_SUFFIX, name):
+        if (bundle := ca_bundle(world, "Secret", namespace, holder)) and (
+            secret := world.get("Secret", namespace, holder)
+        ):
+            yield authority_secret(
+                CREDENTIAL + name + CA_SUFFIX, bundle, secret.spec.get("ca.crl") or secret.spec.get("crl", "")
+            )

@@ -1,0 +1,104 @@
+"""All that one workload is served: the generators' resources, after EnvoyFilters and Python patches."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from sextant.mesh.generate import envoyfilters
+from sextant.mesh.generate.clusters import outbound_clusters, outbound_endpoints
+from sextant.mesh.generate.gateways import gateway_resources
+from sextant.mesh.generate.inbound import inbound_clusters, inbound_listeners
+from sextant.mesh.generate.outbound import outbound_listeners, outbound_routes
+from sextant.mesh.generate.proxyless import proxyless_resources
+from sextant.mesh.generate.secrets import user_secrets
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.patches import Patch
+from sextant.mesh.model.policies import applying_to, scope_of
+from sextant.mesh.model.workloads import PROXYLESS, ROUTER, SIDECAR, Workload
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.documents import document_of, resource, resource_from
+from sextant.mesh.xds.resources import (
+    CLUSTER,
+    ENDPOINTS,
+    EXTENSION,
+    LISTENER,
+    ROUTES,
+    RUNTIME,
+    SECRET,
+    Collection,
+    Resource,
+    Snapshot,
+)
+
+_HOOKS: Final = {CLUSTER: "cluster", LISTENER: "listener", ROUTES: "route"}
+
+
+@derived
+def snapshot_for(world: World, workload: Workload, patches: tuple[Patch, ...]) -> Snapshot:
+    """Return a workload's configuration, without the certificate of its own identity."""
+    snapshot = {
+        one: _collection(world, workload, one, patches)
+        for one in (CLUSTER, LISTENER, ROUTES, SECRET, EXTENSION, RUNTIME)
+    }
+    return snapshot | {
+        ENDPOINTS: _collection(world, workload if patches else scope_of(world, workload), ENDPOINTS, patches)
+    }
+
+
+def _generated(world: World, workload: Workload, type_url: str) -> Sequence[Resource]:
+    scope = scope_of(world, workload)
+    if type_url == CLUSTER:
+        return [
+            *outbound_clusters(world, scope),
+            *(inbound_clusters(world, workload) if workload.type == SIDECAR else ()),
+        ]
+    if type_url == ENDPOINTS:
+        return outbound_endpoints(world, scope)
+    if type_url == SECRET:
+        return user_secrets(world, workload)
+    if workload.type != SIDECAR:
+        generate = gateway_resources if workload.type == ROUTER else proxyless_resources
+        return [one for one in generate(world, workload) if one.type_url == type_url]
+    if type_url == LISTENER:
+        return [*inbound_listeners(world, workload), *outbound_listeners(world, scope)]
+    return outbound_routes(world, scope) if type_url == ROUTES else ()
+
+
+@derived
+def filtered(world: World, workload: Workload, type_url: str) -> tuple[Sequence[Resource], set[tuple[Config, int]]]:
+    """Return the resources of a type after the EnvoyFilters, and the patches that had an effect."""
+    found, used = _generated(world, workload, type_url), set[tuple[Config, int]]()
+    if workload.type == PROXYLESS or type_url in (ENDPOINTS, SECRET):
+        return found, used
+    for config in sorted(applying_to(world, "EnvoyFilter", workload), key=lambda one: one.spec.get("priority", 0)):
+        results = [envoyfilters.patched(world, config, workload.type, one) for one in found]
+        found = [
+            *(one for left, _ in results for one in left),
+            *envoyfilters.additions(world, config, workload.type, type_url),
+        ]
+        used.update((config, index) for _, indexes in results for index in indexes)
+    return found, used
+
+
+@derived
+def _collection(world: World, workload: Workload, type_url: str, patches: tuple[Patch, ...]) -> Collection:
+    found, _ = filtered(world, workload, type_url)
+    for patch in patches:
+        if (hook := _HOOKS.get(type_url)) and getattr(type(patch), hook) is not getattr(Patch, hook):
+            found = [_patched(world, workload, patch, one) for one in found]
+        found = [*(one for one in _added(world, workload, patch) if one.type_url == type_url), *found]
+    return Collection({one.name: one for one in reversed(found)})
+
+
+@derived
+def _added(_world: World, workload: Workload, patch: Patch) -> Sequence[Resource]:
+    return [resource_from(one) for one in patch.resources(workload)]
+
+
+@derived
+def _patched(_world: World, workload: Workload, patch: Patch, original: Resource) -> Resource:
+    document = document_of(original)
+    routes = (route for host in document.get("virtual_hosts", ()) for route in host.get("routes", ()))
+    for part in routes if original.type_url == ROUTES else [document]:
+        getattr(patch, _HOOKS[original.type_url])(workload, part)
+    return resource(original.kind, document)

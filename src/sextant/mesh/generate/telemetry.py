@@ -1,0 +1,193 @@
+"""Access logs, traces and Istio's standard metrics, as the mesh's settings and Telemetry objects ask for them."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.generate.envoy import extension
+from sextant.mesh.model.policies import hierarchy
+from sextant.mesh.model.services import cluster_name
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.resources import PREFIX
+
+CLIENT: Final = "CLIENT"
+SERVER: Final = "SERVER"
+_FIELDS: Final = {
+    "method": "%REQ(:METHOD)%",
+    "path": "%REQ(X-ENVOY-ORIGINAL-PATH?:PATH)%",
+    "authority": "%REQ(:AUTHORITY)%",
+    "request_id": "%REQ(X-REQUEST-ID)%",
+    "user_agent": "%REQ(USER-AGENT)%",
+    "x_forwarded_for": "%REQ(X-FORWARDED-FOR)%",
+    "upstream_service_time": "%RESP(X-ENVOY-UPSTREAM-SERVICE-TIME)%",
+    "upstream_cluster": "%UPSTREAM_CLUSTER_RAW%",
+    **{
+        name: f"%{name.upper()}%"
+        for name in (
+            *("start_time", "protocol", "response_code", "response_flags", "response_code_details", "duration"),
+            *("connection_termination_details", "upstream_transport_failure_reason", "bytes_received", "bytes_sent"),
+            *("upstream_host", "upstream_local_address", "downstream_local_address", "downstream_remote_address"),
+            *("requested_server_name", "route_name"),
+        )
+    },
+}
+_LINE: Final = (
+    '[{start_time}] "{method} {path} {protocol}" {response_code} {response_flags} {response_code_details} '
+    '{connection_termination_details} "{upstream_transport_failure_reason}" {bytes_received} {bytes_sent} {duration} '
+    '{upstream_service_time} "{x_forwarded_for}" "{user_agent}" "{request_id}" "{authority}" "{upstream_host}" '
+    "{upstream_cluster} {upstream_local_address} {downstream_local_address} {downstream_remote_address} "
+    "{requested_server_name} {route_name}"
+).format_map(_FIELDS)
+_Metrics = dict[str, tuple[str, str, JSONObject]]
+_HTTP_METRICS: Final[_Metrics] = {
+    "REQUEST_COUNT": ("counters", "requests_total", {"value_fixed": 1}),
+    "REQUEST_DURATION": ("histograms", "request_duration_milliseconds", {"value_format": "%DURATION%"}),
+    "REQUEST_SIZE": ("histograms", "request_bytes", {"value_format": "%BYTES_RECEIVED%"}),
+    "RESPONSE_SIZE": ("histograms", "response_bytes", {"value_format": "%BYTES_SENT%"}),
+}
+_TCP_METRICS: Final[_Metrics] = {
+    "TCP_CLOSED_CONNECTIONS": ("counters", "tcp_connections_closed_total", {"value_fixed": 1}),
+    "TCP_SENT_BYTES": ("counters", "tcp_sent_bytes_total", {"value_format": "%BYTES_SENT%"}),
+    "TCP_RECEIVED_BYTES": ("counters", "tcp_received_bytes_total", {"value_format": "%BYTES_RECEIVED%"}),
+}
+_TAGS: Final = {
+    CLIENT: {
+        "reporter": "source",
+        "source_principal": "%UPSTREAM_LOCAL_URI_SAN%",
+        "destination_principal": "%UPSTREAM_PEER_URI_SAN%",
+    },
+    SERVER: {
+        "reporter": "destination",
+        "source_principal": "%DOWNSTREAM_PEER_URI_SAN%",
+        "destination_principal": "%DOWNSTREAM_LOCAL_URI_SAN%",
+    },
+}
+
+
+def provider_cluster(spec: JSONMapping) -> str:
+    return cluster_name(spec["service"].rpartition("/")[2], int(spec["port"]))
+
+
+def grpc_service(spec: JSONMapping) -> JSONObject:
+    return {"envoy_grpc": {"cluster_name": provider_cluster(spec), "authority": spec["service"].rpartition("/")[2]}}
+
+
+def _is_for(entry: JSONMapping, mode: str) -> bool:
+    return mode in entry.get("match", {}).get("mode", mode)
+
+
+def _entries(world: World, workload: Workload, section: str, mode: str) -> Iterator[JSONMapping]:
+    """Yield what applies, the most specific last."""
+    for config in hierarchy(world, "Telemetry", workload):
+        yield from (one for one in config.spec.get(section, ()) if _is_for(one, mode))
+
+
+def access_logs(world: World, workload: Workload, mode: str, *, is_http: bool) -> list[JSONObject]:
+    settings = world.settings
+    names = settings.default_providers.get("accessLogging") or (["envoy"] if settings.access_log_file else [])
+    chosen: dict[str, JSONMapping] = {name: {} for name in names}
+    for entry in _entries(world, workload, "accessLogging", mode):
+        chosen |= dict.fromkeys([one["name"] for one in entry.get("providers", ())] or list(chosen) or ["envoy"], entry)
+    logs = list(_metrics(world, workload, mode, is_http=is_http)) if workload.reports_metrics else []
+    for name, entry in chosen.items():
+        if not entry.get("disabled") and (log := _log(world, name)):
+            if expression := entry.get("filter", {}).get("expression"):
+                log["filter"] = {
+                    "extension_filter": extension(
+                        "access_loggers.filters.cel.v3.ExpressionFilter", expression=expression
+                    )
+                }
+            logs.append(log)
+    return logs
+
+
+def _log(world: World, name: str) -> JSONObject | None:
+    settings, provider = world.settings, world.settings.provider(name)
+    if spec := provider.get("envoyOtelAls"):
+        common = {
+            "log_name": spec.get("logName", "otel_envoy_accesslog"),
+            "grpc_service": grpc_service(spec),
+            "transport_api_version": "V3",
+        }
+        body = {"string_value": spec.get("logFormat", {}).get("text", _LINE)}
+        return extension(
+            "access_loggers.open_telemetry.v3.OpenTelemetryAccessLogConfig", common_config=common, body=body
+        )
+    if (spec := provider.get("envoyFileAccessLog")) is None:
+        return None
+    default: JSONObject = {"labels": {}} if settings.access_log_encoding == "JSON" else {}
+    given = spec.get("logFormat") or ({"text": settings.access_log_format} if settings.access_log_format else default)
+    line = {"text_format_source": {"inline_string": given.get("text", _LINE).rstrip("\n") + "\n"}}
+    form = {"json_format": given["labels"] or _FIELDS} if "labels" in given else line
+    path = (name == "envoy" and settings.access_log_file) or spec.get("path", "/dev/stdout")
+    if path == "/dev/stdout":
+        return extension("access_loggers.stream.v3.StdoutAccessLog", log_format=form)
+    return extension("access_loggers.file.v3.FileAccessLog", path=path, log_format=form)
+
+
+def _metrics(world: World, workload: Workload, mode: str, *, is_http: bool) -> Iterator[JSONObject]:
+    """Upstream Envoy lacks Istio's stats filter; its stats logger counts the same."""
+    overrides = [
+        one
+        for entry in _entries(world, workload, "metrics", mode)
+        for one in entry.get("overrides", ())
+        if _is_for(one, mode)
+    ]
+    common = ("upstream_cluster", "response_flags", *(["response_code"] if is_http else []))
+    fields: JSONObject = {}
+    for metric, (kind, name, value) in (_HTTP_METRICS if is_http else _TCP_METRICS).items():
+        tags, is_disabled = _TAGS[mode] | {key: _FIELDS[key] for key in common}, False
+        for one in overrides:
+            match = one.get("match", {})
+            if match.get("metric", match.get("customMetric", metric)) in (metric, name, "ALL_METRICS"):
+                is_disabled = one.get("disabled", is_disabled)
+                tags |= {
+                    tag: f"%CEL({change['value']})%" if "value" in change else ""
+                    for tag, change in one.get("tagOverrides", {}).items()
+                }
+        if not is_disabled:
+            stat = {
+                "name": name,
+                "tags": [{"name": tag, "value_format": text} for tag, text in sorted(tags.items()) if text],
+            }
+            fields.setdefault(kind, []).append({"stat": stat, **value})
+    if fields:
+        yield extension("access_loggers.stats.v3.Config", stat_prefix="istio", **fields)
+
+
+def tracing(world: World, workload: Workload, mode: str) -> JSONObject | None:
+    spec: JSONObject = {"providers": [{"name": name} for name in world.settings.default_providers.get("tracing", ())]}
+    for entry in _entries(world, workload, "tracing", mode):
+        spec |= entry
+    if spec.get("disableSpanReporting") or not spec["providers"]:
+        return None
+    match world.settings.provider(spec["providers"][0]["name"]):
+        case {"opentelemetry": target}:
+            name, fields = (
+                "OpenTelemetry",
+                {"grpc_service": grpc_service(target), "service_name": f"{workload.name}.{workload.namespace}"},
+            )
+        case {"zipkin": target}:
+            name, fields = (
+                "Zipkin",
+                {
+                    "collector_cluster": provider_cluster(target),
+                    "collector_hostname": target["service"].rpartition("/")[2],
+                    "collector_endpoint": target.get("path", "/api/v2/spans"),
+                    "collector_endpoint_version": "HTTP_JSON",
+                },
+            )
+        case _:
+            return None
+    tags = [
+        {"tag": tag, **(source if kind == "formatter" else {kind.replace("header", "request_header"): source})}
+        for tag, sources in sorted(spec.get("customTags", {}).items())
+        for kind, source in sources.items()
+    ]
+    config = {"@type": f"{PREFIX}envoy.config.trace.v3.{name}Config", **fields}
+    return {
+        "provider": {"name": f"envoy.tracers.{name.lower()}", "typed_config": config},
+        "random_sampling": {"value": spec.get("randomSamplingPercentage", 1)},
+        "custom_tags": tags,
+    }

@@ -1,0 +1,147 @@
+"""A sidecar's route configurations: one for each port, with a virtual host for each service."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from google.protobuf.message import Message
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.mesh.gatewayapi.attachment import service_routes
+from sextant.mesh.generate.envoy import BLACK_HOLE, PASSTHROUGH
+from sextant.mesh.generate.httproutes import HTTP_KINDS, ranked_routes
+from sextant.mesh.generate.routes import EVERY_PATH, Site, default_route, http_routes, route_configuration
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.policies import (
+    MESH_GATEWAY,
+    allows_any,
+    hosts_of,
+    imports,
+    sidecar_spec,
+    virtual_service_for,
+    virtual_services,
+    visible_services,
+)
+from sextant.mesh.model.services import Port, Service, cluster_name, services_named
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.documents import document_of, message, resource
+from sextant.mesh.xds.resources import Resource
+
+HTTP_PROXY: Final = "http_proxy"
+VirtualHost = tuple[Sequence[str], Message]
+"""The domains, and the encoded host that has them."""
+
+
+def unknown_destination(world: World, scope: Workload) -> str:
+    """Return the cluster for what the mesh does not know."""
+    if not allows_any(world, scope):
+        return BLACK_HOLE
+    egress = sidecar_spec(world, scope).get("outboundTrafficPolicy", {}).get("egressProxy")
+    return Site(world, scope, 0).cluster(egress, scope.namespace) if egress else PASSTHROUGH
+
+
+def service_domains(world: World, namespace: str, service: Service) -> list[str]:
+    """Return the names by which a namespace's DNS finds a service, and its addresses."""
+    names = [service.hostname]
+    short = service.hostname.removesuffix(f".svc.{world.domain}")
+    if short != service.hostname and not short.startswith("*"):
+        names += [f"{service.hostname}.", short.removesuffix(f".{namespace}"), f"{short}.svc", short]
+    if service.is_headless:
+        names += [f"*.{name}" for name in names]
+    addresses = (f"[{one}]" if ":" in one else one for one in service.addresses if "/" not in one)
+    return list(dict.fromkeys((*names, *addresses)))
+
+
+def routes_to(world: World, scope: Workload, service: Service, port: Port) -> list[JSONObject]:
+    site = Site(world, scope, port.number)
+    if attached := service_routes(world, scope.namespace, service, port, HTTP_KINDS):
+        return ranked_routes(site, attached)
+    config = virtual_service_for(world, scope, service.hostname, "http")
+    return (http_routes(site, config) if config else []) or [
+        default_route(site, cluster_name(service.hostname, port.number))
+    ]
+
+
+def _host(
+    hostname: str, port: int, domains: Sequence[str], routes: Sequence[JSONObject], *, with_port: bool
+) -> VirtualHost:
+    if with_port:
+        domains = [*(f"{one}:{port}" for one in domains), *(domains if port == 80 else ())]
+    document = {
+        "name": f"{hostname}:{port}",
+        "domains": domains,
+        "routes": routes,
+        "include_request_attempt_count": True,
+    }
+    return domains, message("VirtualHost", document)
+
+
+@derived
+def _service_hosts(world: World, scope: Workload, service: Service, with_port: bool) -> Mapping[int, VirtualHost]:
+    domains = service_domains(world, scope.namespace, service)
+    return {
+        port.number: _host(
+            service.hostname, port.number, domains, routes_to(world, scope, service, port), with_port=with_port
+        )
+        for port in service.ports
+        if port.protocol.may_be_http and imports(world, scope, service.namespace, service.hostname, port.number)
+    }
+
+
+@derived
+def _serviceless_hosts(world: World, scope: Workload, with_port: bool) -> Sequence[VirtualHost]:
+    """The hosts of virtual services that are no service are served on port 80."""
+    return [
+        _host(host, 80, [host], routes, with_port=with_port)
+        for config in virtual_services(world, scope, MESH_GATEWAY)
+        for host in hosts_of(world, config)
+        if not services_named(world, host, scope.namespace) and (routes := http_routes(Site(world, scope, 80), config))
+    ]
+
+
+@derived
+def hosts_by_port(world: World, scope: Workload, with_port: bool) -> Mapping[int, Sequence[VirtualHost]]:
+    found: dict[int, list[VirtualHost]] = {}
+    for service in visible_services(world, scope):
+        for port, host in _service_hosts(world, scope, service, with_port).items():
+            found.setdefault(port, []).append(host)
+    for host in _serviceless_hosts(world, scope, with_port):
+        found.setdefault(80, []).append(host)
+    return found
+
+
+@derived
+def _hosts(world: World, scope: Workload, name: str) -> Sequence[VirtualHost]:
+    if name == HTTP_PROXY:
+        return [host for hosts in hosts_by_port(world, scope, True).values() for host in hosts]
+    return hosts_by_port(world, scope, False).get(int(name), ())
+
+
+def _without_overlaps(hosts: Sequence[VirtualHost]) -> Iterator[Message | JSONObject]:
+    """Envoy refuses a domain that stands twice; the first host keeps it."""
+    taken = {"*"}
+    for domains, host in hosts:
+        if taken.isdisjoint(domains):
+            yield host
+        elif left := [one for one in domains if one not in taken]:
+            yield document_of(host) | {"domains": left}
+        taken.update(domains)
+
+
+@derived
+def sidecar_routes(world: World, scope: Workload, name: str) -> Resource:
+    """Return ``PORT``, ``http_proxy``, or ``HOST:PORT`` for the listener of a single service."""
+    hostname, _, number = name.rpartition(":")
+    if hostname:
+        ports = (
+            (one, port) for one in services_named(world, hostname, scope.namespace) if (port := one.port(int(number)))
+        )
+        only = [{"name": name, "domains": ["*"], "routes": routes_to(world, scope, *pair)} for pair in ports][:1]
+        return resource("RouteConfiguration", route_configuration(name, only))
+    cluster = unknown_destination(world, scope)
+    last: JSONObject = {"name": "allow_any", "route": {"cluster": cluster, "timeout": "0s"}}
+    if cluster == BLACK_HOLE:
+        last = {"name": "block_all", "direct_response": {"status": 502}}
+    others = {"name": last["name"], "domains": ["*"], "routes": [last | {"match": EVERY_PATH}]}
+    hosts = [*_without_overlaps(_hosts(world, scope, name)), others]
+    return resource("RouteConfiguration", route_configuration(name, hosts, ignores_port=name != HTTP_PROXY))

@@ -1,0 +1,1 @@
+"""Proxies for pods: the containers, Envoy's bootstrap, traffic capture, and the image."""

@@ -1,0 +1,96 @@
+"""The manifests that run a gateway's proxies."""
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.gatewayapi.listeners import CONTROLLER, deployment_name, listeners_of
+from sextant.mesh.inject.bootstrap import STATUS_PORT
+from sextant.mesh.inject.pods import INJECT, Installation, inject
+from sextant.mesh.model.config import PROXY_CONTAINER, Config
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.kinds import GATEWAY_API
+from sextant.mesh.model.workloads import GATEWAY_NAME, TEMPLATES
+from sextant.mesh.model.world import World
+
+MANAGED: Final = "gateway.istio.io/managed"
+_RBAC: Final = "rbac.authorization.k8s.io"
+
+
+def _manifests(meta: JSONMapping, selector: Mapping[str, str], service: JSONMapping) -> list[JSONObject]:
+    template = {
+        "metadata": {
+            "labels": {**meta["labels"], INJECT: "true"},
+            "annotations": {**meta.get("annotations", {}), TEMPLATES: "gateway"},
+        },
+        "spec": {"serviceAccountName": meta["name"], "containers": [{"name": PROXY_CONTAINER, "image": "auto"}]},
+    }
+    return [
+        {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": meta},
+        {"apiVersion": "v1", "kind": "Service", "metadata": meta, "spec": {"selector": selector, **service}},
+        {
+            "apiVersion": "apps/v1",
+            "kind": "Deployment",
+            "metadata": meta,
+            "spec": {"selector": {"matchLabels": selector}, "template": template},
+        },
+    ]
+
+
+def classic_gateway(name: str, namespace: str, service_type: str) -> list[JSONObject]:
+    """Return a gateway for Istio's own ``Gateway`` kind, with the labels and ports that Istio's samples expect."""
+    labels = {"app": name, "istio": name.removeprefix("istio-")}
+    meta = {"name": name, "namespace": namespace, "labels": labels}
+    numbers = {
+        "status-port": (STATUS_PORT, STATUS_PORT),
+        "http2": (80, 8080),
+        "https": (443, 8443),
+        "tcp": (31400, 31400),
+    }
+    ports = [{"name": key, "port": port, "targetPort": target} for key, (port, target) in numbers.items()]
+    binding = {
+        "roleRef": {"apiGroup": _RBAC, "kind": "Role", "name": name},
+        "subjects": [{"kind": "ServiceAccount", "name": name, "namespace": namespace}],
+    }
+    return [
+        {
+            "apiVersion": f"{_RBAC}/v1",
+            "kind": "Role",
+            "metadata": meta,
+            "rules": [{"apiGroups": [""], "resources": ["secrets"], "verbs": ["list"]}],
+        },
+        {"apiVersion": f"{_RBAC}/v1", "kind": "RoleBinding", "metadata": meta, **binding},
+        *_manifests(meta, labels, {"type": service_type, "ports": ports}),
+    ]
+
+
+@derived
+def managed_gateway(world: World, gateway: Config, installation: Installation) -> Sequence[JSONObject]:
+    """Return what a Gateway of the Gateway API owns."""
+    infrastructure, selector = gateway.spec.get("infrastructure", {}), {GATEWAY_NAME: gateway.name}
+    meta = {
+        "name": deployment_name(gateway),
+        "namespace": gateway.namespace,
+        "labels": {**infrastructure.get("labels", {}), **selector, MANAGED: CONTROLLER.replace("/", "-")},
+        "annotations": infrastructure.get("annotations", {}),
+        "ownerReferences": [
+            {"apiVersion": f"{GATEWAY_API}/v1", "kind": "Gateway", "name": gateway.name, "uid": gateway.uid}
+        ],
+    }
+    names = {(STATUS_PORT, "TCP"): "status-port"}
+    for one in listeners_of(world, gateway):
+        if "Accepted" not in one.problems:
+            names.setdefault(
+                (one.port, "UDP" if one.protocol == "UDP" else "TCP"), f"{one.protocol.lower()}-{one.port}"
+            )
+    service = {
+        "type": gateway.annotations.get("networking.istio.io/service-type", "LoadBalancer"),
+        "ports": [{"name": name, "port": port, "protocol": protocol} for (port, protocol), name in names.items()],
+        **next(({"loadBalancerIP": one["value"]} for one in gateway.spec.get("addresses", ()) if "value" in one), {}),
+    }
+    *others, deployment = _manifests(meta, selector, service)
+    template = deployment["spec"]["template"] = inject(
+        world, installation, deployment["spec"]["template"], gateway.namespace
+    )
+    template["metadata"]["labels"][INJECT] = "false"
+    return [*others, deployment]

@@ -1,0 +1,323 @@
+"""A pod with its proxy, by Istio's labels and annotations."""
+
+import copy
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+import msgspec
+import orjson
+
+from sextant import __version__
+from sextant.foundation import yamlio
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.generate.envoy import seconds
+from sextant.mesh.inject.bootstrap import (
+    METRICS_PATH,
+    METRICS_PORT,
+    PROBE_PORT,
+    READY_PATH,
+    STATUS_PORT,
+    TOKEN_DIRECTORY,
+    TRUST_BUNDLE,
+    TRUST_DIRECTORY,
+    pod_bootstrap,
+)
+from sextant.mesh.inject.capture import PROXY_USER, InjectionError, ruleset
+from sextant.mesh.model.config import PROXY_CONTAINER
+from sextant.mesh.model.endpoints import TLS_MODE
+from sextant.mesh.model.policies import hierarchy
+from sextant.mesh.model.workloads import CANONICAL_NAME, ROUTER, SIDECAR, TEMPLATES, Workload
+from sextant.mesh.model.world import World
+
+INJECT: Final = "sidecar.istio.io/inject"
+NAMESPACE_LABEL: Final = "istio-injection"
+REVISION: Final = "istio.io/rev"
+DEFAULT_IMAGE: Final = f"sextant.local/proxy:{__version__}"
+HTTP_PROXY_PORT: Final = 15002
+_STATUS: Final = "sidecar.istio.io/status"
+_PROBES: Final = {"readinessProbe": "readyz", "livenessProbe": "livez", "startupProbe": "startupz"}
+_DOWNWARD: Final = {"POD_NAME": "metadata.name", "POD_NAMESPACE": "metadata.namespace", "INSTANCE_IP": "status.podIP"}
+_VOLUMES: Final[dict[str, JSONObject]] = {
+    TOKEN_DIRECTORY: {
+        "name": "istio-token",
+        "projected": {
+            "sources": [
+                {"serviceAccountToken": {"audience": "istio-ca", "expirationSeconds": 43200, "path": "istio-token"}}
+            ]
+        },
+    },
+    TRUST_DIRECTORY: {"name": "istiod-ca-cert", "configMap": {"name": TRUST_BUNDLE}},
+}
+_CONFINED: Final = {
+    "allowPrivilegeEscalation": False,
+    "readOnlyRootFilesystem": True,
+    "seccompProfile": {"type": "RuntimeDefault"},
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Installation:
+    """The image of proxies, and where they reach the control plane over TLS."""
+
+    image: str = DEFAULT_IMAGE
+    discovery_address: str = "istiod.istio-system.svc:15012"
+
+
+class _ProxyConfig(msgspec.Struct, rename="camel"):
+    concurrency: int = 2
+    discovery_address: str = ""
+    interception_mode: str = "REDIRECT"
+    termination_drain_duration: str = "5s"
+    proxy_metadata: dict[str, str] = {}
+    environment_variables: dict[str, str] = {}
+
+
+def is_wanted(labels: Mapping[str, str], annotations: Mapping[str, str], of_namespace: Mapping[str, str]) -> bool:
+    if (
+        labels.get(INJECT, annotations.get(INJECT)) == "false"
+        or of_namespace.get(NAMESPACE_LABEL, "enabled") != "enabled"
+    ):
+        return False
+    return NAMESPACE_LABEL in of_namespace or of_namespace.get(REVISION) == "default" or labels.get(INJECT) == "true"
+
+
+def inject_manifest(world: World, installation: Installation, manifest: JSONObject, namespace: str) -> JSONObject:
+    """Return a Pod or a workload with a proxy; any other manifest as it is."""
+    result = holder = copy.deepcopy(manifest)
+    match result.get("spec"):
+        case {"template": dict(template)} | {"jobTemplate": {"spec": {"template": dict(template)}}}:
+            holder = template
+    if "containers" in (holder.get("spec") or ()):
+        holder |= inject(world, installation, holder, manifest.get("metadata", {}).get("namespace") or namespace)
+    return result
+
+
+def inject(world: World, installation: Installation, original: JSONObject, namespace: str) -> JSONObject:
+    """Return a pod or a pod template with a proxy, unless it has one, declines one or is in the host's network.
+
+    Raises:
+        InjectionError: an annotation cannot be used.
+
+    """
+    pod = copy.deepcopy(original)
+    meta, spec = pod.get("metadata") or {}, pod["spec"]
+    labels, annotations = meta.get("labels") or {}, meta.get("annotations") or {}
+    own: JSONObject = next(
+        (one for one in (*spec["containers"], *(spec.get("initContainers") or ())) if one["name"] == PROXY_CONTAINER),
+        {},
+    )
+    if (
+        (own and _STATUS in annotations)
+        or spec.get("hostNetwork")
+        or not is_wanted(labels, annotations, {NAMESPACE_LABEL: "enabled"})
+    ):
+        return original
+    template = annotations.get(TEMPLATES, "sidecar")
+    if template not in ("sidecar", "gateway"):
+        raise InjectionError(
+            f"invalid value {template!r} for annotation {TEMPLATES}: the templates are sidecar and gateway"
+        )
+    workload = Workload(
+        ROUTER if template == "gateway" else SIDECAR,
+        namespace,
+        frozenset(labels.items()),
+        spec.get("serviceAccountName") or "default",
+    )
+    config = _proxy_config(world, workload, annotations)
+    captures = workload.type == SIDECAR and config.interception_mode != "NONE"
+    for key in ("containers", "initContainers"):
+        spec[key] = [one for one in spec.get(key) or () if one is not own]
+    probes = (
+        _take_probes(spec) if captures and annotations.get("sidecar.istio.io/rewriteAppHTTPProbers") != "false" else {}
+    )
+    document = pod_bootstrap(
+        _node(world, workload, config), config.discovery_address or installation.discovery_address, probes
+    )
+    proxy = _customized(_proxy(installation, config, annotations, document), own)
+    if workload.type == ROUTER:
+        _add_gateway(spec, proxy, config)
+    else:
+        _add_sidecar(spec, proxy, ruleset(annotations) if captures else "")
+    spec["volumes"] = [*(spec.get("volumes") or ()), *_VOLUMES.values()]
+    added = {
+        key: [one["name"] for one in spec[key] if one["name"].startswith("istio")]
+        for key in ("initContainers", "containers", "volumes")
+    }
+    if "prometheus.io/scrape" not in annotations:
+        annotations |= {
+            "prometheus.io/scrape": "true",
+            "prometheus.io/port": str(METRICS_PORT),
+            "prometheus.io/path": METRICS_PATH,
+        }
+    pod["metadata"] = meta | {
+        "labels": {
+            CANONICAL_NAME: workload.name[:63].rstrip("-."),
+            **({TLS_MODE: "istio"} if captures else {}),
+            **labels,
+        },
+        "annotations": annotations | {_STATUS: orjson.dumps({**added, "revision": "default"}).decode()},
+    }
+    return pod
+
+
+def _proxy_config(world: World, workload: Workload, annotations: Mapping[str, str]) -> _ProxyConfig:
+    fields = dict(world.settings.default_config)
+    for one in hierarchy(world, "ProxyConfig", workload):
+        fields |= one.spec
+    try:
+        fields |= msgspec.convert(yamlio.load(annotations.get("proxy.istio.io/config", "")) or {}, dict[str, Any])
+        config = msgspec.convert(fields, _ProxyConfig)
+        seconds(config.termination_drain_duration)
+    except (SextantError, msgspec.ValidationError) as error:
+        raise InjectionError(f"invalid annotation proxy.istio.io/config: {error}") from error
+    config.interception_mode = annotations.get("sidecar.istio.io/interceptionMode", config.interception_mode)
+    if config.interception_mode not in ("REDIRECT", "NONE"):
+        raise InjectionError(f"invalid interception mode {config.interception_mode!r}: the modes are REDIRECT and NONE")
+    return config
+
+
+def _node(world: World, workload: Workload, config: _ProxyConfig) -> JSONObject:
+    metadata = {"INTERCEPTION_MODE": config.interception_mode, "STANDARD_METRICS": "true"}
+    if config.interception_mode == "NONE":
+        metadata["HTTP_PROXY_PORT"] = str(HTTP_PROXY_PORT)
+    return {
+        "id": f"{workload.type}~$(INSTANCE_IP)~$(POD_NAME).$(POD_NAMESPACE)~$(POD_NAMESPACE).svc.{world.domain}",
+        "cluster": f"{workload.name}.$(POD_NAMESPACE)",
+        "metadata": metadata,
+    }
+
+
+def _take_probes(spec: JSONObject) -> dict[str, JSONObject]:
+    """Point the probes at the proxy, as the kubelet has no certificate of the mesh, and return what they were."""
+    found = {}
+    for container in (*spec["initContainers"], *spec["containers"]):
+        ports = {one.get("name"): one["containerPort"] for one in container.get("ports") or ()}
+        for field, word in _PROBES.items():
+            probe, path = container.get(field) or {}, f"/app-health/{container['name']}/{word}"
+            for kind in probe.keys() & {"httpGet", "tcpSocket", "grpc"}:
+                port = ports.get(probe[kind].get("port"), probe[kind].get("port"))
+                if isinstance(port, int) and not probe[kind].get("host"):
+                    found[path] = probe.pop(kind) | {"kind": kind, "port": port}
+                    probe["httpGet"] = {
+                        "path": path,
+                        "port": PROBE_PORT,
+                        "httpHeaders": found[path].get("httpHeaders", []),
+                    }
+    return found
+
+
+def _proxy(
+    installation: Installation, config: _ProxyConfig, annotations: Mapping[str, str], document: JSONMapping
+) -> JSONObject:
+    def option(name: str, default: str) -> str:
+        return annotations.get(f"sidecar.istio.io/{name}", default)
+
+    ready = {"httpGet": {"path": READY_PATH, "port": STATUS_PORT}, "timeoutSeconds": 3}
+    return {
+        "name": PROXY_CONTAINER,
+        "image": option("proxyImage", installation.image),
+        "command": ["envoy"],
+        "args": [
+            *(
+                "--log-level",
+                option("logLevel", "warning"),
+                "--component-log-level",
+                option("componentLogLevel", "misc:error"),
+            ),
+            *(("--concurrency", str(config.concurrency)) if config.concurrency else ()),
+            *(
+                "--disable-hot-restart",
+                "--drain-strategy",
+                "immediate",
+                "--drain-time-s",
+                "45",
+                "--file-flush-interval-msec",
+                "1000",
+            ),
+            *("--config-yaml", orjson.dumps(document).decode()),
+        ],
+        "env": [
+            *({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}} for name, path in _DOWNWARD.items()),
+            *(
+                {"name": name, "value": value}
+                for name, value in (config.proxy_metadata | config.environment_variables).items()
+            ),
+        ],
+        "ports": [{"name": "http-envoy-prom", "containerPort": METRICS_PORT, "protocol": "TCP"}],
+        "startupProbe": ready | {"periodSeconds": 1, "failureThreshold": 600},
+        "readinessProbe": ready | {"periodSeconds": 5, "failureThreshold": 4},
+        "resources": {
+            "requests": {"cpu": option("proxyCPU", "10m"), "memory": option("proxyMemory", "40Mi")},
+            "limits": {"cpu": option("proxyCPULimit", "2"), "memory": option("proxyMemoryLimit", "1Gi")},
+        },
+        "securityContext": _CONFINED
+        | {"runAsUser": PROXY_USER, "runAsGroup": PROXY_USER, "runAsNonRoot": True, "capabilities": {"drop": ["ALL"]}},
+        "volumeMounts": [
+            {"name": volume["name"], "mountPath": path, "readOnly": True} for path, volume in _VOLUMES.items()
+        ],
+    }
+
+
+def _customized(proxy: JSONObject, own: JSONMapping) -> JSONObject:
+    """A container ``istio-proxy`` of the pod's own overrides fields; its image may be ``auto``."""
+    for key, value in own.items():
+        if key in ("env", "ports", "volumeMounts"):
+            proxy[key] = list(
+                {str(one.get("mountPath") or one.get("name") or one): one for one in (*proxy[key], *value)}.values()
+            )
+        elif key == "securityContext":
+            proxy[key] |= value
+        elif value and not (key.startswith("image") and own.get("image") == "auto"):
+            proxy[key] = value
+    return proxy
+
+
+def _add_gateway(spec: JSONObject, proxy: JSONObject, config: _ProxyConfig) -> None:
+    proxy.setdefault(
+        "lifecycle",
+        {
+            "preStop": {
+                "sleep": {
+                    "seconds": min(
+                        int(seconds(config.termination_drain_duration)), spec.get("terminationGracePeriodSeconds", 30)
+                    )
+                }
+            }
+        },
+    )
+    spec["containers"].insert(0, proxy)
+    spec["securityContext"] = {
+        "sysctls": [{"name": "net.ipv4.ip_unprivileged_port_start", "value": "0"}],
+        **(spec.get("securityContext") or {}),
+    }
+
+
+def _add_sidecar(spec: JSONObject, proxy: JSONObject, rules: str) -> None:
+    """As a native sidecar the proxy is ready before the application starts, and ends after it."""
+    ours = [proxy | {"restartPolicy": "Always"}]
+    if rules:
+        rights = _CONFINED | {
+            "runAsUser": 0,
+            "runAsGroup": 0,
+            "runAsNonRoot": False,
+            "capabilities": {"add": ["NET_ADMIN"], "drop": ["ALL"]},
+        }
+        ours.insert(
+            0,
+            {
+                "name": "istio-init",
+                "image": proxy["image"],
+                "command": ["nft", rules],
+                "resources": proxy["resources"],
+                "securityContext": rights,
+            },
+        )
+    else:
+        variables = [
+            {"name": name, "value": f"http://127.0.0.1:{HTTP_PROXY_PORT}"} for name in ("http_proxy", "HTTP_PROXY")
+        ]
+        for container in spec["containers"]:
+            container["env"] = [*variables, *(container.get("env") or ())]
+    spec["initContainers"][:0] = ours

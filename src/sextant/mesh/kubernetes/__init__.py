@@ -1,0 +1,1 @@
+"""What the mesh keeps in a cluster: definitions, webhooks, status, gateway deployments and the trust bundle."""

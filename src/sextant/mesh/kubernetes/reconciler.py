@@ -1,0 +1,147 @@
+"""Writes to the cluster what follows from the world: trust bundles, gateways' deployments, and status.
+
+Replicas compute the same and write only what differs, so they need no leader.
+"""
+
+import asyncio
+import contextlib
+import datetime as dt
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Final
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, SERVICEACCOUNTS, SERVICES
+from sextant.client.rest import RestClient
+from sextant.foundation.backoff import Backoff
+from sextant.foundation.clock import timeout
+from sextant.foundation.errors import SextantError
+from sextant.mesh.gatewayapi.listeners import is_ours, manual_hosts, refusal
+from sextant.mesh.inject.bootstrap import TRUST_BUNDLE, trust_bundle
+from sextant.mesh.inject.gateways import MANAGED, managed_gateway
+from sextant.mesh.inject.pods import Installation, is_wanted
+from sextant.mesh.kubernetes.objects import API_ERRORS, FIELD_MANAGER, find, manifest
+from sextant.mesh.kubernetes.status import wanted_status
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
+from sextant.mesh.model.workloads import GATEWAY_NAME
+from sextant.mesh.model.world import Key, World
+from sextant.mesh.sources.cluster import Stored
+
+RESYNC_SECONDS: Final = 60.0
+PAUSE_SECONDS: Final = 0.2
+_OWNED: Final = {one.kind: one for one in (SERVICEACCOUNTS, SERVICES, DEPLOYMENTS)}
+
+logger = logging.getLogger("sextant.mesh")
+
+
+class DeploymentError(SextantError):
+    """The name of a gateway's Deployment, Service or ServiceAccount is somebody else's."""
+
+
+class Reconciler:
+    """Set ``pending`` after a change. The trust bundle goes to every namespace, or only to those that use the mesh."""
+
+    def __init__(
+        self,
+        client: RestClient,
+        world: World,
+        stored: Mapping[Key, Stored],
+        installation: Installation,
+        roots: Callable[[], str],
+        refusals: Callable[[], Iterable[tuple[str, str]]],
+        *,
+        trusts_everywhere: bool,
+    ) -> None:
+        self.pending = asyncio.Event()
+        self._client = client
+        self._world = world
+        self._stored = stored
+        self._installation = installation
+        self._roots = roots
+        self._refusals = refusals
+        self._trusts_everywhere = trusts_everywhere
+        self._deployed: dict[Key, tuple[object, float]] = {}
+        self._has_failed = False
+
+    async def run(self) -> None:
+        clock, backoff = self._client.clock, Backoff(maximum=RESYNC_SECONDS)
+        while True:
+            self.pending.clear()
+            self._has_failed = False
+            await self._reconcile()
+            if not self._has_failed:
+                backoff.reset()
+            await clock.sleep(PAUSE_SECONDS)
+            with contextlib.suppress(TimeoutError):
+                async with timeout(clock, backoff.next() if self._has_failed else RESYNC_SECONDS):
+                    await self.pending.wait()
+
+    async def _reconcile(self) -> None:
+        world = self._world
+        gateways = [
+            one
+            for one in world.all(KUBERNETES_GATEWAY)
+            if one.key in self._stored and is_ours(world, one) and not (manual_hosts(one) or refusal(one))
+        ]
+        users = {one.namespace for one in gateways} | {
+            pod.namespace for pod in world.all("Pod") if pod.spec["hasProxy"]
+        }
+        for namespace in world.all("Namespace"):
+            if not namespace.spec["isTerminating"] and (
+                self._trusts_everywhere or namespace.name in users or is_wanted({}, {}, namespace.labels)
+            ):
+                await self._attempt(namespace, self._publish_roots(namespace.name))
+        self._deployed = {key: value for key, value in self._deployed.items() if key in self._stored}
+        faults = dict(self._refusals())
+        for gateway in gateways:
+            if fault := await self._attempt(gateway, self._deploy(gateway)):
+                faults[gateway.origin] = fault
+        for key in list(self._stored):
+            if stored := self._stored.get(key):
+                await self._attempt(stored.config, self._write_status(stored, faults.get(stored.config.origin, "")))
+
+    async def _attempt(self, config: Config, work: Awaitable[None]) -> str:
+        """Return why work for an object was refused. All failures are tried again, and none holds up other objects."""
+        try:
+            await work
+        except Exception as error:
+            self._has_failed = True
+            code = error.code if isinstance(error, StatusError) else 0
+            if code not in (404, 409):
+                logger.warning(
+                    "%s: %s", config.origin, error, exc_info=not isinstance(error, (SextantError, *API_ERRORS))
+                )
+                return str(error) if isinstance(error, SextantError) and code < 429 else ""
+        return ""
+
+    async def _publish_roots(self, namespace: str) -> None:
+        found, data = self._world.peek("ConfigMap", namespace, TRUST_BUNDLE), trust_bundle(self._roots())
+        if found is None or not data.items() <= found.spec.items():
+            meta = {"name": TRUST_BUNDLE, "namespace": namespace, "labels": {"istio.io/config": "true"}}
+            await self._client.apply(
+                CONFIGMAPS,
+                manifest(CONFIGMAPS, {"metadata": meta, "data": data}),
+                field_manager=FIELD_MANAGER,
+                force=True,
+            )
+
+    async def _deploy(self, gateway: Config) -> None:
+        wanted, now = managed_gateway(self._world, gateway, self._installation), self._client.clock.monotonic()
+        applied, when = self._deployed.get(gateway.key, (None, 0.0))
+        if applied == wanted and now - when < RESYNC_SECONDS:
+            return
+        for one in wanted:
+            found = await find(self._client, _OWNED[one["kind"]], one["metadata"]["name"], gateway.namespace)
+            labels = (found or one)["metadata"].get("labels") or {}
+            if MANAGED not in labels or labels.get(GATEWAY_NAME) != gateway.name:
+                raise DeploymentError(f"{one['kind']} {one['metadata']['name']} exists and is not this gateway's")
+            await self._client.apply(_OWNED[one["kind"]], one, field_manager=FIELD_MANAGER, force=True)
+        self._deployed[gateway.key] = wanted, now
+
+    async def _write_status(self, stored: Stored, fault: str) -> None:
+        config, now = stored.config, dt.datetime.fromtimestamp(self._client.clock.now(), dt.UTC)
+        status = wanted_status(self._world, config, stored.status, fault, now.strftime("%Y-%m-%dT%H:%M:%SZ"))
+        if status != stored.status:
+            patch = {"metadata": {"resourceVersion": stored.version}, "status": status}
+            await self._client.patch(stored.resource, config.name, patch, config.namespace, subresource="status")

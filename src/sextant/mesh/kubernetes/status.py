@@ -1,0 +1,60 @@
+"""The status that a stored object should have. Other controllers' entries stay. Pure."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.gatewayapi.listeners import CONTROLLER
+from sextant.mesh.gatewayapi.references import Problem
+from sextant.mesh.gatewayapi.status import condition, status_of
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.kinds import GATEWAY_KINDS
+from sextant.mesh.model.world import World
+from sextant.mesh.validation.analysis import Finding, findings
+
+_ENTRY_KEYS: Final = {"listeners": "name", "parents": "parentRef", "ancestors": "ancestorRef"}
+_OWN_CONDITIONS: Final = ("Accepted", "Analyzed", "Programmed", "InsecureFrontendValidationMode")
+
+
+def wanted_status(world: World, config: Config, old: JSONMapping, refusal: str, now: str) -> JSONObject:
+    """``refusal`` is what a proxy has said against the object. One of Istio's kinds that is all right has no status."""
+    invalid = "; ".join(world.rejected[config.key][1]) if config.key in world.rejected else ""
+    if config.kind in GATEWAY_KINDS:
+        return _merged(old, status_of(world, config, invalid or refusal) or {}, now)
+    found = [Finding("SchemaValidationError", invalid)] if invalid else findings(world, config)
+    conditions = [condition(config, "Programmed", Problem("RefusedByProxy", refusal))] if refusal else []
+    if found:
+        problem = Problem(found[0].name, "; ".join(one.message for one in found))
+        conditions.append(condition(config, "Accepted" if invalid else "Analyzed", problem))
+    messages = [{"type": {"code": one.code, "name": one.name}, "level": one.level.upper()} for one in found]
+    return _merged(old, {"conditions": conditions, "validationMessages": messages}, now)
+
+
+def _merged(old: JSONMapping, ours: JSONMapping, now: str) -> JSONObject:
+    status = dict(old)
+    for field, value in ours.items():
+        before = old.get(field) or []
+        if field == "conditions":
+            status[field] = _conditions(before, value, now)
+        elif field in _ENTRY_KEYS:
+            status[field] = _entries(before, value, _ENTRY_KEYS[field], now)
+        else:
+            status[field] = value
+    return {field: value for field, value in status.items() if value != [] or field in old or field == "supportedKinds"}
+
+
+def _conditions(old: Sequence[JSONMapping], ours: Sequence[JSONObject], now: str) -> list[JSONMapping]:
+    since = {(one.get("type"), one.get("status")): one.get("lastTransitionTime", now) for one in old}
+    fresh = {one["type"]: one | {"lastTransitionTime": since.get((one["type"], one["status"]), now)} for one in ours}
+    kept = [
+        fresh.pop(one.get("type"), one)
+        for one in old
+        if one.get("type") in fresh or one.get("type") not in _OWN_CONDITIONS
+    ]
+    return [*kept, *fresh.values()]
+
+
+def _entries(old: Sequence[JSONObject], ours: Sequence[JSONObject], key: str, now: str) -> Sequence[JSONObject]:
+    own = [one for one in old if one.get("controllerName", CONTROLLER) == CONTROLLER]
+    fresh = [_merged(next((one for one in own if one.get(key) == entry[key]), {}), entry, now) for entry in ours]
+    return old if fresh == own else [*(one for one in old if one not in own), *fresh]

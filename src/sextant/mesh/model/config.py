@@ -1,0 +1,134 @@
+"""One object of the API, reduced to what the mesh reads of it."""
+
+import base64
+import binascii
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.model.kinds import KINDS
+
+PROXY_CONTAINER: Final = "istio-proxy"
+_LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
+_CREDENTIAL_KEYS: Final = frozenset({"tls.crt", "tls.key", "ca.crt", "ca.crl", "cert", "key", "cacert", "crl"})
+
+
+@dataclass(frozen=True, slots=True)
+class Config:
+    """An object. ``created`` decides between rivals: the older one wins."""
+
+    kind: str
+    namespace: str
+    name: str
+    spec: JSONMapping = field(hash=False, repr=False)
+    labels: Mapping[str, str] = field(default_factory=dict, hash=False)
+    annotations: Mapping[str, str] = field(default_factory=dict, hash=False)
+    created: str = ""
+    generation: int = 0
+    uid: str = ""
+
+    @property
+    def key(self) -> tuple[str, str, str]:
+        return self.kind, self.namespace, self.name
+
+    @property
+    def seniority(self) -> tuple[str, str, str]:
+        return self.created, self.namespace, self.name
+
+    @property
+    def origin(self) -> str:
+        """How messages name the object: ``VirtualService default/reviews``."""
+        return f"{self.kind} {self.namespace}/{self.name}" if self.namespace else f"{self.kind} {self.name}"
+
+    @property
+    def selector(self) -> Mapping[str, str]:
+        """The labels of the workloads that an Istio object is meant for."""
+        found: JSONMapping = self.spec.get("selector") or self.spec.get("workloadSelector") or {}
+        return found if self.kind == "Gateway" else found.get("matchLabels") or found.get("labels") or {}
+
+    @property
+    def targets(self) -> list[JSONMapping]:
+        return [*self.spec.get("targetRefs", ()), *filter(None, [self.spec.get("targetRef")])]
+
+    def selects(self, labels: Mapping[str, str]) -> bool:
+        return self.selector.items() <= labels.items()
+
+    def is_visible(self, namespace: str) -> bool:
+        return is_exported(self.spec.get("exportTo") or ("*",), self.namespace, namespace)
+
+
+def is_exported(export_to: Collection[str], home: str, namespace: str) -> bool:
+    return "*" in export_to or namespace in export_to or ("." in export_to and namespace == home)
+
+
+def config_of(kind: str, document: JSONMapping) -> Config:
+    """Read an object. What changes often and means nothing here, such as a pod's probes and restarts, is left out."""
+    meta = document["metadata"]
+    return Config(
+        kind=kind,
+        namespace=(meta.get("namespace") or "default") if KINDS[kind].namespaced else "",
+        name=meta.get("name", ""),
+        spec=_content(kind, document),
+        labels=meta.get("labels") or {},
+        annotations={key: value for key, value in (meta.get("annotations") or {}).items() if key != _LAST_APPLIED},
+        created=meta.get("creationTimestamp") or "",
+        generation=meta.get("generation", 0),
+        uid=meta.get("uid", ""),
+    )
+
+
+def _content(kind: str, document: JSONMapping) -> JSONObject:
+    spec, status, data = (document.get(key) or {} for key in ("spec", "status", "data"))
+    match kind:
+        case "Pod":
+            containers = [*spec.get("containers", ()), *(spec.get("initContainers") or ())]
+            ports = [port for one in containers for port in one.get("ports") or ()]
+            return {
+                "serviceAccountName": spec.get("serviceAccountName") or "default",
+                "nodeName": spec.get("nodeName", ""),
+                "ports": {port["name"]: port["containerPort"] for port in ports if "name" in port},
+                "hasProxy": any(one["name"] == PROXY_CONTAINER for one in containers),
+                "address": status.get("podIP", ""),
+                "isReady": any(
+                    (one["type"], one["status"]) == ("Ready", "True") for one in status.get("conditions") or ()
+                ),
+            }
+        case "Service":
+            return {**spec, "ingress": status.get("loadBalancer", {}).get("ingress") or []}
+        case "EndpointSlice":
+            is_ip = document.get("addressType") != "FQDN"
+            return {key: (document.get(key) or []) if is_ip else [] for key in ("endpoints", "ports")}
+        case "Secret":
+            return {key: _text(data[key]) for key in data.keys() & _CREDENTIAL_KEYS} | dict(
+                document.get("stringData") or {}
+            )
+        case "ConfigMap":
+            return {
+                key: data[key]
+                for key in data.keys() & {"ca.crt", "mesh", "root-cert.pem", "sds-roots.json", "sds-token.json"}
+            }
+        case "Namespace":
+            return {"isTerminating": status.get("phase") == "Terminating"}
+        case "Node":
+            return {}
+    return dict(spec)
+
+
+def _text(encoded: str) -> str:
+    """What is not base64 of text is not PEM either, and is refused as such where it is used."""
+    try:
+        return base64.b64decode(encoded).decode(errors="replace")
+    except binascii.Error:
+        return ""
+
+
+def walk(value: Any, path: str = "spec") -> Iterator[tuple[str, str, Any]]:
+    """Yield the path, name and value of every field at any depth."""
+    if isinstance(value, Mapping):
+        for key, inner in value.items():
+            yield f"{path}.{key}", key, inner
+            yield from walk(inner, f"{path}.{key}")
+    elif isinstance(value, list):
+        for index, inner in enumerate(value):
+            yield from walk(inner, f"{path}[{index}]")

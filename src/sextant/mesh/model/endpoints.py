@@ -1,0 +1,119 @@
+"""Where a service runs."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from ipaddress import ip_address
+from typing import Final, NamedTuple
+
+from sextant.foundation.jsonio import JSONMapping
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.services import Service
+from sextant.mesh.model.world import World
+
+TLS_MODE: Final = "security.istio.io/tlsMode"
+TOPOLOGY_LABELS: Final = ("topology.kubernetes.io/region", "topology.kubernetes.io/zone", "topology.istio.io/subzone")
+
+
+class Locality(NamedTuple):
+    region: str = ""
+    zone: str = ""
+    sub_zone: str = ""
+
+
+class Endpoint(NamedTuple):
+    """One instance of a service. ``ports`` are by the name of the service's port."""
+
+    address: str
+    ports: Mapping[str, int]
+    labels: Mapping[str, str]
+    locality: Locality = Locality()
+    account: str = ""
+    has_proxy: bool = False
+    weight: int = 1
+
+
+def pod_locality(world: World, pod: Config) -> Locality:
+    if label := pod.labels.get("topology.istio.io/locality") or pod.labels.get("istio-locality"):
+        return Locality(*label.split(".")[:3])
+    node = world.get("Node", "", pod.spec["nodeName"])
+    return Locality(*(node.labels.get(key, "") for key in TOPOLOGY_LABELS)) if node else Locality()
+
+
+@derived
+def endpoints_of(world: World, service: Service) -> Sequence[Endpoint]:
+    """Return the endpoints that are ready for requests."""
+    spec = service.source.spec
+    if service.source.kind == "Service":
+        found = list(_from_slices(world, service))
+    else:
+        found = [_from_entry(service, one, {}) for one in spec.get("endpoints", ())]
+        for pod in world.all("Pod", service.namespace) if service.selector else ():
+            if pod.spec["isReady"] and service.selects(pod.labels):
+                found.append(_from_pod(world, pod, pod.spec["address"], _target_ports(service, {})))
+    for entry in world.all("WorkloadEntry", service.namespace) if service.selector else ():
+        if _is_usable(service, entry.spec.get("address", "")) and service.selects(
+            {**entry.spec.get("labels", {}), **entry.labels}
+        ):
+            found.append(_from_entry(service, entry.spec, entry.labels))
+    if not found and not service.selector and service.resolution.startswith("DNS"):
+        return [Endpoint(spec.get("externalName", service.hostname), _target_ports(service, {}), {})]
+    return sorted(found, key=lambda one: one.address)
+
+
+@derived
+def identities_of(world: World, service: Service) -> Sequence[str]:
+    """Return the SPIFFE IDs that a server may present for a service."""
+    settings = world.settings
+    accounts = sorted({one.account for one in endpoints_of(world, service) if one.account})
+    domains = (settings.trust_domain, *settings.trust_domain_aliases)
+    own = [f"spiffe://{domain}/ns/{service.namespace}/sa/{account}" for domain in domains for account in accounts]
+    return [*own, *service.source.spec.get("subjectAltNames", ())]
+
+
+def _is_usable(service: Service, address: str) -> bool:
+    """Only a cluster that resolves names takes one as an endpoint."""
+    try:
+        ip_address(address)
+    except ValueError:
+        return address.startswith("unix://") or (bool(address) and service.resolution.startswith("DNS"))
+    return True
+
+
+def _from_slices(world: World, service: Service) -> Iterator[Endpoint]:
+    for piece in world.all("EndpointSlice", f"{service.namespace}/{service.source.name}"):
+        ports = {port.get("name") or "": port["port"] for port in piece.spec["ports"] if port.get("port")}
+        for one in piece.spec["endpoints"]:
+            if (one.get("conditions") or {}).get("ready") is False:
+                continue
+            target, address = one.get("targetRef") or {}, one["addresses"][0]
+            if target.get("kind") != "Pod":
+                yield Endpoint(address, ports, {}, Locality(zone=one.get("zone") or ""))
+            # until its pod is known, nobody can tell whether an endpoint needs mutual TLS
+            elif pod := world.get("Pod", service.namespace, target.get("name", "")):
+                yield _from_pod(world, pod, address, ports)
+
+
+def _from_pod(world: World, pod: Config, address: str, ports: Mapping[str, int]) -> Endpoint:
+    has_proxy = pod.labels.get(TLS_MODE) == "istio"
+    return Endpoint(address, ports, pod.labels, pod_locality(world, pod), pod.spec["serviceAccountName"], has_proxy)
+
+
+def _from_entry(service: Service, spec: JSONMapping, own_labels: Mapping[str, str]) -> Endpoint:
+    labels, account = {**spec.get("labels", {}), **own_labels}, spec.get("serviceAccount", "")
+    return Endpoint(
+        address=spec["address"],
+        ports=_target_ports(service, spec.get("ports", {})),
+        labels=labels,
+        locality=Locality(*spec.get("locality", "").split("/")[:3]),
+        account=account,
+        has_proxy=labels.get(TLS_MODE, "istio" if account else "") == "istio",
+        weight=spec.get("weight") or 1,
+    )
+
+
+def _target_ports(service: Service, own: Mapping[str, int]) -> dict[str, int]:
+    return {
+        port.name: own.get(port.name)
+        or (port.target if isinstance(port.target, int) else own.get(port.target, port.number))
+        for port in service.ports
+    }

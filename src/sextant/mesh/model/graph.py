@@ -1,0 +1,120 @@
+"""Incremental computation: a derived value records what it read, and is computed again only if that has changed.
+
+A change marks everything downstream as suspect. When a suspect value is asked for, its inputs are refreshed in the order
+in which it read them. A new result that equals the old one keeps the old object, and the change spreads no further.
+"""
+
+from collections.abc import Callable, Hashable
+from functools import wraps
+from typing import Any, TypeVar, cast
+
+from sextant.foundation.errors import SextantError
+
+F = TypeVar("F", bound=Callable[..., Any])
+Key = tuple[Any, ...]
+
+
+class _Node:
+    __slots__ = ("changed_at", "inputs", "is_suspect", "key", "readers", "value", "verified_at")
+
+    def __init__(self, key: Key, *, is_suspect: bool) -> None:
+        self.key = key
+        self.value: Any = None
+        self.inputs: dict[_Node, None] = {}
+        self.readers: set[_Node] = set()
+        self.is_suspect = is_suspect
+        self.changed_at = 0
+        self.verified_at = -1
+
+
+class Graph:
+    """The derived values of one set of inputs. Values are shared: nobody may change one in place."""
+
+    def __init__(self) -> None:
+        self.revision = 0
+        self._nodes: dict[Key, _Node] = {}
+        self._reading: dict[_Node, None] = {}
+        """The inputs of the value being computed; between computations, what was asked for since ``collect``."""
+
+    def read(self, *key: Hashable) -> None:
+        """Note that the value being computed depends on an input."""
+        node = self._nodes.get(key)
+        if node is None:
+            node = self._nodes[key] = _Node(key, is_suspect=False)
+        self._reading[node] = None
+
+    def touch(self, *key: Hashable) -> None:
+        """Note that an input has changed."""
+        self.revision += 1
+        if (node := self._nodes.get(key)) is None:
+            return
+        node.changed_at = self.revision
+        pending = list(node.readers)
+        while pending:
+            reader = pending.pop()
+            if not reader.is_suspect:
+                reader.is_suspect = True
+                pending += reader.readers
+
+    def value(self, key: Key) -> Any:
+        """Return ``key[0](self, *key[1:])``. A ``SextantError`` is remembered like a result."""
+        node = self._nodes.get(key)
+        if node is None:
+            node = self._nodes[key] = _Node(key, is_suspect=True)
+        self._reading[node] = None
+        if node.is_suspect:
+            self._refresh(node)
+        if isinstance(node.value, SextantError):
+            raise node.value.with_traceback(None)
+        return node.value
+
+    def collect(self) -> None:
+        """Forget the values that nobody has asked for since the last call."""
+        wanted, self._reading = self._reading, {}
+        unused = [node for node in self._nodes.values() if not node.readers and node not in wanted]
+        while unused:
+            node = unused.pop()
+            del self._nodes[node.key]
+            for source in node.inputs:
+                source.readers.remove(node)
+                if not source.readers and source not in wanted:
+                    unused.append(source)
+
+    def _refresh(self, node: _Node) -> None:
+        if node.verified_at < 0 or self._has_new_input(node):
+            self._compute(node)
+        node.is_suspect, node.verified_at = False, self.revision
+
+    def _has_new_input(self, node: _Node) -> bool:
+        for source in node.inputs:
+            if source.is_suspect:
+                self._refresh(source)
+            if source.changed_at > node.verified_at:
+                return True
+        return False
+
+    def _compute(self, node: _Node) -> None:
+        outer, self._reading = self._reading, {}
+        try:
+            value = node.key[0](self, *node.key[1:])
+        except SextantError as error:
+            value = error
+        finally:
+            inputs, self._reading = self._reading, outer
+        for source in node.inputs.keys() - inputs.keys():
+            source.readers.remove(node)
+        for source in inputs:
+            source.readers.add(node)
+        node.inputs = inputs
+        if node.verified_at < 0 or value != node.value:
+            node.value, node.changed_at = value, self.revision
+
+
+def derived(function: F) -> F:
+    """Make a pure function of a graph and of hashable positional arguments a derived value of that graph."""
+
+    @wraps(function)
+    def remembered(graph: Graph, *arguments: Hashable) -> Any:
+        return graph.value((function, *arguments))
+
+    return cast("F", remembered)

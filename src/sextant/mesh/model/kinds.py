@@ -1,0 +1,75 @@
+"""The kinds that the mesh reads, and the definitions of those that Kubernetes does not have."""
+
+import zlib
+from functools import cache
+from importlib.resources import files
+from typing import Final
+
+import orjson
+
+from sextant.client.resources import (
+    CONFIGMAPS,
+    ENDPOINTSLICES,
+    NAMESPACES,
+    NODES,
+    PODS,
+    SECRETS,
+    SERVICES,
+    ResourceType,
+)
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+
+NETWORKING: Final = "networking.istio.io"
+SECURITY: Final = "security.istio.io"
+GATEWAY_API: Final = "gateway.networking.k8s.io"
+KUBERNETES_GATEWAY: Final = "KubernetesGateway"
+"""The Gateway API's ``Gateway``, as Istio calls it to tell it from its own."""
+KEY_SET: Final = "JSONWebKeySet"
+"""Not a kind of the API: what a ``jwksUri`` answered, named by that URI."""
+ROUTE_KINDS: Final = ("HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute")
+
+CORE_KINDS: Final = {one.kind: one for one in (CONFIGMAPS, ENDPOINTSLICES, NAMESPACES, NODES, PODS, SECRETS, SERVICES)}
+ISTIO_KINDS: Final = {
+    one.kind: one
+    for one in (
+        ResourceType(NETWORKING, "v1", "virtualservices", "VirtualService"),
+        ResourceType(NETWORKING, "v1", "destinationrules", "DestinationRule"),
+        ResourceType(NETWORKING, "v1", "gateways", "Gateway"),
+        ResourceType(NETWORKING, "v1", "serviceentries", "ServiceEntry"),
+        ResourceType(NETWORKING, "v1", "sidecars", "Sidecar"),
+        ResourceType(NETWORKING, "v1", "workloadentries", "WorkloadEntry"),
+        ResourceType(NETWORKING, "v1alpha3", "envoyfilters", "EnvoyFilter"),
+        ResourceType(NETWORKING, "v1beta1", "proxyconfigs", "ProxyConfig"),
+        ResourceType(SECURITY, "v1", "peerauthentications", "PeerAuthentication"),
+        ResourceType(SECURITY, "v1", "requestauthentications", "RequestAuthentication"),
+        ResourceType(SECURITY, "v1", "authorizationpolicies", "AuthorizationPolicy"),
+        ResourceType("telemetry.istio.io", "v1", "telemetries", "Telemetry"),
+    )
+}
+GATEWAY_KINDS: Final = {
+    "GatewayClass": ResourceType(GATEWAY_API, "v1", "gatewayclasses", "GatewayClass", namespaced=False),
+    KUBERNETES_GATEWAY: ResourceType(GATEWAY_API, "v1", "gateways", "Gateway"),
+    "BackendTLSPolicy": ResourceType(GATEWAY_API, "v1", "backendtlspolicies", "BackendTLSPolicy"),
+    **{
+        kind: ResourceType(GATEWAY_API, "v1", f"{kind.lower()}s", kind)
+        for kind in (*ROUTE_KINDS, "ListenerSet", "ReferenceGrant")
+    },
+}
+CUSTOM_KINDS: Final = ISTIO_KINDS | GATEWAY_KINDS
+KINDS: Final = CORE_KINDS | CUSTOM_KINDS
+
+
+def kind_of(document: JSONMapping) -> str:
+    """Return the key of ``KINDS`` for a manifest; "" if the mesh does not read it."""
+    kind, version = str(document.get("kind")), str(document.get("apiVersion", ""))
+    group = version.rpartition("/")[0]
+    if (group, kind) == (GATEWAY_API, "Gateway"):
+        return KUBERNETES_GATEWAY
+    return kind if kind in KINDS and (not version or group == KINDS[kind].group) else ""
+
+
+@cache
+def definitions() -> dict[str, JSONObject]:
+    """Return the CustomResourceDefinition of each of ``CUSTOM_KINDS``."""
+    found = orjson.loads(zlib.decompress(files("sextant.mesh").joinpath("assets", "definitions.z").read_bytes()))
+    return {kind: found[f"{one.plural}.{one.group}"] for kind, one in CUSTOM_KINDS.items()}

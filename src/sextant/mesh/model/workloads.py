@@ -1,0 +1,124 @@
+"""Workloads: classes of proxies that get the same configuration, however many replicas there are."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Final
+
+from sextant.foundation.errors import SextantError
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.endpoints import Locality, pod_locality
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.messages import Node
+
+SIDECAR: Final = "sidecar"
+ROUTER: Final = "router"
+PROXYLESS: Final = "grpc"
+GATEWAY_NAME: Final = "gateway.networking.k8s.io/gateway-name"
+CANONICAL_NAME: Final = "service.istio.io/canonical-name"
+NAME_LABELS: Final = (CANONICAL_NAME, "app.kubernetes.io/name", "app")
+TEMPLATES: Final = "inject.istio.io/templates"
+LOOPBACK: Final = "127.0.0.1"
+ANY_ADDRESS: Final = "0.0.0.0"  # noqa: S104 - inside a pod's own network
+
+
+class NodeError(SextantError):
+    """A node's ID or metadata does not say whose proxy it is."""
+
+
+@dataclass(frozen=True)
+class Workload:
+    """All that generation may know of a proxy. ``type`` is ``sidecar``, ``router`` (a gateway) or ``grpc``."""
+
+    type: str = SIDECAR
+    namespace: str = "default"
+    label_items: frozenset[tuple[str, str]] = frozenset()
+    service_account: str = "default"
+    named_ports: frozenset[tuple[str, int]] = frozenset()
+    locality: Locality = Locality()  # noqa: RUF009 - a tuple
+    captures: bool = True
+    """Whether connections are redirected to the proxy; otherwise it listens on explicit ports."""
+    http_proxy_port: int = 0
+    bind: str = ANY_ADDRESS
+    """Where listeners for other machines bind."""
+    has_agent: bool = False
+    """Whether Istio's agent runs beside the proxy and gives it its certificate."""
+    reports_metrics: bool = False
+    """Whether the proxy's bootstrap publishes Istio's standard metrics."""
+    is_authenticated: bool = False
+    may_read_secrets: bool = False
+    """Whether the service account may list the Secrets of its namespace."""
+
+    @cached_property
+    def labels(self) -> Mapping[str, str]:
+        return dict(self.label_items)
+
+    @property
+    def name(self) -> str:
+        """The canonical service name."""
+        return next((self.labels[key] for key in NAME_LABELS if key in self.labels), self.service_account)
+
+
+def proxy_name(node: Node) -> str:
+    """Return ``POD.NAMESPACE`` of an ID like ``sidecar~10.0.0.7~reviews-1.default~default.svc.cluster.local``.
+
+    As in Istio the namespace is that of the metadata, else that of the domain.
+
+    Raises:
+        NodeError: the ID has another form.
+
+    """
+    parts = node.id.split("~")
+    if len(parts) != 4 or parts[0] not in (SIDECAR, ROUTER):
+        raise NodeError(
+            f"node id {node.id[:200]!r} is not TYPE~ADDRESS~NAME.NAMESPACE~DOMAIN with the type sidecar or router"
+        )
+    namespace = node.metadata.get("NAMESPACE") or (parts[3].partition(".")[0] if ".svc" in parts[3] else "")
+    namespace = namespace or (parts[2].rpartition(".")[2] if "." in parts[2] else "default")
+    return f"{parts[2].removesuffix(f'.{namespace}')}.{namespace}"
+
+
+def workload_of(world: World, node: Node) -> Workload:
+    """Return a node's workload. Where its pod is known, the pod counts and not what the node claims.
+
+    Raises:
+        NodeError: the node is malformed.
+
+    """
+    name, _, namespace = proxy_name(node).rpartition(".")
+    metadata = node.metadata
+    labels, port = metadata.get("LABELS") or {}, str(metadata.get("HTTP_PROXY_PORT") or 0)
+    if not isinstance(labels, dict) or not (port.isdecimal() and len(port) <= 5):
+        raise NodeError("in the node's metadata LABELS must be an object and HTTP_PROXY_PORT a string of digits")
+    claimed = Workload(
+        type=PROXYLESS if metadata.get("GENERATOR") == "grpc" else node.id.partition("~")[0],
+        namespace=namespace,
+        label_items=frozenset((key, str(value)) for key, value in labels.items()),
+        service_account=str(metadata.get("SERVICE_ACCOUNT") or "default"),
+        locality=Locality(node.region, node.zone, node.sub_zone),
+        captures=metadata.get("INTERCEPTION_MODE") != "NONE",
+        http_proxy_port=int(port),
+        bind=str(metadata.get("BIND_ADDRESS") or ANY_ADDRESS),
+        has_agent="ENVOY_STATUS_PORT" in metadata,
+        reports_metrics="STANDARD_METRICS" in metadata,
+    )
+    pod = world.peek("Pod", namespace, name)
+    return claimed if pod is None else with_pod(world, claimed, pod)
+
+
+def with_pod(world: World, workload: Workload, pod: Config) -> Workload:
+    locality = pod_locality(world, pod)
+    return replace(
+        workload,
+        namespace=pod.namespace,
+        label_items=frozenset(pod.labels.items()),
+        service_account=pod.spec["serviceAccountName"],
+        named_ports=frozenset(pod.spec["ports"].items()),
+        locality=locality if any(locality) else workload.locality,
+    )
+
+
+def pod_workload(world: World, pod: Config) -> Workload:
+    """Return the workload that a pod's proxy has, or would have."""
+    is_gateway = GATEWAY_NAME in pod.labels or "gateway" in pod.annotations.get(TEMPLATES, "").split(",")
+    return with_pod(world, Workload(ROUTER if is_gateway else SIDECAR), pod)

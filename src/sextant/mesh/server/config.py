@@ -1,0 +1,45 @@
+"""How the control plane is run."""
+
+from pathlib import Path
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+
+class MeshConfig(Struct, frozen=True):
+    """Addresses are ``HOST:PORT``; an empty one is not served."""
+
+    kubeconfig: Annotated[
+        Path | None, Meta(description="The cluster; by default $KUBECONFIG, ~/.kube/config or the pod's own.")
+    ] = None
+    config_dir: Annotated[
+        Path | None, Meta(description="A directory of manifests. Without --kubeconfig no cluster is used.")
+    ] = None
+    mesh_config: Annotated[Path | None, Meta(description="A file with Istio's MeshConfig.")] = None
+    directory: Annotated[
+        Path | None, Meta(description="Keep the certificate authority here instead of in a Secret.")
+    ] = None
+    namespace: Annotated[str, Meta(description="The control plane's namespace.")] = "istio-system"
+    domain: Annotated[str, Meta(description="The cluster's DNS suffix.")] = "cluster.local"
+    grpc_address: Annotated[str, Meta(description="xDS in plain text.")] = "127.0.0.1:15010"
+    secure_grpc_address: Annotated[str, Meta(description="xDS and certificates over TLS.")] = "127.0.0.1:15012"
+    monitoring_address: Annotated[str, Meta(description="The page, /debug and /metrics.")] = "127.0.0.1:15014"
+    https_address: Annotated[str, Meta(description="The admission webhooks.")] = "127.0.0.1:15017"
+    http_address: Annotated[str, Meta(description="A second address for /ready and /debug.")] = ""
+    discovery_address: Annotated[
+        str, Meta(description="Where pods reach the TLS port; by default the Service istiod.")
+    ] = ""
+    webhook_url: Annotated[
+        str, Meta(description="Register the webhooks, which the API server reaches at this URL.")
+    ] = ""
+    proxy_image: Annotated[str, Meta(description="The image of injected proxies.")] = ""
+    bridge_address: Annotated[
+        str, Meta(description="Serve a cluster on this machine, whose pods reach it at this IP address.")
+    ] = ""
+    certificate_seconds: Annotated[float, Meta(ge=1, description="How long workloads' certificates last.")] = 86400.0
+    patch: Annotated[tuple[str, ...], Meta(description="A Python patch: a registered name, or FILE.py:CLASS.")] = ()
+    tls_cert_file: Annotated[
+        Path | None, Meta(description="The TLS ports' certificate, in place of one of the mesh.")
+    ] = None
+    tls_key_file: Annotated[Path | None, Meta(description="Its key.")] = None
+    ca_cert_file: Annotated[Path | None, Meta(description="The roots of that certificate.")] = None

@@ -1,0 +1,208 @@
+"""Keeps every proxy's configuration equal to what the world asks for.
+
+Proxies of one workload form a group and share what they are served. A group whose configuration cannot be computed keeps
+the last one.
+"""
+
+import asyncio
+import itertools
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from sextant.foundation.clock import Clock, SystemClock
+from sextant.foundation.component import Host
+from sextant.foundation.instruments import Meter, exponential_buckets
+from sextant.mesh.ca.identity import Identity
+from sextant.mesh.ca.issuer import Issuer
+from sextant.mesh.debug.plan import origins_of_change
+from sextant.mesh.generate.snapshot import snapshot_for
+from sextant.mesh.model.patches import Patch
+from sextant.mesh.model.policies import applying_to
+from sextant.mesh.model.workloads import NodeError, Workload, proxy_name, with_pod, workload_of
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.discovery import Caller, Discovery, Refusal, log_refusal
+from sextant.mesh.xds.messages import Node
+from sextant.mesh.xds.resources import SECRET, Collection, Snapshot
+from sextant.wire.grpc.framing import GrpcError, Status
+
+GATHER_SECONDS: Final = 0.02
+QUIET_SECONDS: Final = 0.1
+"""Changes of configuration are collected until none has come for this long; those of endpoints do not wait."""
+LONGEST_SECONDS: Final = 1.0
+UPKEEP_SECONDS: Final = 30.0
+
+logger = logging.getLogger("sextant.mesh")
+
+
+class Control:
+    """Turns proxies away until ``is_synced`` is set, so that nobody is served half a world."""
+
+    def __init__(self, world: World, issuer: Issuer, patches: Sequence[Patch] = ()) -> None:
+        self.world = world
+        self.issuer = issuer
+        self.patches = tuple(patches)
+        self.discovery = Discovery(self._admit, self._refused)
+        self.is_synced = False
+        self.workloads: dict[str, Workload] = {}
+        self.failures: dict[str, str] = {}
+        """Why a group's configuration is not current."""
+        self.observers: list[Callable[[], None]] = []
+        """Called after each round of changes, and after each refusal."""
+        self.meter = Meter()
+        self._rejects = self.meter.counter("pilot_total_xds_rejects", "Responses that a proxy refused.", "type")
+        self._rounds = self.meter.histogram(
+            "pilot_pushcontext_init_seconds", "Time to compute a round of changes.", exponential_buckets(0.001, 4, 8)
+        )
+        self._groups: dict[Workload, str] = {}
+        self._served: dict[str, tuple[Snapshot, object]] = {}
+        self._numbers = itertools.count()
+        self._kinds: set[str] = set()
+        self._pending = asyncio.Event()
+        self._is_busy = False
+        self._clock: Clock = SystemClock()
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether every proxy has answered to all that has changed."""
+        return not (self._pending.is_set() or self._is_busy) and self.discovery.is_settled
+
+    async def start(self, host: Host) -> None:
+        self._clock = host.clock
+        await self.discovery.start(host)
+        host.spawn(self._follow(), name="configuration")
+        host.spawn(self._keep_up(), name="upkeep")
+
+    async def stop(self) -> None:
+        await self.discovery.stop()
+
+    def changed(self, kind: str = "") -> None:
+        self._kinds.add(kind)
+        self._pending.set()
+
+    def refusals(self) -> Iterator[tuple[str, str]]:
+        """Yield the objects behind what is in quarantine, each with the proxy's reason."""
+        for group, state in self.discovery.groups.items():
+            for bad, reason in state.reasons.items():
+                origins = origins_of_change(state.served[bad.type_url].resources.get(bad.name), bad)
+                filters = (one.origin for one in applying_to(self.world, "EnvoyFilter", self.workloads[group]))
+                yield from (
+                    (origin, f"a proxy refused {bad.kind} {bad.name}: {reason[-1000:]}")
+                    for origin in origins or filters
+                )
+
+    async def identify(self, caller: Caller) -> tuple[Workload, Identity | None]:
+        """Return a caller's workload, and its proof if it has one.
+
+        Raises:
+            GrpcError: it is malformed, or claims to be somebody else.
+
+        """
+        identity = await self.issuer.authenticator.identify(caller.peer, caller.metadata)
+        try:
+            workload, name = workload_of(self.world, caller.node), proxy_name(caller.node).rpartition(".")[0]
+        except NodeError as error:
+            raise GrpcError(Status.INVALID_ARGUMENT, str(error)) from error
+        if identity is None:
+            return workload, None
+        is_known = self.world.peek("Pod", workload.namespace, name) is not None
+        account = (
+            workload.service_account if is_known or "SERVICE_ACCOUNT" in caller.node.metadata else identity.account
+        )
+        if (workload.namespace, account, name) != (identity.namespace, identity.account, identity.pod or name):
+            raise GrpcError(
+                Status.PERMISSION_DENIED,
+                f"the credentials of {'/'.join(filter(None, identity))} are not those of {proxy_name(caller.node)}",
+            )
+        if identity.pod and not is_known:
+            raise GrpcError(Status.UNAVAILABLE, f"pod {name} is not known yet")
+        return replace(workload, service_account=account, is_authenticated=True), identity
+
+    async def _admit(self, caller: Caller) -> str:
+        if not self.is_synced:
+            raise GrpcError(Status.UNAVAILABLE, "server is not ready to serve discovery information")
+        workload, identity = await self.identify(caller)
+        if identity and await self.issuer.authenticator.may_read_secrets(identity):
+            workload = replace(workload, may_read_secrets=True)
+        return self._group(self._current(workload, caller.node))
+
+    def _current(self, workload: Workload, node: Node) -> Workload:
+        """A proxy follows its pod's labels. What it has proved stays: a new pod of that name may be somebody else."""
+        pod = self.world.peek("Pod", workload.namespace, proxy_name(node).rpartition(".")[0])
+        if pod is None or (workload.is_authenticated and pod.spec["serviceAccountName"] != workload.service_account):
+            return workload
+        return with_pod(self.world, workload, pod)
+
+    def _group(self, workload: Workload) -> str:
+        if workload not in self._groups:
+            self._groups[workload] = str(next(self._numbers))
+            self.workloads[self._groups[workload]] = workload
+        self._serve(self._groups[workload])
+        return self._groups[workload]
+
+    def _serve(self, group: str) -> None:
+        workload = self.workloads[group]
+        try:
+            snapshot = snapshot_for(self.world, workload, self.patches)
+            self.failures.pop(group, None)
+        except Exception as error:  # users' patches run here; no failure may reach other groups
+            if self.failures.get(group) != repr(error):
+                logger.exception("the proxies of %s.%s keep their configuration", workload.name, workload.namespace)
+            self.failures[group] = repr(error)
+            if group not in self._served:
+                return
+            snapshot = self._served[group][0]
+        own = self.issuer.secrets(workload, self._clock.now())
+        if self._served.get(group) != (snapshot, own):
+            self._served[group] = snapshot, own
+            self.discovery.serve({**snapshot, SECRET: Collection({**snapshot[SECRET].resources, **own})}, group)
+
+    def _refused(self, refusal: Refusal) -> None:
+        log_refusal(refusal)
+        self._rejects.inc(refusal.type_url.rpartition(".")[2])
+        self.changed()
+
+    async def _follow(self) -> None:
+        while True:
+            await self._pending.wait()
+            self._is_busy = True
+            await self._debounce()
+            kinds, self._kinds, began = self._kinds, set(), self._clock.monotonic()
+            if not kinds.isdisjoint(("Pod", "Node", "")):
+                self._regroup()
+            for group in list(self.discovery.members):
+                if group in self.workloads:
+                    self._serve(group)
+                    await self._clock.sleep(0)
+            self._rounds.observe(self._clock.monotonic() - began)
+            for observer in self.observers:
+                observer()
+            self._is_busy = False
+
+    async def _debounce(self) -> None:
+        deadline = self._clock.monotonic() + LONGEST_SECONDS
+        await self._clock.sleep(GATHER_SECONDS)
+        while self._pending.is_set() and "EndpointSlice" not in self._kinds and self._clock.monotonic() < deadline:
+            self._pending.clear()
+            await self._clock.sleep(QUIET_SECONDS)
+        self._pending.clear()
+
+    def _regroup(self) -> None:
+        for group, clients in list(self.discovery.members.items()):
+            for client in list(clients):
+                if (workload := self._current(self.workloads[group], client.node)) != self.workloads[group]:
+                    self.discovery.move(client, self._group(workload))
+
+    async def _keep_up(self) -> None:
+        """Renew certificates, and forget what no proxy needs any more."""
+        while True:
+            await self._clock.sleep(min(UPKEEP_SECONDS, self.issuer.lifetime / 10))
+            self.issuer.expire(self._clock.now())
+            for group in self.workloads.keys() - self.discovery.members.keys():
+                del self._groups[self.workloads.pop(group)]
+                for table in (self.discovery.groups, self._served, self.failures):
+                    table.pop(group, None)
+            for group in self.workloads:
+                self._serve(group)
+            self.world.collect()

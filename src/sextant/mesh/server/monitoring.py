@@ -1,0 +1,204 @@
+"""The HTTP port: readiness and metrics for everybody; the page, ``/debug`` and the proxy's image for this machine."""
+
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from importlib.resources import files
+from typing import Any, Final
+
+import msgspec
+
+from sextant import __version__
+from sextant.foundation.errors import SextantError
+from sextant.foundation.exposition import family
+from sextant.foundation.jsonio import JSONObject
+from sextant.mesh.ca.identity import is_local
+from sextant.mesh.debug import page
+from sextant.mesh.debug.dumps import VIEWS, public_document, sync_status
+from sextant.mesh.debug.explain import Question, Step, explain
+from sextant.mesh.debug.matching import ExplainError
+from sextant.mesh.debug.plan import Plan, plan
+from sextant.mesh.generate.snapshot import snapshot_for
+from sextant.mesh.inject.pods import Installation, inject_manifest
+from sextant.mesh.model.endpoints import endpoints_of
+from sextant.mesh.model.kinds import CUSTOM_KINDS
+from sextant.mesh.model.services import services_in
+from sextant.mesh.model.workloads import Workload, proxy_name
+from sextant.mesh.server.control import Control
+from sextant.mesh.server.traffic import Traffic
+from sextant.mesh.sources.files import configs_of
+from sextant.mesh.validation.analysis import analyze
+from sextant.mesh.xds.resources import Snapshot
+from sextant.wire.http.messages import Handler, Reply, Request, Response
+from sextant.wire.http.pages import StatusPages, not_found, text_page
+
+MAX_BODY_BYTES: Final = 16 << 20
+_LOCAL_HOST: Final = re.compile(r"(localhost|[0-9.]+|\[[0-9a-f:]+\])(:[0-9]+)?")
+"""A browser that was led here under another name must not read anything."""
+_POLICY: Final = "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; frame-ancestors 'none'"
+
+
+class _Manifests(msgspec.Struct):
+    documents: list[dict[str, Any]]
+    namespace: str = "default"
+    delete: bool = False
+
+
+class Monitoring:
+    """Nothing here changes the mesh, and no private key is shown."""
+
+    def __init__(self, control: Control, traffic: Traffic, installation: Installation, registry: Handler) -> None:
+        self._control = control
+        self._world = world = control.world
+        self._traffic = traffic
+        self._installation = installation
+        self._registry = registry
+        self._status = StatusPages(
+            {"synced": lambda: None if control.is_synced else "objects are being read"}, self._metrics
+        )
+        self._debug: dict[str, Callable[[JSONObject], object]] = {
+            "": lambda _: [f"/debug/{name}" for name in self._debug if name],
+            "syncz": lambda _: self._proxies(),
+            "registryz": lambda _: self._services(),
+            "endpointz": lambda _: {
+                one.hostname: [each._asdict() for each in endpoints_of(world, one)] for one in services_in(world, "")
+            },
+            "configz": lambda _: self._configs(),
+            "mesh": lambda _: world.settings,
+            "traffic": lambda _: self._edges(),
+            "config_dump": self._config_dump,
+            "explain": lambda asked: explain(world, self._served, msgspec.convert(asked, Question)),
+            "plan": lambda asked: self._plan(msgspec.convert(asked, _Manifests)),
+            "inject": lambda asked: self._inject(msgspec.convert(asked, _Manifests)),
+        }
+
+    async def __call__(self, request: Request) -> Reply:
+        section, _, name = request.path.strip("/").partition("/")
+        if section == "version":
+            return text_page(200, __version__)
+        if section not in ("", "debug", "v2", "page.css", "ready"):
+            return await self._status(request)
+        if section != "ready" and not (
+            is_local(request.peer) and _LOCAL_HOST.fullmatch(request.headers.get("host", "localhost"))
+        ):
+            return text_page(403, "this is served to localhost only\n")
+        if section == "v2":
+            return await self._registry(request)
+        if not self._control.is_synced:
+            return text_page(503, "the mesh is still reading its objects\n")
+        asked = {key: values[0] for key, values in request.query().items()}
+        if section == "debug":
+            return self._answer(name, asked, await request.body(MAX_BODY_BYTES))
+        if section == "page.css":
+            return Response(
+                200, [("content-type", "text/css")], files("sextant.mesh").joinpath("assets", section).read_bytes()
+            )
+        return Response() if section == "ready" else self._page(asked)
+
+    def _answer(self, name: str, query: JSONObject, body: bytes) -> Response:
+        if name not in self._debug:
+            return not_found()
+        try:
+            answer = self._debug[name](msgspec.json.decode(body, type=dict[str, Any]) if body else query)
+        except (SextantError, msgspec.DecodeError) as error:
+            return text_page(400, f"{error}\n")
+        return Response(200, [("content-type", "application/json")], msgspec.json.encode(answer))
+
+    def _metrics(self) -> list[str]:
+        return [
+            *family("pilot_xds", "gauge", "Connected proxies.", len(self._control.discovery.clients)),
+            *family("pilot_services", "gauge", "Known services.", len(services_in(self._world, ""))),
+            *family("pilot_total_rejected_configs", "gauge", "Invalid objects.", len(self._world.rejected)),
+            *self._control.meter.lines(),
+        ]
+
+    def _proxies(self) -> list[JSONObject]:
+        discovery, failures = self._control.discovery, self._control.failures
+        found = (
+            sync_status(one, discovery.groups[group], failures.get(group, ""))
+            for group, clients in discovery.members.items()
+            for one in clients
+        )
+        return sorted(found, key=lambda one: one["proxy"])
+
+    def _services(self) -> list[JSONObject]:
+        return [
+            {
+                "hostname": one.hostname,
+                "addresses": one.addresses,
+                "ports": [{"name": port.name, "port": port.number, "protocol": port.protocol} for port in one.ports],
+                "endpoints": len(endpoints_of(self._world, one)),
+                "sidecars": sum(each.has_proxy for each in endpoints_of(self._world, one)),
+            }
+            for one in sorted(services_in(self._world, ""), key=lambda one: one.hostname)
+        ]
+
+    def _configs(self) -> list[JSONObject]:
+        return [
+            {
+                "apiVersion": resource.api_version,
+                "kind": resource.kind,
+                "metadata": {"name": one.name, "namespace": one.namespace},
+                "spec": one.spec,
+            }
+            for kind, resource in CUSTOM_KINDS.items()
+            for one in self._world.all(kind)
+        ]
+
+    def _edges(self) -> list[JSONObject]:
+        errors = self._traffic.errors
+        return [
+            {"source": edge[0], "destination": edge[1], "requests": count, "errors": errors[edge]}
+            for edge, count in self._traffic.requests.most_common()
+        ]
+
+    def _served(self, workload: Workload) -> Snapshot:
+        """What the connected proxies of a workload have, quarantine included; else what one would get."""
+        for group in self._control.discovery.members:
+            live = self._control.workloads[group]
+            if (
+                replace(live, reports_metrics=False, has_agent=False, is_authenticated=False, may_read_secrets=False)
+                == workload
+            ):
+                return self._control.discovery.groups[group].served
+        return snapshot_for(self._world, workload, self._control.patches)
+
+    def _config_dump(self, asked: JSONObject) -> JSONObject:
+        name, namespace = str(asked.get("proxyID", "")).rpartition("/")[2], asked.get("namespace", "default")
+        for group, clients in self._control.discovery.members.items():
+            workload = self._control.workloads[group]
+            pods = [proxy_name(one.node).rpartition(".")[0] for one in clients]
+            names = {f"{one}.{workload.namespace}" for one in (*pods, workload.name, pods[0].rsplit("-", 2)[0])}
+            if names & {name, f"{name}.{namespace}"}:
+                served = self._control.discovery.groups[group].served
+                return {
+                    key: [public_document(one) for _, one in sorted(served[view.type_url].resources.items())]
+                    for key, view in VIEWS.items()
+                }
+        raise ExplainError(f"no proxy {name!r} is connected in namespace {namespace}")
+
+    def _plan(self, asked: _Manifests) -> Plan:
+        members = self._control.discovery.members
+        proxies = {
+            self._control.workloads[group]: [proxy_name(one.node) for one in clients]
+            for group, clients in members.items()
+        }
+        configs = list(configs_of(asked.documents, asked.namespace))
+        imagined = {Workload(namespace=asked.namespace): [f"any sidecar in {asked.namespace}"]}
+        return plan(self._world, proxies or imagined, self._control.patches, configs, delete=asked.delete)
+
+    def _inject(self, asked: _Manifests) -> list[JSONObject]:
+        return [inject_manifest(self._world, self._installation, one, asked.namespace) for one in asked.documents]
+
+    def _page(self, asked: Mapping[str, str]) -> Response:
+        name, _, value = asked.get("header", "").partition(":")
+        question = Question(asked.get("url", ""), asked.get("source", ""), headers={name.strip(): value.strip()})
+        try:
+            steps = explain(self._world, self._served, question).steps if question.url else []
+        except SextantError as error:
+            steps = [Step("Error", str(error))]
+        findings = [(one.level, one.code, config.origin, one.message) for config, one in analyze(self._world)]
+        text = page.render(self._services(), self._proxies(), self._edges(), findings, asked, steps)
+        return Response(
+            200, [("content-type", "text/html; charset=utf-8"), ("content-security-policy", _POLICY)], text.encode()
+        )

@@ -1,0 +1,241 @@
+"""The control plane as one component.
+
+Like istiod it listens once it has read all objects. As a part of a cluster on this machine it listens first, so that the
+cluster's start does not wait; ``/ready`` says when it serves.
+"""
+
+import logging
+import socket
+import tempfile
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeVar
+from urllib.parse import urlsplit
+
+from sextant import __version__
+from sextant.apimachinery.status import StatusError
+from sextant.client.rest import RestClient
+from sextant.foundation.backoff import Backoff
+from sextant.foundation.component import Component, Host
+from sextant.foundation.config import ConfigError
+from sextant.foundation.errors import SextantError
+from sextant.foundation.files import write_atomic
+from sextant.mesh.ca.authority import ROOT_SECONDS, Authority
+from sextant.mesh.ca.identity import Authenticator
+from sextant.mesh.ca.issuer import CREATE_CERTIFICATE, Issuer
+from sextant.mesh.ca.storage import load_authority
+from sextant.mesh.inject.image import REPOSITORY, ImageRegistry
+from sextant.mesh.inject.pods import DEFAULT_IMAGE, Installation
+from sextant.mesh.kubernetes import webhooks
+from sextant.mesh.kubernetes.definitions import define
+from sextant.mesh.kubernetes.reconciler import Reconciler
+from sextant.mesh.model.kinds import CORE_KINDS
+from sextant.mesh.model.patches import Patch
+from sextant.mesh.model.settings import MeshSettings, read_settings
+from sextant.mesh.model.workloads import LOOPBACK
+from sextant.mesh.model.world import World
+from sextant.mesh.server.config import MeshConfig
+from sextant.mesh.server.control import Control
+from sextant.mesh.server.monitoring import Monitoring
+from sextant.mesh.server.traffic import STREAM_LOAD_STATS, Traffic
+from sextant.mesh.sources.cluster import ClusterSource, follow_settings
+from sextant.mesh.sources.files import DirectorySource
+from sextant.mesh.sources.keysets import KeySets
+from sextant.mesh.xds.discovery import server_limits
+from sextant.wire.grpc.server import GrpcServer
+from sextant.wire.http.accept import BACKLOG, TCPListener
+from sextant.wire.http.messages import Reply, Request, TransportError
+from sextant.wire.http.server import HttpServer
+from sextant.wire.limits import raise_open_files
+from sextant.wire.tls import ServerTLS
+
+RELOAD_SECONDS: Final = 10.0
+_IP_FREEBIND: Final = 15
+T = TypeVar("T")
+
+logger = logging.getLogger("sextant.mesh")
+
+
+class Pilot:
+    """``client`` is None where objects come from files alone; it is closed with this."""
+
+    control: Control
+
+    def __init__(self, config: MeshConfig, client: RestClient | None, patches: Sequence[Patch] = ()) -> None:
+        self._config = config
+        self._client = client
+        self._patches = patches
+        self._world = World(MeshSettings(root_namespace=config.namespace), config.domain)
+        self._settings_text = b""
+        self._stack = AsyncExitStack()
+        image, address, url = DEFAULT_IMAGE, f"istiod.{config.namespace}.svc:15012", ""
+        if config.bridge_address:
+            image = f"{LOOPBACK}:{_listener(config.monitoring_address).port}/{REPOSITORY}:{__version__}"
+            address = f"{config.bridge_address}:{_listener(config.secure_grpc_address).port}"
+            url = f"https://{LOOPBACK}:{_listener(config.https_address).port}"
+        self._installation = Installation(config.proxy_image or image, config.discovery_address or address)
+        self._webhook_url = config.webhook_url.rstrip("/") or url
+
+    async def start(self, host: Host) -> None:
+        self._host = host
+        raise_open_files()
+        self._read_settings()
+        if self._config.config_dir and not self._config.config_dir.is_dir():
+            raise ConfigError(f"{self._config.config_dir} is not a directory")
+        authority = await self._persistently(
+            partial(self._load, Authority.create(self._world.settings.trust_domain, host.clock.now()))
+        )
+        issuer = Issuer(self._world, authority, Authenticator(self._client), self._config.certificate_seconds)
+        self.control = Control(self._world, issuer, self._patches)
+        self.control.observers.append(KeySets(self._world, self.control.changed, host).review)
+        self._scratch = Path(self._stack.enter_context(tempfile.TemporaryDirectory(prefix="sextant-mesh-")))
+        if self._config.bridge_address:
+            host.spawn(self._read_objects(), name="objects")
+        else:
+            await self._read_objects()
+        for component in (self.control, *self._servers(self._write_certificate())):
+            self._stack.push_async_callback(component.stop)
+            await component.start(host)
+        await self._persistently(self._register)
+        host.spawn(self._reload(), name="reload")
+
+    async def stop(self) -> None:
+        await self._stack.aclose()
+        if self._client is not None:
+            await self._client.close()
+
+    def _servers(self, tls: ServerTLS) -> list[Component]:
+        config, traffic = self._config, Traffic(self.control)
+        services = self.control.discovery.services()
+        services.unary(CREATE_CERTIFICATE, self.control.issuer.create_certificate, message_bytes=1 << 16)
+        services.stream_stream(STREAM_LOAD_STATS, traffic.stream)
+        grpc = [*_listeners(config.grpc_address), *_listeners(config.secure_grpc_address, tls=tls)]
+        if config.bridge_address:
+            grpc.append(TCPListener(tls=tls, sock=self._bridge_socket(grpc[-1].port)))
+        registry = ImageRegistry(self._stack.enter_context(tempfile.TemporaryFile()))  # noqa: SIM115 - closed by the stack
+        monitoring = Monitoring(self.control, traffic, self._installation, registry)
+        review = partial(webhooks.review, self._world, self._installation)
+
+        async def plain(request: Request) -> Reply:
+            """As in istiod, the webhooks move to the plain port if they have none of their own."""
+            is_hook = not config.https_address and request.path.startswith(("/inject", "/validate"))
+            return await (review(request) if is_hook else monitoring(request))
+
+        return [
+            GrpcServer(services, grpc, server_limits()),
+            HttpServer(review, _listeners(config.https_address, tls=replace(tls, client_ca_file=None))),
+            HttpServer(plain, _listeners(config.monitoring_address, config.http_address)),
+        ]
+
+    def _bridge_socket(self, port: int) -> socket.socket:
+        """The bridge may come up later, or never."""
+        bound = self._stack.enter_context(socket.socket())
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        bound.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
+        bound.bind((self._config.bridge_address, port))
+        bound.listen(BACKLOG)
+        bound.setblocking(False)
+        return bound
+
+    def _roots(self) -> str:
+        own = self._config.ca_cert_file
+        return self.control.issuer.authority.roots + (own.read_text() if own else "")
+
+    def _write_certificate(self) -> ServerTLS:
+        """Servers read their certificate from files, and follow them."""
+        config, authority = self._config, self.control.issuer.authority
+        service, pair, roots = (
+            f"istiod.{config.namespace}.svc",
+            self._scratch / "server.pem",
+            self._scratch / "roots.pem",
+        )
+        outer = (self._installation.discovery_address.rpartition(":")[0], urlsplit(self._webhook_url).hostname)
+        names = sorted({service, f"{service}.{config.domain}", "localhost", LOOPBACK, *filter(None, outer)})
+        write_atomic(pair, "".join(authority.issue(names, self._host.clock.now(), ROOT_SECONDS)))
+        write_atomic(roots, authority.roots)
+        return ServerTLS(str(config.tls_cert_file or pair), str(config.tls_key_file or pair), str(roots))
+
+    async def _load(self, fresh: Authority) -> Authority:
+        return await load_authority(fresh, self._config.directory, self._client, self._config.namespace)
+
+    async def _register(self) -> None:
+        if self._client is not None:
+            await webhooks.register(self._client, self._config.namespace, self._webhook_url, self._roots())
+
+    async def _persistently(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Wait out an API server that is away or busy. What it refuses is an error."""
+        backoff = Backoff(initial=0.2, maximum=10)
+        while True:
+            try:
+                return await work()
+            except (StatusError, TransportError, TimeoutError) as error:
+                if isinstance(error, StatusError) and error.code in (400, 401, 403, 422):
+                    raise
+                logger.warning("waiting for the API server: %s", error)
+                await self._host.clock.sleep(backoff.next())
+
+    async def _read_objects(self) -> None:
+        control, client, host = self.control, self._client, self._host
+        if self._config.config_dir:
+            directory = DirectorySource(self._config.config_dir, self._world, control.changed)
+            directory.read()
+            host.spawn(directory.follow(host.clock), name="files")
+        if client is not None:
+            source = ClusterSource(client, self._world, control.changed)
+            await source.watch(host, CORE_KINDS | await self._persistently(partial(define, client)))
+            reconciler = Reconciler(
+                client,
+                self._world,
+                source.stored,
+                self._installation,
+                self._roots,
+                control.refusals,
+                trusts_everywhere=not self._config.bridge_address,
+            )
+            control.observers.append(reconciler.pending.set)
+            host.spawn(reconciler.run(), name="reconciler")
+        control.is_synced = True
+        logger.info("all objects are read; serving proxies")
+
+    def _read_settings(self) -> bool:
+        """Take over the file of settings; return whether it has changed."""
+        file = self._config.mesh_config
+        if file is None or not file.exists() or (text := file.read_bytes()) == self._settings_text:
+            return False
+        self._settings_text = text
+        self._world.base_settings, idle = read_settings(text, MeshSettings(root_namespace=self._config.namespace))
+        if idle:
+            logger.warning("%s: not supported and without effect: %s", file, ", ".join(idle))
+        follow_settings(self._world)
+        return True
+
+    async def _reload(self) -> None:
+        """Follow the file of settings and the authority, so that a root is replaced without a restart."""
+        issuer = self.control.issuer
+        while True:
+            await self._host.clock.sleep(RELOAD_SECONDS)
+            try:
+                if self._read_settings():
+                    self.control.changed()
+                if (authority := await self._load(issuer.authority)).files != issuer.authority.files:
+                    issuer.authority = authority
+                    issuer.expire(self._host.clock.now())
+                    self._write_certificate()
+                    self.control.changed()
+                    await self._persistently(self._register)
+            except (SextantError, TransportError, OSError) as error:
+                logger.warning("keeping the settings and the authority: %s", error)
+
+
+def _listener(address: str, tls: ServerTLS | None = None) -> TCPListener:
+    host, colon, port = address.rpartition(":")
+    if not (colon and port.isdecimal() and int(port) <= 65535):
+        raise ConfigError(f"address {address!r} is not HOST:PORT")
+    return TCPListener(host.strip("[]"), int(port), tls)
+
+
+def _listeners(*addresses: str, tls: ServerTLS | None = None) -> list[TCPListener]:
+    return [_listener(one, tls) for one in dict.fromkeys(addresses) if one]

@@ -1,0 +1,314 @@
+"""How valid objects fit together: what is missing, shadowed or without effect, under the codes of ``istioctl analyze``."""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final, NamedTuple
+
+from sextant.foundation.jsonio import JSONMapping
+from sextant.mesh.gatewayapi.status import status_of
+from sextant.mesh.generate.envoyfilters import is_addition
+from sextant.mesh.generate.gateways import admitted_hosts
+from sextant.mesh.generate.routes import delegate_of, delegated_matches
+from sextant.mesh.generate.secrets import credential_names
+from sextant.mesh.generate.snapshot import filtered
+from sextant.mesh.inject.pods import is_wanted
+from sextant.mesh.model.config import Config, walk
+from sextant.mesh.model.credentials import ca_bundle, key_pair
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.hosts import covers
+from sextant.mesh.model.kinds import CUSTOM_KINDS, GATEWAY_KINDS
+from sextant.mesh.model.policies import MESH_GATEWAY, destination_rule, gateway_names, hosts_of, subsets_of
+from sextant.mesh.model.services import Protocol, declared_by, istio_port, services_in, services_named
+from sextant.mesh.model.workloads import Workload, pod_workload
+from sextant.mesh.model.world import World
+from sextant.mesh.validation.checks import fields_of, unknown_fields
+from sextant.mesh.xds.resources import CLUSTER, LISTENER, ROUTES
+
+LEVELS: Final = ("Info", "Warning", "Error")
+CODES: Final = {
+    "ReferencedResourceNotFound": ("IST0101", "Error"),
+    "PodMissingProxy": ("IST0103", "Warning"),
+    "SchemaValidationError": ("IST0106", "Error"),
+    "ConflictingMeshGatewayVirtualServiceHosts": ("IST0109", "Error"),
+    "ConflictingSidecarWorkloadSelectors": ("IST0110", "Error"),
+    "MultipleSidecarsWithoutWorkloadSelectors": ("IST0111", "Error"),
+    "VirtualServiceDestinationPortSelectorRequired": ("IST0112", "Error"),
+    "NoMatchingWorkloadsFound": ("IST0127", "Warning"),
+    "VirtualServiceUnreachableRule": ("IST0130", "Warning"),
+    "VirtualServiceHostNotFoundInGateway": ("IST0132", "Warning"),
+    "SchemaWarning": ("IST0133", "Warning"),
+    "ServiceEntryAddressesRequired": ("IST0134", "Warning"),
+    "ConflictingGateways": ("IST0145", "Error"),
+    "InvalidGatewayCredential": ("IST0161", "Error"),
+    "IneffectivePolicy": ("IST0167", "Warning"),
+    "NegativeConditionStatus": ("IST0171", "Warning"),
+    "UnknownDestinationRuleHost": ("IST0174", "Warning"),
+}
+_WITHOUT_EFFECT: Final = {
+    "DestinationRule": (
+        "http2KeepAlive",
+        "backendUtilization",
+        "zoneAwareLbSetting",
+        "failurePercentageThreshold",
+        "outlierDetectionHttpErrorCodes",
+        "budgetInterval",
+    ),
+    "EnvoyFilter": ("proxy", "waypoint", "filterClass", "transportSocket"),
+    "Gateway": ("defaultEndpoint", "insecureSkipVerify"),
+    "ProxyConfig": ("image",),
+    "RequestAuthentication": ("timeout",),
+    "ServiceEntry": ("network",),
+    "Telemetry": ("reportingInterval", "disableContextPropagation", "enableIstioTags", "useRequestIdForTraceSampling"),
+    "VirtualService": ("sourceSubnet",),
+    "WorkloadEntry": ("network",),
+}
+
+
+class Finding(NamedTuple):
+    """``name`` is a key of ``CODES``."""
+
+    name: str
+    message: str
+
+    @property
+    def code(self) -> str:
+        return CODES[self.name][0]
+
+    @property
+    def level(self) -> str:
+        return CODES[self.name][1]
+
+    def line(self, config: Config) -> str:
+        return f"{self.level} [{self.code}] ({config.origin}) {self.message}"
+
+
+def analyze(world: World) -> Iterator[tuple[Config, Finding]]:
+    for config, reasons in world.rejected.values():
+        yield from ((config, Finding("SchemaValidationError", f"Schema validation error: {one}")) for one in reasons)
+    for kind in CUSTOM_KINDS:
+        yield from (
+            (config, one)
+            for config in world.all(kind)
+            if config.key not in world.rejected
+            for one in findings(world, config)
+        )
+    for pod in world.all("Pod"):
+        namespace = world.get("Namespace", "", pod.namespace)
+        if not pod.spec["hasProxy"] and is_wanted(pod.labels, pod.annotations, namespace.labels if namespace else {}):
+            yield (
+                pod,
+                Finding("PodMissingProxy", "The pod is missing the Istio proxy. Restart or redeploy the workload."),
+            )
+
+
+@derived
+def findings(world: World, config: Config) -> Sequence[Finding]:
+    idle = [path for path, name, _ in fields_of(config) if name in _WITHOUT_EFFECT.get(config.kind, ())]
+    found = [Finding("SchemaWarning", f"{path} is not supported and has no effect") for path in idle]
+    found += [Finding("SchemaValidationError", reason) for reason in unknown_fields(config)]
+    for analyzer in (_conditions,) if config.kind in GATEWAY_KINDS else _ANALYZERS.get(config.kind, ()):
+        found += analyzer(world, config)
+    return list(dict.fromkeys(found))
+
+
+def _missing(what: str, name: str) -> Finding:
+    return Finding("ReferencedResourceNotFound", f'Referenced {what} not found: "{name}"')
+
+
+def _conditions(world: World, config: Config) -> Iterator[Finding]:
+    for _, name, conditions in walk(status_of(world, config, "")):
+        for one in conditions if name == "conditions" else ():
+            if one["status"] == "False" and one["type"] in ("Accepted", "ResolvedRefs"):
+                yield Finding("NegativeConditionStatus", f"{one['type']} is False ({one['reason']}): {one['message']}")
+
+
+def _destinations(world: World, config: Config) -> Iterator[Finding]:
+    for _, name, to in fields_of(config):
+        if name in ("destination", "mirror"):
+            yield from _destination(world, config.namespace, to)
+
+
+def _destination(world: World, namespace: str, to: JSONMapping) -> Iterator[Finding]:
+    services = services_named(world, world.hostname(to["host"], namespace), namespace)
+    ports, port = [one.number for service in services for one in service.ports], to.get("port", {}).get("number")
+    if not services:
+        yield _missing("host", to["host"])
+    elif port and port not in ports:
+        yield _missing("host:port", f"{to['host']}:{port}")
+    elif not port and len(ports) > 1:
+        yield Finding(
+            "VirtualServiceDestinationPortSelectorRequired",
+            f'The service "{to["host"]}" exposes multiple ports {ports}. Specify a port in the destination.',
+        )
+    if services and to.get("subset", "") not in subsets_of(
+        destination_rule(world, Workload(namespace=namespace), services[0])
+    ):
+        yield _missing("host+subset in destinationrule", f"{to['host']}+{to['subset']}")
+
+
+def _rules(world: World, config: Config) -> Iterator[Finding]:
+    seen: list[JSONMapping] = []
+    for index, rule in enumerate(config.spec.get("http", ())):
+        matches = [{key: value for key, value in one.items() if key != "name"} for one in rule.get("match") or [{}]]
+        if {} in seen or {"uri": {"prefix": "/"}} in seen or all(one in seen for one in matches):
+            yield Finding(
+                "VirtualServiceUnreachableRule",
+                f"VirtualService rule #{index} not used (earlier rules take all its requests).",
+            )
+        if "delegate" not in rule:
+            seen += matches
+        elif (delegate := delegate_of(world, config, rule)) is None:
+            yield _missing("delegate without hosts", rule["delegate"].get("name", ""))
+        elif not all(delegated_matches(rule, inner) for inner in delegate.spec["http"]):
+            yield Finding(
+                "VirtualServiceUnreachableRule", f"A rule of {delegate.origin} lies outside the match of rule #{index}."
+            )
+
+
+def _bindings(world: World, config: Config) -> Iterator[Finding]:
+    hosts = hosts_of(world, config)
+    for name in gateway_names(config.spec, config.namespace) or [MESH_GATEWAY]:
+        if name == MESH_GATEWAY:
+            yield from (finding for host in hosts for finding in _rivals(world, config, host))
+        elif (gateway := world.get("Gateway", *name.split("/", 1))) is None:
+            yield _missing("gateway", name.removeprefix(f"{config.namespace}/"))
+        elif lost := [
+            host
+            for host in hosts
+            if not any(admitted_hosts(gateway, one, config.namespace, [host]) for one in gateway.spec["servers"])
+        ]:
+            yield Finding(
+                "VirtualServiceHostNotFoundInGateway", f"one or more host {lost} not found in Gateway {name}."
+            )
+
+
+def _rivals(world: World, config: Config, host: str) -> Iterator[Finding]:
+    names = [
+        f"{one.namespace}/{one.name}"
+        for one in world.all("VirtualService", f"host:{host}")
+        if MESH_GATEWAY in (one.spec.get("gateways") or [MESH_GATEWAY]) and one.is_visible(config.namespace)
+    ]
+    if len(names) > 1:
+        text = f"The VirtualServices {','.join(names)} associated with mesh gateway define the same host {host}. Only one is used: merge them."
+        yield Finding("ConflictingMeshGatewayVirtualServiceHosts", text)
+
+
+def _destination_rule(world: World, config: Config) -> Iterator[Finding]:
+    host = world.hostname(config.spec["host"], config.namespace)
+    if not any(covers(host, one.hostname) for one in services_in(world, "" if "*" in host else f"host:{host}")):
+        yield Finding("UnknownDestinationRuleHost", f'The host "{config.spec["host"]}" matches no service.')
+
+    def parts(rule: Config) -> set[str]:
+        return {f"subset {one['name']}" for one in rule.spec.get("subsets", ())} | (
+            rule.spec.keys() & {"trafficPolicy"}
+        )
+
+    for older in _older(world, config, f"host:{host}"):
+        if shared := parts(config) & parts(older):
+            yield Finding(
+                "IneffectivePolicy",
+                f"{older.origin} is older and defines {', '.join(sorted(shared))} for the same host.",
+            )
+
+
+def _older(world: World, config: Config, index: str) -> list[Config]:
+    """Return the older objects that are meant for the same workloads."""
+    aim = config.namespace, config.selector, config.targets
+    return [
+        one
+        for one in world.all(config.kind, index)
+        if one.seniority < config.seniority and (one.namespace, one.selector, one.targets) == aim
+    ]
+
+
+def _shadowing(world: World, config: Config) -> Iterator[Finding]:
+    of_sidecars = (
+        "ConflictingSidecarWorkloadSelectors" if config.selector else "MultipleSidecarsWithoutWorkloadSelectors"
+    )
+    for older in _older(world, config, config.namespace)[:1]:
+        yield Finding(
+            of_sidecars if config.kind == "Sidecar" else "IneffectivePolicy",
+            f"{older.origin} is older and selects the same workloads, so this has no effect.",
+        )
+
+
+def _selected(world: World, config: Config) -> list[Config]:
+    is_global = config.kind == "Gateway" or config.namespace == world.settings.root_namespace
+    return [pod for pod in world.all("Pod", "" if is_global else config.namespace) if config.selects(pod.labels)]
+
+
+def _selection(world: World, config: Config) -> Iterator[Finding]:
+    if config.selector and world.all("Pod") and not _selected(world, config):
+        labels = ",".join(f"{key}={value}" for key, value in config.selector.items())
+        yield Finding(
+            "NoMatchingWorkloadsFound", f"No matching workloads for this resource with the following labels: {labels}"
+        )
+    for target in config.targets:
+        if target["kind"] not in ("Gateway", "GatewayClass"):
+            yield Finding(
+                "IneffectivePolicy", f"A target of the kind {target['kind']} needs a waypoint, which is not supported."
+            )
+
+
+def _providers(world: World, config: Config) -> Iterator[Finding]:
+    for _, name, value in fields_of(config):
+        if name in ("provider", "providers") and not world.settings.provider(value.get("name", "")):
+            yield _missing("extension provider", value.get("name", ""))
+
+
+def _gateway(world: World, config: Config) -> Iterator[Finding]:
+    for namespace in sorted({pod.namespace for pod in _selected(world, config)}):
+        for name in credential_names(config):
+            if world.get("Secret", namespace, name) is None:
+                yield _missing("credentialName", name)
+            elif not (key_pair(world, namespace, name) or ca_bundle(world, "Secret", namespace, name)):
+                yield Finding("InvalidGatewayCredential", f"Secret {namespace}/{name} has no certificate with its key.")
+    others = [
+        one for one in world.all("Gateway") if one.selector == config.selector and one.seniority <= config.seniority
+    ]
+    for other, theirs, ours in (
+        (one, left, right) for one in others for left in one.spec["servers"] for right in config.spec["servers"]
+    ):
+        if theirs != ours or other.key != config.key:
+            port, protocols = ours["port"]["number"], {istio_port(one["port"]).protocol for one in (theirs, ours)}
+            is_mergeable = all(one.may_be_http for one in protocols) or (
+                protocols == {Protocol.TLS} and set(theirs["hosts"]).isdisjoint(ours["hosts"])
+            )
+            if (theirs["port"]["number"], theirs.get("bind")) == (port, ours.get("bind")) and not is_mergeable:
+                yield Finding(
+                    "ConflictingGateways",
+                    f"Conflict with {other.origin} on port {port}, hosts {','.join(ours['hosts'])}.",
+                )
+
+
+def _service_entry(world: World, config: Config) -> Iterator[Finding]:
+    for service in declared_by(world, config):
+        if not service.addresses and any(one.protocol in (Protocol.TCP, Protocol.AUTO) for one in service.ports):
+            yield Finding(
+                "ServiceEntryAddressesRequired", "Without addresses this takes every TCP connection to its ports."
+            )
+
+
+def _envoy_filter(world: World, config: Config) -> Iterator[Finding]:
+    proxies = {pod_workload(world, pod) for pod in _selected(world, config) if pod.spec["hasProxy"]}
+    used = {
+        pair
+        for proxy in proxies
+        for type_url in (CLUSTER, LISTENER, ROUTES)
+        for pair in filtered(world, proxy, type_url)[1]
+    }
+    for index, patch in enumerate(config.spec.get("configPatches", ()) if proxies else ()):
+        if (config, index) not in used and not is_addition(patch):
+            yield Finding("IneffectivePolicy", f"spec.configPatches[{index}] matches nothing in any proxy.")
+
+
+_ANALYZERS: Final[dict[str, Sequence[Callable[[World, Config], Iterator[Finding]]]]] = {
+    "VirtualService": (_destinations, _rules, _bindings),
+    "DestinationRule": (_destination_rule, _selection),
+    "Gateway": (_selection, _gateway),
+    "ServiceEntry": (_service_entry,),
+    "EnvoyFilter": (_selection, _envoy_filter),
+    "AuthorizationPolicy": (_selection, _providers),
+    "RequestAuthentication": (_selection,),
+    "Telemetry": (_selection, _shadowing, _providers),
+    **dict.fromkeys(("Sidecar", "PeerAuthentication", "ProxyConfig"), (_selection, _shadowing)),
+}

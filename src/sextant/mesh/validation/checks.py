@@ -1,0 +1,410 @@
+"""What is wrong with a single object: against its schema, and by the rules that no schema states."""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from functools import cache
+from ipaddress import ip_address, ip_network
+from typing import Any, Final
+
+import orjson
+
+from sextant.apimachinery.labels import selector_from_label_selector
+from sextant.apimachinery.schema.node import Schema, compile_schema
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONMapping
+from sextant.foundation.regex import Regex
+from sextant.mesh.generate.authz import policies
+from sextant.mesh.generate.envoy import seconds
+from sextant.mesh.generate.envoyfilters import MESSAGES
+from sextant.mesh.generate.routes import GRPC_CODES, REDIRECT_CODES, Site, http_routes
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.kinds import CUSTOM_KINDS, definitions
+from sextant.mesh.model.policies import MESH_GATEWAY
+from sextant.mesh.model.services import PROTOCOLS
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.world import World
+from sextant.mesh.xds.documents import message
+
+MAX_BYTES: Final = 1 << 20
+MAX_REGEX: Final = 1024
+_HOST: Final = re.compile(r"\*|(\*[.-]?)?[\w-]+(\.[\w-]+)*\.?|[0-9a-fA-F:]+", re.ASCII)
+_HEADER: Final = re.compile(r"[!#$%&'*+.^`|~\w-]+", re.ASCII)
+_RETRY_ON: Final = re.compile(
+    r"[1-5][0-9][0-9]|5xx|gateway-error|reset(-before-request)?|connect-failure|refused-stream|envoy-ratelimited|cancelled"
+    r"|retriable-(4xx|status-codes|headers)|deadline-exceeded|internal|resource-exhausted|unavailable|http3-post-connect-failure"
+)
+_DURATIONS: Final = frozenset(
+    {"backendRequest", "backoff", "baseEjectionTime", "connectTimeout", "duration", "fixedDelay", "idleTimeout"}
+    | {
+        "interval",
+        "maxAge",
+        "maxConnectionDuration",
+        "perTryTimeout",
+        "request",
+        "time",
+        "timeout",
+        "ttl",
+        "warmupDurationSecs",
+    }
+)
+_LIMITS: Final = {
+    **dict.fromkeys(("number", "port", "targetPort"), (0, 65535)),
+    **dict.fromkeys(("httpStatus", "status"), (200, 599)),
+    **dict.fromkeys(("value", "percent", "mirrorPercent", "maxEjectionPercent", "minHealthPercent"), (0, 100)),
+}
+Field = tuple[str, str, Any]
+"""A path, its last name, and the value there."""
+
+
+def _openapi(kind: str) -> Any:
+    return definitions()[kind]["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+
+
+@cache
+def schema_of(kind: str) -> Schema:
+    return compile_schema(_openapi(kind))
+
+
+def fields_of(config: Config) -> Iterator[Field]:
+    """Yield the fields that the schema knows. Keys of maps, which users choose, never pass for names of fields."""
+    return _fields("spec", "spec", config.spec, _openapi(config.kind)["properties"]["spec"])
+
+
+def _fields(path: str, name: str, value: Any, schema: JSONMapping) -> Iterator[Field]:
+    if isinstance(value, list):
+        for index, item in enumerate(value):
+            yield from _fields(f"{path}[{index}]", name, item, schema.get("items", {}))
+        return
+    yield path, name, value
+    for key, inner in value.items() if isinstance(value, dict) else ():
+        if key in schema.get("properties", ()):
+            yield from _fields(f"{path}.{key}", key, inner, schema["properties"][key])
+        elif "additionalProperties" in schema:
+            yield from _fields(f"{path}[{key}]", "", inner, schema["additionalProperties"])
+
+
+def _malformations(config: Config) -> list[str]:
+    if (size := len(orjson.dumps(config.spec))) > MAX_BYTES:
+        return [f"spec: {size} bytes are more than the {MAX_BYTES} allowed"]
+    return [f"{one.field}: {one.body}" for one in schema_of(config.kind).validate({"spec": config.spec})]
+
+
+def problems(config: Config) -> list[str]:
+    """Return why an object cannot be put in force, each as ``PATH: REASON``."""
+    if config.kind not in CUSTOM_KINDS:
+        return []
+    if found := _malformations(config):
+        return found
+    for path, name, value in fields_of(config):
+        found += _failure(path, _check_value, name, value)
+    return found or list(_CHECKS[config.kind](config) if config.kind in _CHECKS else ())
+
+
+def unknown_fields(config: Config) -> list[str]:
+    """Return what an API server would prune. Only files are refused for it: a cluster may have newer definitions."""
+    paths = schema_of(config.kind).unknown_fields({"spec": config.spec}) if config.kind in CUSTOM_KINDS else ()
+    return [f'unknown field "{path}"' for path in paths]
+
+
+def admit(world: World, config: Config, *, is_strict: bool = False) -> Sequence[str]:
+    """Put a valid object in force; of an invalid one note the problems, and keep its last valid version."""
+    found = (unknown_fields(config) if is_strict else []) or problems(config)
+    world.rejected.pop(config.key, None)
+    if not found:
+        world.put(config)
+        return found
+    world.rejected[config.key] = config, found
+    if config.kind == "AuthorizationPolicy" and world.peek(*config.key) is None and not _malformations(config):
+        world.put(_failing_closed(config))
+    return found
+
+
+def _failing_closed(config: Config) -> Config:
+    """An invalid rule must not open anything: it allows nothing, or denies everything."""
+    rules = config.spec.get("rules", ())
+    alone = (replace(config, spec={"rules": [rule]}) for rule in rules)
+    valid = [one.spec["rules"][0] for one in alone if not (unknown_fields(one) or problems(one))]
+    is_denial = config.spec.get("action") in ("DENY", "CUSTOM") and len(valid) < len(rules)
+    provider = {"name": "", **config.spec.get("provider", {})}
+    return replace(config, spec={**config.spec, "provider": provider, "rules": [{}] if is_denial else valid})
+
+
+def _failure(path: str, check: Callable[..., object], *arguments: Any, **options: Any) -> list[str]:
+    try:
+        check(*arguments, **options)
+    except (ValueError, SextantError) as error:
+        return [f"{path}: {error}"]
+    return []
+
+
+def _require(holds: object, reason: str) -> None:
+    if not holds:
+        raise ValueError(reason)
+
+
+def _check_regex(pattern: str) -> None:
+    _require(0 < len(pattern) <= MAX_REGEX, f"a regex must have 1 to {MAX_REGEX} characters, not {len(pattern)}")
+    Regex(pattern)
+
+
+def _check_value(name: str, value: Any) -> None:
+    match name, value:
+        case _, int() | float() if name != "priority":
+            least, most = _LIMITS.get(name, (0, 2**32 - 1))
+            _require(least <= value <= most, f"{value} is not in the range {least}..{most}")
+        case ("regex" | "match", str()) if value != "*":
+            _check_regex(value)
+        case _, {"type": "RegularExpression"}:
+            for key in value.keys() & {"value", "service", "method"}:
+                _check_regex(value[key])
+        case ("host" | "sniHosts", str()):
+            _check_host(value)
+        case ("destinationSubnets" | "addresses", str()):
+            ip_network(value, strict=False)
+        case "bind", str():
+            ip_address(value)
+        case "selector", {"matchExpressions": list()}:
+            selector_from_label_selector(value)
+        case ("requestHeaderModifier" | "responseHeaderModifier", dict()):
+            for one in (
+                *value.get("set", ()),
+                *value.get("add", ()),
+                *({"name": key} for key in value.get("remove", ())),
+            ):
+                _check_header(one["name"], one.get("value", "").replace("%", ""))
+        case ("request" | "response", dict()):
+            for key, text in (value.get("set", {}) | value.get("add", {})).items():
+                _check_header("x" if name == "request" and key.lower() in ("host", ":authority") else key, text)
+            for key in value.get("remove", ()):
+                _check_header(key, "")
+        case _, str() if name in _DURATIONS:
+            _require(seconds(value) >= 0, f"the duration {value} is negative")
+
+
+def _check_host(host: str) -> None:
+    _require(
+        len(host) <= 255 and _HOST.fullmatch(host),
+        f"{host[:255]!r} is not a domain name with at most a leading wildcard",
+    )
+
+
+def _check_header(name: str, value: str) -> None:
+    _require(_HEADER.fullmatch(name) and name.lower() != "host", f"header {name!r} cannot be changed")
+    _require(not re.search(r"[\0\r\n]", value), f"the value of header {name!r} has a control character")
+    _require(value.count("%") % 2 == 0, f"the value of header {name!r} has a single %; write %% for the character")
+
+
+def _duplicates(path: str, values: Sequence[object]) -> Iterator[str]:
+    return (f"{path}: duplicate {value!r}" for value, count in Counter(values).items() if count > 1)
+
+
+def _hosts(path: str, hosts: Sequence[str], *, is_scoped: bool = False) -> Iterator[str]:
+    if not hosts:
+        yield f"{path}: at least one host is required"
+    for host in hosts:
+        yield from _failure(path, _check_host, host.split("/", 1)[-1] if is_scoped else host)
+    yield from _duplicates(path, [host.lower() for host in hosts])
+
+
+def _virtual_service(config: Config) -> Iterator[str]:
+    spec, hosts = config.spec, config.spec.get("hosts", ())
+    found = list(_hosts("spec.hosts", hosts)) if hosts or spec.keys() & {"gateways", "tcp", "tls"} else []
+    if "*" in hosts and MESH_GATEWAY in (spec.get("gateways") or [MESH_GATEWAY]):
+        found.append("spec.hosts: wildcard host * is not allowed for virtual services bound to the mesh gateway")
+    rules = [
+        (section, index, rule) for section in ("http", "tls", "tcp") for index, rule in enumerate(spec.get(section, ()))
+    ]
+    for section, index, rule in rules:
+        found += _failure(f"spec.{section}[{index}]", _check_rule, rule, is_delegate=not hosts)
+    if not rules:
+        found.append("spec: http, tcp or tls must be provided in virtual service")
+    yield from found or _failure(
+        "spec.http", message, "VirtualHost", {"routes": http_routes(Site(World(), Workload(), 80), config)}
+    )
+
+
+def _check_rule(rule: JSONMapping, *, is_delegate: bool) -> None:
+    actions = [key for key in ("route", "redirect", "directResponse", "delegate") if key in rule]
+    _require(
+        len(actions) == 1 and rule[actions[0]],
+        "exactly one of route, redirect, directResponse and delegate is required",
+    )
+    _require(not (is_delegate and "delegate" in rule), "a delegate cannot delegate in turn")
+    weights = [one.get("weight", 0) for one in rule.get("route", ())]
+    _require(len(weights) < 2 or 0 < sum(weights) < 2**32, f"total destination weight = {sum(weights)}")
+    _require("route" in rule or "delegate" in rule or "rewrite" not in rule, "rewrite needs a route")
+    rewrite = rule.get("rewrite", {})
+    _require(
+        "uriRegexRewrite" not in rewrite or ("uri" not in rewrite and "match" in rewrite["uriRegexRewrite"]),
+        "rewrite takes either uri, or uriRegexRewrite with a match",
+    )
+    code = rule.get("redirect", {}).get("redirectCode") or 301
+    _require(code in REDIRECT_CODES, f"redirectCode {code} is not one of {list(REDIRECT_CODES)}")
+    for word in filter(None, rule.get("retries", {}).get("retryOn", "").split(",")):
+        _require(_RETRY_ON.fullmatch(word.strip()), f"{word!r} is not a valid retryOn policy")
+    for name, fault in rule.get("fault", {}).items():
+        _require(name != "delay" or seconds(fault.get("fixedDelay", "0s")), "a delay needs fixedDelay")
+        _require(
+            name != "abort" or "httpStatus" in fault or fault.get("grpcStatus") in GRPC_CODES,
+            "an abort needs httpStatus, or a grpcStatus such as UNAVAILABLE",
+        )
+
+
+def _destination_rule(config: Config) -> Iterator[str]:
+    names = [one["name"] for one in config.spec.get("subsets", ())]
+    yield from _duplicates("spec.subsets", names)
+    yield from (
+        f"spec.subsets: name {name!r} is not a DNS label"
+        for name in names
+        if not re.fullmatch(r"[a-zA-Z0-9-]{1,63}", name)
+    )
+    for path, name, value in fields_of(config):
+        if (
+            name == "tls"
+            and value.get("mode") == "MUTUAL"
+            and not (value.get("credentialName") or {"clientCertificate", "privateKey"} <= value.keys())
+        ):
+            yield f"{path}: MUTUAL needs credentialName, or clientCertificate and privateKey"
+        elif name == "distribute" and (total := sum(value.get("to", {}).values())) != 100:
+            yield f"{path}: total locality weight {total} != 100"
+
+
+def _check_port(port: JSONMapping) -> None:
+    _require(port.get("number"), "a port number is required")
+    _require(
+        (port.get("protocol") or "tcp").lower() in PROTOCOLS,
+        f"invalid protocol {port.get('protocol')!r}; supported are HTTP, HTTP2, GRPC, HTTPS, TLS, TCP",
+    )
+
+
+def _check_server(server: JSONMapping) -> None:
+    _check_port(server["port"])
+    tls, is_secure = server.get("tls", {}), server["port"].get("protocol", "").upper() in ("HTTPS", "TLS")
+    mode = tls.get("mode", "PASSTHROUGH")
+    _require(not is_secure or "tls" in server, "server must have TLS settings for HTTPS/TLS protocols")
+    _require(is_secure or mode == "PASSTHROUGH", "server cannot have TLS settings for plain text ports")
+    _require(mode != "AUTO_PASSTHROUGH", "AUTO_PASSTHROUGH is not supported")
+    if mode not in ("PASSTHROUGH", "ISTIO_MUTUAL") and not (tls.get("credentialName") or tls.get("credentialNames")):
+        has_files = all(
+            {"serverCertificate", "privateKey"} <= one.keys() for one in tls.get("tlsCertificates") or [tls]
+        )
+        _require(has_files, f"{mode} TLS needs credentialName, or serverCertificate and privateKey")
+        _require(
+            mode == "SIMPLE" or tls.keys() & {"caCertificates", "caCertCredentialName"},
+            f"{mode} TLS needs a client CA bundle",
+        )
+
+
+def _gateway(config: Config) -> Iterator[str]:
+    servers = config.spec.get("servers", ())
+    if not servers:
+        yield "spec.servers: gateway must have at least one server"
+    for index, server in enumerate(servers):
+        yield from _hosts(f"spec.servers[{index}].hosts", server["hosts"], is_scoped=True)
+        yield from _failure(f"spec.servers[{index}]", _check_server, server)
+    yield from _duplicates("spec.servers[].port.name", [one["port"]["name"] for one in servers])
+
+
+def _service_entry(config: Config) -> Iterator[str]:
+    spec, resolution = config.spec, config.spec.get("resolution", "NONE")
+    yield from _hosts("spec.hosts", spec["hosts"])
+    for key in ("name", "number"):
+        yield from _duplicates(f"spec.ports[].{key}", [one[key] for one in spec.get("ports", ())])
+    for index, port in enumerate(spec.get("ports", ())):
+        yield from _failure(f"spec.ports[{index}]", _check_port, port)
+    for index, address in enumerate(one.get("address", "") for one in spec.get("endpoints", ())):
+        if not address.startswith("unix://"):
+            yield from _failure(
+                f"spec.endpoints[{index}].address", _check_host if "DNS" in resolution else ip_address, address
+            )
+    if resolution == "DYNAMIC_DNS":
+        yield "spec.resolution: DYNAMIC_DNS is not supported"
+    elif "DNS" in resolution and not spec.get("endpoints") and any("*" in host for host in spec["hosts"]):
+        yield "spec.hosts: hosts must be FQDN if no endpoints are provided for resolution mode DNS"
+
+
+def _check_ingress(ingress: JSONMapping) -> None:
+    _check_port(ingress["port"])
+    endpoint = ingress.get("defaultEndpoint", "")
+    is_local = re.fullmatch(r"|unix://.+|(127\.0\.0\.1|0\.0\.0\.0|\[::1\]|):[0-9]{1,5}", endpoint)
+    _require(is_local, f"defaultEndpoint {endpoint!r} is not 127.0.0.1:PORT, 0.0.0.0:PORT or unix://PATH")
+    _require(endpoint or ingress.get("captureMode") != "NONE", "without capture a defaultEndpoint is required")
+    if "tls" in ingress:
+        _require(ingress["tls"].get("mode") in ("SIMPLE", "MUTUAL"), "the TLS mode must be SIMPLE or MUTUAL")
+        _check_server(ingress)
+
+
+def _sidecar(config: Config) -> Iterator[str]:
+    for index, ingress in enumerate(config.spec.get("ingress", ())):
+        yield from _failure(f"spec.ingress[{index}]", _check_ingress, ingress)
+    for index, egress in enumerate(config.spec.get("egress", ())):
+        path = f"spec.egress[{index}]"
+        yield from _hosts(f"{path}.hosts", egress["hosts"], is_scoped=True)
+        yield from (
+            f"{path}.hosts: {host!r} is not of the form namespace/dnsName"
+            for host in egress["hosts"]
+            if "/" not in host
+        )
+        yield from _failure(path, _check_port, egress["port"]) if "port" in egress else ()
+
+
+def _authorization(config: Config) -> Iterator[str]:
+    if (config.spec.get("action") == "CUSTOM") != bool(config.spec.get("provider", {}).get("name")):
+        yield "spec.provider: the action CUSTOM needs a provider, and no other takes one"
+    for path, name, value in fields_of(config):
+        if name in ("from", "to", "source", "operation", "when") and not any(
+            one for key, one in value.items() if key != "key"
+        ):
+            yield f"{path}: must not be empty"
+    for index, rule in enumerate(config.spec.get("rules", ())):
+        yield from (f"spec.rules[{index}].{key}: must not be empty" for key in ("from", "to") if rule.get(key) == [])
+    yield from _failure("spec.rules", policies, World(), config, is_http=True)
+
+
+def check_key_set(text: str | bytes) -> None:
+    """Raise ``ValueError`` unless a text is a JSON Web Key Set with a key."""
+    match orjson.loads(text):
+        case {"keys": [{"kty": str()}, *_]}:
+            return
+    raise ValueError("not a JSON Web Key Set")
+
+
+def _request_authentication(config: Config) -> Iterator[str]:
+    for index, rule in enumerate(config.spec.get("jwtRules", ())):
+        yield from _failure(f"spec.jwtRules[{index}].jwks", check_key_set, rule["jwks"]) if rule.get("jwks") else ()
+
+
+def _peer_authentication(config: Config) -> Iterator[str]:
+    for port in config.spec.get("portLevelMtls", ()):
+        if not (config.selector and re.fullmatch(r"[1-9][0-9]{0,4}", port) and int(port) <= 65535):
+            yield f"spec.portLevelMtls[{port}]: needs a selector and a port in the range 1..65535"
+
+
+def _check_patch(patch: JSONMapping) -> None:
+    change = patch.get("patch", {})
+    _require(patch.get("applyTo") in MESSAGES, f"applyTo {patch.get('applyTo')} is not one of {', '.join(MESSAGES)}")
+    _require(change.get("operation", "INVALID") != "INVALID", "an operation is required")
+    _require(change["operation"] == "REMOVE" or change.get("value"), "a value is required")
+    value = message(MESSAGES[patch["applyTo"]], change.get("value", {}))
+    is_new = change["operation"] not in ("REMOVE", "MERGE", "MERGE_AND_REPLACE_LIST")
+    _require(value.name or not is_new or patch["applyTo"] in ("FILTER_CHAIN", "HTTP_ROUTE"), "the value needs a name")
+
+
+def _envoy_filter(config: Config) -> Iterator[str]:
+    for index, patch in enumerate(config.spec.get("configPatches", ())):
+        yield from _failure(f"spec.configPatches[{index}]", _check_patch, patch)
+
+
+_CHECKS: Final[dict[str, Callable[[Config], Iterator[str]]]] = {
+    "VirtualService": _virtual_service,
+    "DestinationRule": _destination_rule,
+    "Gateway": _gateway,
+    "ServiceEntry": _service_entry,
+    "Sidecar": _sidecar,
+    "AuthorizationPolicy": _authorization,
+    "RequestAuthentication": _request_authentication,
+    "PeerAuthentication": _peer_authentication,
+    "EnvoyFilter": _envoy_filter,
+}

@@ -1,0 +1,45 @@
+"""What a group of clients is served: what is wanted, with an earlier version in place of each refused resource. Pure."""
+
+from collections import deque
+from collections.abc import Iterable
+from typing import Final
+
+from sextant.mesh.xds.resources import EMPTY, Collection, Resource, Snapshot
+
+HISTORY: Final = 4
+"""How many earlier states of a type are searched for the version before a refused one."""
+
+
+class Quarantine:
+    """A refused resource stays out until its content changes, so that clients that connect later start on what works."""
+
+    def __init__(self) -> None:
+        self.served: Snapshot = {}
+        self.reasons: dict[Resource, str] = {}
+        self._wanted: Snapshot = {}
+        self._substitutes: dict[Resource, Resource | None] = {}
+        self._history: dict[str, deque[Collection]] = {}
+
+    def want(self, snapshot: Snapshot) -> None:
+        for type_url, collection in self.served.items():
+            if snapshot.get(type_url) is not self._wanted.get(type_url):
+                self._history.setdefault(type_url, deque(maxlen=HISTORY)).appendleft(collection)
+        self._wanted = snapshot
+        self._substitute()
+
+    def refuse(self, resources: Iterable[Resource], reason: str) -> None:
+        for bad in resources:
+            earlier = (one.resources.get(bad.name) for one in self._history.get(bad.type_url, ()))
+            self._substitutes.setdefault(bad, next((one for one in earlier if one != bad), None))
+            self.reasons[bad] = reason
+        self._substitute()
+
+    def _substitute(self) -> None:
+        served = dict(self._wanted)
+        for bad, good in list(self._substitutes.items()):
+            resources = dict(served.get(bad.type_url, EMPTY).resources)
+            if resources.pop(bad.name, None) == bad:
+                served[bad.type_url] = Collection(resources if good is None else resources | {bad.name: good})
+            else:
+                del self._substitutes[bad], self.reasons[bad]
+        self.served = served

@@ -1,0 +1,209 @@
+"""The example shop with injected sidecars on a real node. ``SEXTANT_MESH_SHOP=1`` adds the longer tests."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+from collections import Counter
+from contextlib import contextmanager
+
+import pytest
+
+from clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
+from meshes import TokenIssuer, needs_envoy, obj
+from sextant.foundation.clock import SystemClock
+from sextant.mesh.ca.authority import Authority
+
+pytestmark = [
+    *needs_node,
+    *needs_kubectl,
+    needs_envoy[0],
+    pytest.mark.timeout(600),
+    pytest.mark.xdist_group("mesh-shop"),
+]
+longer = pytest.mark.skipif(not os.environ.get("SEXTANT_MESH_SHOP"), reason="set SEXTANT_MESH_SHOP=1")
+EXAMPLE = CHECKOUT / "examples" / "mesh-shop"
+PATIENCE = 90
+FETCH = "import ssl, sys, urllib.request as r; print(r.urlopen(sys.argv[1], context=ssl.create_default_context(cadata=sys.argv[2]) if sys.argv[2] else None).read().decode())"
+LOAD = """
+import collections, http.client, json, select, sys, time
+connection, seen, due = http.client.HTTPConnection(sys.argv[1]), collections.Counter(), time.monotonic()
+while not select.select([sys.stdin], [], [], max(0, due - time.monotonic()))[0]:
+    connection.request("GET", "/healthz")
+    response = connection.getresponse()
+    response.read()
+    seen[response.status] += 1
+    due += 1 / 200
+print(json.dumps(seen))
+"""
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory):
+    root = tmp_path_factory.mktemp("shop")
+    with network_namespace() as prefix:
+        cluster = Cluster(root, prefix)
+        try:
+            cluster.start("--only", "node,mesh", "--node-name", "node-1")
+            subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", root / "hello.tar"], check=True)
+            assert cluster.sextant("image load", str(root / "hello.tar")).code == 0
+            kubectl = Kubectl(cluster, "shop")
+            until(lambda: fetch(kubectl, "http://127.0.0.1:15014/readyz").code == 0, PATIENCE)
+            kubectl.ok(f"apply -f {EXAMPLE / 'shop.yaml'}")
+            kubectl.ok("wait --for=condition=Programmed gtw/door")
+            kubectl.ok("wait --for=condition=Available deployments --all --timeout=300s", timeout=310)
+            yield kubectl
+        finally:
+            cluster.stop()
+
+
+def fetch(shop, url, roots=""):
+    """From outside the mesh."""
+    return shop.cluster.run([sys.executable, "-S", "-c", FETCH, url, roots], env={"no_proxy": "*"})
+
+
+def call(shop, target, header="x: y", times=1, then=";"):
+    """From the frontend's container; counts first lines and error codes."""
+    script = (
+        f"for i in $(seq {times}); do wget -qO- --header '{header}' http://{target} 2>&1 | head -1 {then} done; wait"
+    )
+    return Counter(
+        re.sub(r".*HTTP/1.1 (\d+).*", r"\1", line)
+        for line in shop.ok("exec deploy/frontend -c app -- sh -c", script, timeout=PATIENCE).splitlines()
+    )
+
+
+def door(shop):
+    return shop.path("gtw/door", "{.status.addresses[0].value}")
+
+
+@contextmanager
+def applied(shop, *objects):
+    text = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
+    shop.apply(text)
+    try:
+        yield
+    finally:
+        shop.ok("delete -f -", stdin=text)
+
+
+def test_canary_strict_mtls_and_authorization(shop):
+    shop.ok(f"apply -f {EXAMPLE / 'canary.yaml'} -f {EXAMPLE / 'security.yaml'}")
+    until(lambda: "403" in call(shop, "payments"), PATIENCE)
+    until(lambda: call(shop, "catalog", "x-tester: yes", 8) == {"catalog-v2": 8}, PATIENCE)
+    found = call(shop, "catalog", times=60)
+    assert 0 < found["catalog-v2"] == 60 - found["catalog-v1"] < 30
+    url = f"http://{door(shop)}/"
+    until(
+        lambda: re.fullmatch(r"frontend catalog-v[12] cart payments", " ".join(fetch(shop, url).out.split())), PATIENCE
+    )
+    cart = shop.path("pods -l app=cart", "{.items[0].status.podIP}")
+    assert re.search("ConnectionReset|RemoteDisconnected", fetch(shop, f"http://{cart}:8080/").err)
+    assert "\nistio_requests_total{" in fetch(shop, f"http://{cart}:15090/stats/prometheus").out
+    until(
+        lambda: (
+            '"source":"cart.shop","destination":"payments.shop"'
+            in fetch(shop, "http://127.0.0.1:15014/debug/traffic").out
+        ),
+        PATIENCE,
+    )
+
+
+@longer
+def test_faults_retries_mirrors_and_circuit_breaking(shop):
+    to = "route: [{destination: {host: cart}}]"
+    rules = f"{{match: [{{uri: {{exact: /abort}}}}], fault: {{abort: {{httpStatus: 418, percentage: {{value: 100}}}}}}, {to}}}, {{retries: {{attempts: 2, retryOn: '500'}}, mirror: {{host: catalog}}, {to}}}"
+    with applied(shop, obj("VirtualService", f"hosts: [cart], http: [{rules}]")):
+        until(lambda: "418" in call(shop, "cart/abort"), PATIENCE)
+        assert call(shop, "cart/?marked", "x-status: 500") == {"500": 1}
+        until(
+            lambda: [shop.ok(f"logs -c app -l app={app}").count("marked") for app in ("cart", "catalog")] == [3, 1],
+            PATIENCE,
+        )
+    with applied(
+        shop,
+        obj(
+            "DestinationRule",
+            "host: cart, trafficPolicy: {connectionPool: {tcp: {maxConnections: 1}, http: {http1MaxPendingRequests: 1}}}",
+        ),
+    ):
+        until(lambda: call(shop, "cart", "x-delay: 1", 6, "&").keys() == {"cart", "503"}, PATIENCE)
+
+
+@longer
+def test_tokens(shop):
+    issuer, cart = TokenIssuer(), "selector: {matchLabels: {app: cart}}"
+    keys = obj(
+        "RequestAuthentication",
+        f"{cart}, jwtRules: [{{issuer: 'https://login.test', jwks: {json.dumps(issuer.jwks)}}}]",
+    )
+    with applied(
+        shop, keys, obj("AuthorizationPolicy", f"{cart}, rules: [{{from: [{{source: {{requestPrincipals: ['*']}}}}]}}]")
+    ):
+        until(lambda: "403" in call(shop, "cart"), PATIENCE)
+        for signer, answer in ((issuer, "cart"), (TokenIssuer(), "401")):
+            assert call(shop, "cart", f"authorization: {signer.bearer()['authorization']}") == {answer: 1}
+
+
+@longer
+def test_ingress_with_tls(shop):
+    authority, address = Authority.create("tests", SystemClock().now()), door(shop)
+    pair = authority.issue([address], SystemClock().now())
+    shop.apply(json.dumps(obj("Secret") | {"stringData": {"tls.crt": pair.chain, "tls.key": pair.key}}))
+    listeners = "{name: http, port: 80, protocol: HTTP}, {name: https, port: 443, protocol: HTTPS, tls: {certificateRefs: [{name: it}]}}"
+    shop.apply(json.dumps(obj("KubernetesGateway", f"gatewayClassName: istio, listeners: [{listeners}]", "door")))
+    until(lambda: "frontend" in fetch(shop, f"https://{address}/", authority.roots).out, PATIENCE)
+
+
+@longer
+def test_egress_is_open_then_closed_then_led_through_a_gateway(shop, tmp_path):
+    (tmp_path / "index.html").write_text("outside\n")
+    entry = obj(
+        "ServiceEntry",
+        "hosts: [bank.test], ports: [{number: 80, targetPort: 8099, name: http, protocol: HTTP}], resolution: STATIC, endpoints: [{address: 10.88.0.1}]",
+    )
+    inward = obj(
+        "VirtualService", "hosts: [bank.test], http: [{route: [{destination: {host: door-istio, port: {number: 80}}}]}]"
+    )
+    outward = obj(
+        "HTTPRoute",
+        "parentRefs: [{name: door}], hostnames: [bank.test], rules: [{backendRefs: [{group: networking.istio.io, kind: Hostname, name: bank.test, port: 80}]}]",
+    )
+    with shop.cluster.running(["/bin/busybox", "httpd", "-f", "-p", "10.88.0.1:8099", "-h", str(tmp_path)]):
+        until(lambda: "outside" in call(shop, "10.88.0.1:8099"), PATIENCE)
+        with applied(shop, inward, outward, entry, obj("Sidecar", "outboundTrafficPolicy: {mode: REGISTRY_ONLY}")):
+            until(lambda: "outside" not in call(shop, "10.88.0.1:8099"), PATIENCE)
+            until(lambda: "outside" in call(shop, "10.88.0.1", "Host: bank.test"), PATIENCE)
+            until(
+                lambda: (
+                    '"door-istio.shop","destination":"bank.test"'
+                    in fetch(shop, "http://127.0.0.1:15014/debug/traffic").out
+                ),
+                PATIENCE,
+            )
+
+
+@longer
+def test_no_request_fails_while_the_control_plane_is_killed_and_certificates_rotate(shop):
+    certificates = set()
+
+    def has_seen(count):
+        if dump := fetch(shop, "http://127.0.0.1:15014/debug/config_dump?proxyID=frontend.shop").out:
+            certificates.add(str(json.loads(dump)["secrets"]))
+        time.sleep(3)
+        return len(certificates) >= count
+
+    with shop.cluster.running([sys.executable, "-c", LOAD, door(shop)]) as load:
+        until(lambda: has_seen(1), PATIENCE)
+        parts = json.loads((shop.cluster.data_dir / "run" / "parts.json").read_text())
+        os.kill(next(one["pid"] for one in parts if one["name"] == "mesh"), signal.SIGKILL)
+        until(lambda: has_seen(2), PATIENCE)
+        files, next_root = shop.cluster.data_dir / "mesh", Authority.create("next", SystemClock().now()).roots
+        (files / "root-cert.pem").write_text((files / "ca-cert.pem").read_text() + next_root)
+        until(lambda: has_seen(3), PATIENCE)
+        print(file=load.stdin, flush=True)
+        statuses = json.loads(load.stdout.readline())
+    assert statuses.keys() == {"200"}

@@ -1,0 +1,245 @@
+"""Istio's Gateways and the Gateway API through a real Envoy."""
+
+import pytest
+import pytest_asyncio
+
+from meshes import needs_envoy, obj
+from sextant.foundation.clock import SystemClock
+from sextant.mesh.ca.authority import Authority
+from sextant.wire.http.client import HttpClient
+from sextant.wire.http.messages import TransportError, WebSocketResponse
+from sextant.wire.tls import ClientTLS, ServerTLS
+
+pytestmark = [*needs_envoy, pytest.mark.asyncio(loop_scope="module"), pytest.mark.xdist_group("mesh-gateways")]
+AUTHORITY = Authority.create("tests", SystemClock().now())
+PAIR = AUTHORITY.issue(["a.test", "b.test"], SystemClock().now())
+SECRET = obj("Secret", name="cert") | {
+    "stringData": {"tls.crt": PAIR.chain, "tls.key": PAIR.key, "ca.crt": AUTHORITY.roots}
+}
+TRUST = ClientTLS(ca_data=AUTHORITY.roots.encode(), server_name="a.test")
+ONE, TWO = (f"backendRefs: [{{name: {name}, port: 80}}]" for name in ("other", "second"))
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module", autouse=True)
+async def edge(mesh, tmp_path_factory):
+    file = tmp_path_factory.mktemp("tls") / "pair.pem"
+    file.write_text("".join(PAIR))
+    await mesh.service("second", protocol="http2")
+    await mesh.service("secure", port=443, protocol="https", tls=ServerTLS(str(file), str(file)))
+    await mesh.gateway("edge")
+
+
+def gateway(listeners="{name: http, port: 80, protocol: HTTP}"):
+    return obj("KubernetesGateway", f"gatewayClassName: istio, listeners: [{listeners}]", "edge")
+
+
+def route(*rules, kind="HTTPRoute", name="it", more="", section=""):
+    return obj(
+        kind,
+        f"parentRefs: [{{name: edge, {section}}}], rules: [{', '.join(f'{{{one}}}' for one in rules)}], {more}",
+        name,
+    )
+
+
+async def get(mesh, path="/", headers=None, host="a.test", **options):
+    return await mesh.get(
+        f"{'https' if 'tls' in options else 'http'}://{host}{path}", headers, source="edge", **options
+    )
+
+
+@pytest.mark.parametrize(
+    ("kind", "match", "meets", "misses"),
+    [
+        ("HTTPRoute", "path: {value: /v2/}", {"path": "/v2"}, {"path": "/v2x"}),
+        ("HTTPRoute", "path: {type: Exact, value: /a}", {"path": "/a"}, {"path": "/a/"}),
+        ("HTTPRoute", "path: {type: RegularExpression, value: '/[0-9]'}", {"path": "/1"}, {"path": "/12"}),
+        ("HTTPRoute", "headers: [{name: Color, value: red}]", {"headers": {"color": "red"}}, {}),
+        ("HTTPRoute", "queryParams: [{name: a, value: b}]", {"path": "/?a=b"}, {"path": "/?A=b"}),
+        ("HTTPRoute", "method: DELETE", {"method": "DELETE"}, {}),
+        ("GRPCRoute", "method: {service: t.Echo, method: Who}", {"path": "/t.Echo/Who"}, {"path": "/t.Echo/Whom"}),
+        ("GRPCRoute", "method: {service: t.Echo}", {"path": "/t.Echo/Who"}, {"path": "/t.Echos/Who"}),
+        ("GRPCRoute", "method: {method: Who}", {"path": "/any/Who"}, {"path": "/Who/any"}),
+        ("GRPCRoute", "headers: [{name: color, value: red}]", {"headers": {"color": "red"}}, {}),
+    ],
+)
+async def test_the_more_specific_match_wins_across_routes(mesh, kind, match, meets, misses):
+    await mesh.apply(gateway(), route(ONE, kind=kind, name="a"), route(f"matches: [{{{match}}}], {TWO}", kind=kind))
+    assert [(await get(mesh, **one)).workload for one in (meets, misses)] == ["second-v1", "other-v1"]
+
+
+@pytest.mark.parametrize(
+    ("prefix", "new", "path", "seen"),
+    [
+        ("/a", "/x", "/a/b?q", "/x/b?q"),
+        ("/a/", "/x/", "/a", "/x"),
+        ("/a", "/", "/a/b", "/b"),
+        ("/a", "''", "/a", "/"),
+        ("/", "/x", "/b", "/x/b"),
+    ],
+)
+async def test_prefix_rewrites(mesh, prefix, new, path, seen):
+    rewrite = f"{{type: URLRewrite, urlRewrite: {{hostname: inner, path: {{type: ReplacePrefixMatch, replacePrefixMatch: {new}}}}}}}"
+    await mesh.apply(gateway(), route(f"matches: [{{path: {{value: {prefix}}}}}], filters: [{rewrite}], {ONE}"))
+    answer = await get(mesh, path)
+    assert (answer.path, answer.received["host"]) == (seen, "inner")
+
+
+@pytest.mark.parametrize(
+    ("spec", "status", "location"),
+    [
+        ("hostname: b.test", 302, "http://b.test/p"),
+        ("scheme: https, statusCode: 308", 308, "https://a.test/p"),
+        ("port: 81, path: {type: ReplaceFullPath, replaceFullPath: /x}", 302, "http://a.test:81/x"),
+    ],
+)
+async def test_redirects(mesh, spec, status, location):
+    await mesh.apply(gateway(), route(f"filters: [{{type: RequestRedirect, requestRedirect: {{{spec}}}}}]"))
+    answer = await get(mesh, "/p")
+    assert (answer.status, answer.headers.get("location")) == (status, location)
+
+
+@pytest.mark.parametrize("kind", ["HTTPRoute", "GRPCRoute"])
+async def test_header_filters_mirrors_and_weights(mesh, kind):
+    request = "{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: a, value: '5%'}], add: [{name: b, value: '1'}], remove: [c]}}"
+    response = "{type: ResponseHeaderModifier, responseHeaderModifier: {set: [{name: d, value: e}]}}"
+    mirror = "{type: RequestMirror, requestMirror: {backendRef: {name: web, port: 80}, percent: 50}}"
+    backends = f"{{name: other, port: 80, filters: [{response}]}}, {{name: second, port: 80}}, {{name: web, port: 80, weight: 0}}"
+    await mesh.apply(gateway(), route(f"filters: [{request}, {mirror}], backendRefs: [{backends}]", kind=kind))
+    answers = [await get(mesh, "/", dict.fromkeys("abc", "0")) for _ in range(30)]
+    assert {(one.workload, one.headers.get("d")) for one in answers} == {("other-v1", "e"), ("second-v1", "")}
+    assert [*map(answers[0].received.get, "abc")] == ["5%", "0,1", None]
+    assert 30 < len(mesh.arrivals) < 60
+
+
+@pytest.mark.parametrize(
+    ("rule", "status"),
+    [
+        (f"timeouts: {{request: 20ms}}, {ONE}", 504),
+        (f"timeouts: {{backendRequest: 20ms}}, {ONE}", 504),
+        ("backendRefs: [{name: nobody, port: 80}]", 500),
+        ("name: without-backends", 500),
+        (f"filters: [{{type: ExtensionRef, extensionRef: {{group: a, kind: B, name: c}}}}], {ONE}", 500),
+    ],
+)
+async def test_failures(mesh, rule, status):
+    await mesh.apply(gateway(), route(rule))
+    assert (await get(mesh, "/", {"x-delay": "1"})).status == status
+
+
+async def test_cors_with_a_wildcard(mesh):
+    await mesh.apply(gateway(), route(f"filters: [{{type: CORS, cors: {{allowOrigins: ['https://*.test']}}}}], {ONE}"))
+    answers = [await get(mesh, "/", {"origin": one}) for one in ("https://a.test", "https://atest")]
+    assert [one.headers.get("access-control-allow-origin") for one in answers] == ["https://a.test", ""]
+
+
+async def test_other_namespaces_need_the_listeners_consent_and_a_grant(mesh):
+    foreign = route(
+        "backendRefs: [{name: other, namespace: default, port: 80}]", name="far/it", section="namespace: default"
+    )
+    welcoming = gateway("{name: http, port: 80, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}")
+    grant = obj(
+        "ReferenceGrant",
+        "from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: far}], to: [{group: '', kind: Service}]",
+    )
+    for objects, status in (([gateway(), grant], 404), ([welcoming], 500), ([welcoming, grant], 200)):
+        await mesh.apply(foreign, *objects)
+        assert (await get(mesh)).status == status
+
+
+async def test_a_host_belongs_to_its_most_specific_listener(mesh):
+    listeners = "{name: any, port: 80, protocol: HTTP, hostname: '*.test'}, {name: a, port: 80, protocol: HTTP, hostname: a.test}"
+    await mesh.apply(
+        gateway(listeners), route(ONE, section="sectionName: any", more="hostnames: [a.test, b.test, c.else]")
+    )
+    assert [(await get(mesh, host=one)).status for one in ("a.test", "b.test:80", "c.else")] == [404, 200, 404]
+
+
+async def test_https_on_both_sides(mesh):
+    listeners = ", ".join(
+        f"{{name: {one}, port: 443, protocol: HTTPS, hostname: {one}.test, tls: {{certificateRefs: [{{name: cert}}]}}}}"
+        for one in "ab"
+    )
+    for name, ca, status in (("b.test", "cert", 200), ("c.test", "cert", 503), ("b.test", "missing", 503)):
+        policy = obj(
+            "BackendTLSPolicy",
+            f"targetRefs: [{{group: '', kind: Service, name: secure}}], validation: {{hostname: {name}, caCertificateRefs: [{{group: '', kind: Secret, name: {ca}}}]}}",
+        )
+        await mesh.apply(SECRET, gateway(listeners), route("backendRefs: [{name: secure, port: 443}]"), policy)
+        assert (await get(mesh, tls=TRUST)).status == status
+    assert (await get(mesh, host="b.test", tls=TRUST)).status == 421
+
+
+def classic(*servers):
+    return obj(
+        "Gateway",
+        f"selector: {{istio: edge}}, servers: [{', '.join(f'{{hosts: [a.test], {one}}}' for one in servers)}]",
+    )
+
+
+@pytest.mark.parametrize(
+    "objects",
+    [
+        [
+            gateway(
+                "{name: tcp, port: 80, protocol: TCP}, {name: tls, port: 443, protocol: TLS, tls: {mode: Passthrough}}"
+            ),
+            route(ONE, kind="TCPRoute"),
+            route("backendRefs: [{name: secure, port: 443}]", kind="TLSRoute", more="hostnames: [a.test]"),
+        ],
+        [
+            classic(
+                "port: {number: 80, name: tcp, protocol: TCP}",
+                "port: {number: 443, name: tls, protocol: HTTPS}, tls: {mode: PASSTHROUGH}",
+            ),
+            obj(
+                "VirtualService",
+                "hosts: ['*'], gateways: [it], tcp: [{route: [{destination: {host: other}}]}], tls: [{match: [{sniHosts: [a.test]}], route: [{destination: {host: secure}}]}]",
+            ),
+        ],
+    ],
+)
+async def test_tcp_and_routing_by_server_name(mesh, objects):
+    await mesh.apply(*objects)
+    assert [(await get(mesh)).workload, (await get(mesh, tls=TRUST)).workload] == ["other-v1", "secure-v1"]
+    with pytest.raises(TransportError):
+        await get(mesh, tls=ClientTLS(ca_data=TRUST.ca_data, server_name="b.test"))
+
+
+async def test_istios_gateway_redirects_asks_for_certificates_and_originates_tls(mesh):
+    await mesh.apply(
+        SECRET,
+        classic(
+            "port: {number: 80, name: http, protocol: HTTP}, tls: {httpsRedirect: true}",
+            "port: {number: 443, name: https, protocol: HTTPS}, tls: {mode: MUTUAL, credentialName: cert}",
+        ),
+        obj("VirtualService", "hosts: [a.test], gateways: [it], http: [{route: [{destination: {host: secure}}]}]"),
+        obj("DestinationRule", "host: secure, trafficPolicy: {tls: {mode: SIMPLE, credentialName: cert, sni: b.test}}"),
+    )
+    assert (await get(mesh)).headers.get("location") == "https://a.test/"
+    known = ClientTLS(
+        ca_data=TRUST.ca_data, server_name="a.test", cert_data=PAIR.chain.encode(), key_data=PAIR.key.encode()
+    )
+    assert (await get(mesh, tls=known)).workload == "secure-v1"
+    with pytest.raises(TransportError):
+        await get(mesh, tls=TRUST)
+
+
+async def test_websocket(mesh):
+    async def echo(socket):
+        await socket.send(await socket.receive())
+
+    async def handler(request):
+        return WebSocketResponse(echo)
+
+    await mesh.service("chat", handler=handler, sidecar=True)
+    await mesh.apply(gateway(), route("backendRefs: [{name: chat, port: 80}]"))
+    client = HttpClient("http://{}:{}".format(*mesh.addresses["edge:80"]))
+    socket = await client.websocket("/")
+    await socket.send("hello")
+    assert await socket.receive() == "hello"
+    await client.close()
+
+
+async def test_a_route_attached_to_a_service_directs_sidecars(mesh):
+    await mesh.apply(obj("HTTPRoute", f"parentRefs: [{{group: '', kind: Service, name: web}}], rules: [{{{ONE}}}]"))
+    assert (await mesh.get("http://web/")).workload == "other-v1"

@@ -1,0 +1,150 @@
+"""What is refused, what is reported, and what injection does to a pod."""
+
+import pytest
+
+from meshes import obj, world_of
+from sextant.mesh.inject.capture import InjectionError
+from sextant.mesh.inject.pods import Installation, inject_manifest
+from sextant.mesh.kubernetes.status import wanted_status
+from sextant.mesh.model.world import World
+from sextant.mesh.sources.files import DirectorySource, apply, configs_of
+from sextant.mesh.validation.analysis import analyze
+
+WEB = obj("Service", "ports: [{name: http, port: 80}]", "web")
+TO_WEB = "route: [{destination: {host: web}}]"
+
+
+def virtual(rule, name="it"):
+    return obj("VirtualService", f"hosts: [web], http: [{{{rule}}}]", name)
+
+
+@pytest.mark.parametrize(
+    ("document", "reason"),
+    [
+        (virtual(f"match: [{{uri: {{regex: '(?=a)'}}}}], {TO_WEB}"), "spec.http[0].match[0].uri.regex"),
+        (virtual(f"timeout: soon, {TO_WEB}"), 'invalid duration "soon"'),
+        (virtual(f"timout: 1s, {TO_WEB}"), 'unknown field "spec.http[0].timout"'),
+        (virtual(f"redirect: {{uri: /}}, {TO_WEB}"), "exactly one of"),
+        (virtual("route: [{destination: {host: a}}, {destination: {host: b}}]"), "total destination weight = 0"),
+        (virtual("route: [{destination: {host: a}, weight: -1}]"), "not in the range"),
+        (virtual(f"headers: {{request: {{set: {{a: '5%'}}}}}}, {TO_WEB}"), "single %"),
+        (virtual(TO_WEB) | {"spec": {"hosts": ["x" * 10_000_000]}}, "bytes are more than"),
+        (obj("VirtualService", "http: [{delegate: {name: it}}]"), "cannot delegate in turn"),
+        (obj("VirtualService", "hosts: web"), "must be of type array"),
+        (obj("DestinationRule", "host: a, subsets: [{name: a}, {name: a}]"), "duplicate 'a'"),
+        (
+            obj("Gateway", "servers: [{hosts: [a], port: {number: 1, name: a, protocol: HTTPS}}]"),
+            "must have TLS settings",
+        ),
+        (obj("ServiceEntry", "hosts: [a.b], resolution: STATIC, endpoints: [{address: name}]"), "endpoints[0].address"),
+        (
+            obj("EnvoyFilter", "configPatches: [{applyTo: CLUSTER, patch: {operation: MERGE, value: {colour: red}}}]"),
+            "no field 'colour'",
+        ),
+        (obj("HTTPRoute", "rules: [{matches: [{path: {type: RegularExpression, value: '['}}]}]"), "matches[0].path"),
+    ],
+)
+def test_an_invalid_object_is_refused_and_the_last_valid_one_stays(document, reason):
+    world = world_of(virtual(TO_WEB))
+    before = world.all(document["kind"])
+    assert reason in "".join(apply(world, configs_of([document])))
+    assert world.all(document["kind"]) == before
+
+
+def test_headers_may_have_the_names_of_fields():
+    world = world_of(
+        WEB,
+        virtual(
+            f"headers: {{request: {{set: {{timeout: x, regex: '(', destination: y}}}}}}, {TO_WEB}".replace(": y", ": z")
+        ),
+    )
+    assert list(analyze(world)) == []
+
+
+@pytest.mark.parametrize(("action", "rules"), [("ALLOW", []), ("DENY", [{}])])
+@pytest.mark.parametrize("rule", ["from: [{source: {ipBlocks: [nonsense]}}]", "form: []"])
+def test_an_invalid_policy_fails_closed(action, rules, rule):
+    world = World()
+    assert apply(world, configs_of([obj("AuthorizationPolicy", f"action: {action}, rules: [{{{rule}}}]")]))
+    assert world.all("AuthorizationPolicy")[0].spec["rules"] == rules
+
+
+@pytest.mark.parametrize(
+    ("documents", "code"),
+    [
+        ([virtual("route: [{destination: {host: web, subset: v9}}]")], "IST0101"),
+        ([virtual("delegate: {name: it}")], "IST0101"),
+        ([virtual(TO_WEB), virtual(TO_WEB, "rival")], "IST0109"),
+        ([virtual(f"{TO_WEB}}}, {{{TO_WEB}")], "IST0130"),
+        ([obj("Sidecar"), obj("Sidecar", name="rival")], "IST0111"),
+        ([obj("DestinationRule", "host: web, trafficPolicy: {loadBalancer: {zoneAwareLbSetting: {}}}")], "IST0133"),
+        (
+            [
+                obj("Pod", "containers: [{name: istio-proxy}]"),
+                obj(
+                    "EnvoyFilter",
+                    "configPatches: [{applyTo: CLUSTER, match: {cluster: {name: none}}, patch: {operation: REMOVE}}]",
+                ),
+            ],
+            "IST0167",
+        ),
+    ],
+)
+def test_analysis(documents, code):
+    assert {finding.code for _, finding in analyze(world_of(WEB, *documents))} == {code}
+
+
+def test_status_keeps_other_controllers_entries_and_comes_to_rest():
+    gateway = obj(
+        "KubernetesGateway",
+        "gatewayClassName: istio, listeners: [{name: a, port: 80, protocol: HTTP, hostname: a.test}]",
+    )
+    world = world_of(
+        gateway,
+        obj(
+            "HTTPRoute",
+            "parentRefs: [{name: it}], hostnames: [b.test], rules: [{backendRefs: [{name: web, port: 80}]}]",
+        ),
+    )
+    route, foreign = world.all("HTTPRoute")[0], {"controllerName": "example.com/other", "parentRef": {"name": "else"}}
+    status = wanted_status(world, route, {"parents": [foreign]}, "", "then")
+    assert status["parents"][0] == foreign
+    assert [one["reason"] for one in status["parents"][1]["conditions"]] == [
+        "NoMatchingListenerHostname",
+        "BackendNotFound",
+    ]
+    assert wanted_status(world, route, status, "", "now") == status
+
+
+def test_a_broken_file_keeps_its_objects_and_a_deleted_one_does_not(tmp_path):
+    world, file = World(), tmp_path / "a.yaml"
+    source = DirectorySource(tmp_path, world, lambda kind: None)
+    for text in ("kind: Service\r\nmetadata: {name: a}", "[", "kind: Service"):
+        file.write_text(text, "utf-16")
+        source.read()
+        assert len(world.all("Service")) == 1
+    file.unlink()
+    source.read()
+    assert not world.all("Service")
+
+
+def injected(annotations):
+    pod = obj(
+        "Pod",
+        "initContainers: [{name: setup}], containers: [{name: app, ports: [{name: web, containerPort: 80}], livenessProbe: {httpGet: {port: web}}}]",
+        annotations=annotations,
+    )
+    return inject_manifest(World(), Installation(), pod, "default")
+
+
+def test_the_proxy_comes_first_takes_over_probes_and_is_added_once():
+    pod = injected({"traffic.sidecar.istio.io/excludeOutboundPorts": "25, 26"})
+    assert [one["name"] for one in pod["spec"]["initContainers"]] == ["istio-init", "istio-proxy", "setup"]
+    assert "output tcp dport 26 return" in pod["spec"]["initContainers"][0]["command"][1]
+    assert pod["spec"]["containers"][0]["livenessProbe"]["httpGet"]["path"] == "/app-health/app/livez"
+    assert inject_manifest(World(), Installation(), pod, "default") == pod
+
+
+def test_annotations_cannot_write_rules():
+    with pytest.raises(InjectionError, match="excludeInboundPorts"):
+        injected({"traffic.sidecar.istio.io/excludeInboundPorts": "1; flush ruleset"})
