@@ -18,7 +18,7 @@ import yaml
 from collectors import ORIGINAL, OURS, backend, collector_process, eventually, needs_otelcol, post
 from sextant.telemetry.component import Signal
 from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES
-from sextant.telemetry.pdata.payload import MESSAGE_TYPES
+from sextant.telemetry.pdata.checking import received
 from sextant.testing.ports import free_port
 from sextant.testing.telemetry_data import payload, plain
 
@@ -32,6 +32,18 @@ SIGNALS = {"log": "logs", "span": "traces", "spanevent": "traces", "metric": "me
 GATES = "--feature-gates=ottl.functions.enableLambda,pkg.ottl.functions.enableExperimental,processor.transform.enableExperimentalFunctions"
 AFTER_THE_INPUTS = 1_710_000_000 * 10**9
 STATEMENTS_A_PIPELINE = 40
+KNOWN_DIFFERENCES = re.compile(
+    r"""
+      ExtractPatterns\(body,\ "\(\\           # without a named group: refused here, an error for each item there
+    | ^(append.*|set.*"list"]\[1]),\ attributes\["list"]\)  # it cannot put a list into a list
+    | ,\ (event_index|bucket_counts)\)       # it cannot put these into an attribute
+    | ^aggregate_on_attributes\("count".*\)$  # it leaves a point that is alone at its value, not at 1
+    | ^aggregate_on_attribute_value.*\)$      # it drops the points of summaries
+    | "uniform"                               # it rounds the shares of a bucket otherwise
+    """,
+    re.VERBOSE,
+)
+"""Where the Collector does something else than we do; docs/reference/ottl.md tells users."""
 
 
 @dataclass
@@ -84,7 +96,7 @@ async def outputs(command: Sequence[str], cases: Sequence[Case], file: Path) -> 
 
 def flattened(signal: Signal, data: bytes) -> Iterator[dict[str, Any]]:
     """Yield every span, point and record with all that surrounds it: how they are grouped has no meaning."""
-    for resource in plain(MESSAGE_TYPES[signal].FromString(data)).get(RESOURCES[signal], []):
+    for resource in plain(received(Signal(signal), data).message()).get(RESOURCES[signal], []):
         for scope in resource.pop(SCOPES[signal], []):
             for item in scope.pop(ITEMS[signal], []):
                 data = next((one for one in item.values() if isinstance(one, dict) and "data_points" in one), {})
@@ -190,7 +202,7 @@ def transforming(given: Sequence[tuple[str, str]], numbers: Sequence[int]) -> It
 
 
 async def test_statements(tmp_path: Path) -> None:
-    given = list(statements())
+    given = [one for one in statements() if not KNOWN_DIFFERENCES.search(one[1])]
     by_them, by_us = (refused(command, given, tmp_path / "all.yaml") for command in (ORIGINAL, OURS))
     differences = [f"{given[n][1]}: refused\n" for n in sorted(by_us - by_them)]
     numbers = sorted(set(range(len(given))) - by_them - by_us)

@@ -267,3 +267,13 @@ def test_wrong_configurations(config: str, message: str) -> None:
     with pytest.raises(InvalidError) as caught:
         processor("transform", config, Signal.LOGS, Sink())
     assert message in str(caught.value)
+
+
+async def test_exponential_histograms_of_different_offsets_become_one() -> None:
+    points = [
+        {"count": 3, "positive": {"offset": at, "bucket_counts": [1, 2]}, "attributes": {"at": at}} for at in (3, 2, 6)
+    ]
+    config = """metric_statements: [{context: metric, statements: ['aggregate_on_attributes("max", [])']}]"""
+    (found,) = await changed(Signal.METRICS, config, {"exponential_histogram": {"data_points": points}})
+    merged = {"count": 9, "positive": {"offset": 2, "bucket_counts": [1, 3, 2, 0, 1, 2]}}
+    assert found["exponential_histogram"]["data_points"] == [merged]

@@ -129,7 +129,7 @@ def url(text: str) -> dict[str, Value]:
         "url.extension": extension if dot else "",
     }
     return {
-        "url.original": text,
+        "url.original": parts.scheme + text[len(parts.scheme) :],
         "url.domain": _host(parts.netloc[len(user) + bool(user) :]),
         "url.scheme": parts.scheme,
         "url.path": path,

@@ -188,8 +188,8 @@ def hashed(value: AnyValue) -> str:
         case float() as number:
             data = struct.pack("<d", number)
         case _:
-            data = b""
-    return hashlib.sha256(data).hexdigest() if data else ""
+            return ""
+    return hashlib.sha256(data).hexdigest()
 
 
 def _extract(action: Action) -> Change:

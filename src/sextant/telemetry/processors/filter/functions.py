@@ -26,7 +26,8 @@ def build_has_value(_: Environment, key: Expression, value: Expression) -> Gette
     def run(context: Context) -> bool:
         name, wanted = key.get(context), value.get(context)
         found = (Map(point.attributes).find(name) for point in points_of(context.metric))
-        return any(one is not None and one.string_value == wanted for one in found)
+        # as in the Collector, the first point that has the key decides
+        return next((one.string_value == wanted for one in found if one is not None), False)
 
     return run
 

@@ -66,14 +66,14 @@ class Sampler(Processor):
             threshold = self._decide(carrier)
         except SamplingError as error:
             self._settings.logger.debug("%s sampler: %s", self._signal, error)
-            carrier, threshold = None, NEVER if self._config.fail_closed else 0
+            threshold = NEVER if self._config.fail_closed else 0
         override = _span_priority(item) if self._signal is Signal.TRACES else self._record_priority(item)
         if override is not None:
             threshold, policy = override, "sampling_priority"
         is_kept = threshold < NEVER and randomness >= threshold
         self._count(policy, is_kept=is_kept)
         if is_kept and carrier is not None and (carrier.threshold is None or threshold >= carrier.threshold):
-            is_new = self._mode == "hash_seed" and carrier.randomness is None
+            is_new = self._mode == "hash_seed" and carrier.randomness is None and policy != "missing_randomness"
             carrier.save(threshold, randomness if is_new else None)
         return is_kept
 

@@ -5,8 +5,8 @@ from sextant.telemetry.processors.redaction.config import RedactionConfig
 from sextant.telemetry.processors.redaction.redaction import Redaction
 
 
-def build(_: Signal, config: RedactionConfig, __: Settings, next_: Consumer) -> Redaction:
-    return Redaction(config, next_)
+def build(signal: Signal, config: RedactionConfig, _: Settings, next_: Consumer) -> Redaction:
+    return Redaction(signal, config, next_)
 
 
 _STABILITY = {Signal.TRACES: Stability.BETA, Signal.METRICS: Stability.ALPHA, Signal.LOGS: Stability.ALPHA}

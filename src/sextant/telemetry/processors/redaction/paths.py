@@ -6,10 +6,10 @@ from sextant.foundation.regex import Regex
 from sextant.telemetry.ottl.values import Map
 
 _MOST_SEGMENTS: Final = 10
-_WORD: Final = Regex(r"[A-Za-z][0-9]?|[A-Za-z_.-]+")
+_WORD: Final = Regex(r"[A-Za-z][0-9]?|[A-Za-z_. -]+")
 _VOWEL: Final = Regex("[aeiouyAEIOUY]")
 _SHORT: Final = 4
-_CONSONANTS: Final = Regex("[^aeiouyAEIOUY_.-]{6}")
+_CONSONANTS: Final = Regex("[^aeiouyAEIOUY_. -]{6}")
 _HTTP: Final = (
     "http.route",
     "http.request.method",
@@ -26,13 +26,13 @@ _SERVER_OR_CLIENT: Final = (2, 3)
 
 def sanitized(path: str) -> str:
     """Return a path without its query; segments with digits, and letters that make no word, are ``*``."""
-    segments = path.partition("?")[0].split("/")[: _MOST_SEGMENTS + 1]
+    segments = path.partition("?")[0].partition("#")[0].partition("&")[0].split("/")[:_MOST_SEGMENTS]
     return "/".join(segment if not segment or _is_word(segment) else "*" for segment in segments)
 
 
 def _is_word(segment: str) -> bool:
-    if segment.endswith(":") or not _WORD.fullmatch(segment):
-        return segment in {"http:", "https:"}
+    if not _WORD.fullmatch(segment):
+        return False
     return len(segment) <= _SHORT or (_VOWEL.search(segment) and not _CONSONANTS.search(segment))
 
 

@@ -15,7 +15,7 @@ _DEEPEST: Final = 64
 class Redaction(Processor):
     """Looks at the attributes of resources, scopes and items, at names of spans and bodies of log records."""
 
-    def __init__(self, config: RedactionConfig, next_: Consumer) -> None:
+    def __init__(self, signal: Signal, config: RedactionConfig, next_: Consumer) -> None:
         super().__init__(next_)
         self._config = config
         self._allowed = frozenset(config.allowed_keys)
@@ -23,7 +23,7 @@ class Redaction(Processor):
         self._ignored_patterns = config.patterns("ignored_key_patterns")
         self._blocked_keys = config.patterns("blocked_key_patterns")
         self._allowed_values = config.patterns("allowed_values")
-        self._masker = Masker(config)
+        self._masker = Masker(config, signal)
         self._summary = Summary(config.summary)
 
     async def consume(self, payload: Payload) -> None:

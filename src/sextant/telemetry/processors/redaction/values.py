@@ -5,6 +5,7 @@ import hmac
 from collections.abc import Callable
 from typing import Any, Final
 
+from sextant.telemetry.component import Signal
 from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.processors.redaction.config import RedactionConfig
 from sextant.telemetry.processors.redaction.paths import sanitized, sanitized_name
@@ -23,7 +24,8 @@ _DATABASE_KINDS: Final = (1, 2, 3)
 class Masker:
     """Masks what the configuration blocks, and cleans paths and statements."""
 
-    def __init__(self, config: RedactionConfig) -> None:
+    def __init__(self, config: RedactionConfig, signal: Signal) -> None:
+        self._needs_system = signal is not Signal.LOGS
         self._config = config
         self._blocked = config.patterns("blocked_values")
         database = config.db_sanitizer
@@ -44,13 +46,13 @@ class Masker:
         return str(_HASHES[name](text.encode()).hexdigest())
 
     def attribute(self, text: str, key: str, system: str) -> str:
-        """Return the text of an attribute; ``system`` is the database it may be for."""
+        """Return the text of an attribute; ``system`` is the database it may be for, which log records need not name."""
         text = self._masked(text)
         if key in self._urls:
             text = sanitized(text)
         for names, keys, clean in self._systems:
-            if system in names and key in keys:
-                return clean(text)
+            if key in keys and (system in names or not (system or self._needs_system)):
+                text = clean(text)
         return text
 
     def body(self, text: str) -> str:

@@ -18,6 +18,7 @@ from sextant.telemetry.ottl.signature import (
 from sextant.telemetry.ottl.values import Map, get_value, raw, to_json
 
 AGGREGATION: Final[Functions] = {}
+_MOST_BUCKETS: Final = 16384
 _DELTA: Final = 1
 _COMBINE: Final[dict[str, Callable[[Sequence[float]], float]]] = {
     "sum": sum,
@@ -31,12 +32,10 @@ _FUNCTION: Final = ("function", one_of("aggregation function", *_COMBINE))
 
 
 def aggregate(metric: Any, function: str) -> None:
-    """Merge data points that have the same attributes and time into the first of them."""
+    """Merge data points that have the same attributes and time into the first of them; histograms are always summed."""
     kind = metric.WhichOneof("data")
     if kind not in {"gauge", "sum", "histogram", "exponential_histogram"}:
         return
-    if "histogram" in kind and function != "sum":
-        raise EvalError(f"invalid aggregation function: {function}, {kind}s can only be summed")
     data = getattr(metric, kind)
     is_delta = getattr(data, "aggregation_temporality", 0) == _DELTA
     groups: dict[Hashable, list[Any]] = {}
@@ -63,15 +62,15 @@ def _key(point: Any, kind: str, *, is_delta: bool) -> Hashable:
     if kind == "histogram":
         return (*key, tuple(point.explicit_bounds))
     if kind == "exponential_histogram":
-        return (*key, point.scale, point.positive.offset, point.negative.offset)
+        return (*key, point.scale)
     return key
 
 
 def _merge_numbers(points: Sequence[Any], combine: Callable[[Sequence[float]], float]) -> None:
     first = points[0]
     is_integer = first.HasField("as_int")
-    result = combine([point.as_int if is_integer else point.as_double for point in points])
-    if is_integer or combine is len:
+    result = combine([point.as_int if point.HasField("as_int") else point.as_double for point in points])
+    if is_integer:
         first.as_int = int(result)
     else:
         first.as_double = result
@@ -86,6 +85,8 @@ def _merge_histograms(points: Sequence[Any]) -> None:
         first.count += point.count
         if first.HasField("sum") and point.HasField("sum"):
             first.sum += point.sum
+        elif point.count:
+            first.ClearField("sum")
         if first.HasField("min"):
             first.min = min(first.min, point.min)
         if first.HasField("max"):
@@ -96,8 +97,21 @@ def _merge_histograms(points: Sequence[Any]) -> None:
             _add_counts(first.bucket_counts, point.bucket_counts)
             continue
         first.zero_count += point.zero_count
-        _add_counts(first.positive.bucket_counts, point.positive.bucket_counts)
-        _add_counts(first.negative.bucket_counts, point.negative.bucket_counts)
+        _add_buckets(first.positive, point.positive)
+        _add_buckets(first.negative, point.negative)
+
+
+def _add_buckets(target: Any, source: Any) -> None:
+    if not source.bucket_counts:
+        return
+    if not target.bucket_counts:
+        target.offset = source.offset
+    shift = source.offset - target.offset
+    if abs(shift) + len(target.bucket_counts) > _MOST_BUCKETS:
+        raise EvalError(f"exponential histograms that lie {abs(shift)} buckets apart cannot be merged")
+    target.bucket_counts[:] = [0] * -shift + list(target.bucket_counts)
+    target.offset = min(target.offset, source.offset)
+    _add_counts(target.bucket_counts, [0] * shift + list(source.bucket_counts))
 
 
 def _add_counts(target: Any, source: Sequence[int]) -> None:
