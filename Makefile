@@ -2,6 +2,8 @@ PY ?= python3
 BIN := .venv/bin
 NAME ?=
 WORKERS ?= 2
+# tests start hundreds of processes, each of which would compile its sources anew
+unexport PYTHONDONTWRITEBYTECODE
 .DEFAULT_GOAL := help
 .PHONY: help up down test check native bench docs
 

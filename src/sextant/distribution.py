@@ -9,6 +9,7 @@ BUILTIN_FACTORIES: dict[tuple[str, str], str] = {
     ("system", "kube-scheduler"): "sextant.scheduler.program.standalone:FACTORY",
     ("program", "kube-scheduler"): "sextant.scheduler.program.flags:PROGRAM",
     ("system", "resource-metrics"): "sextant.controllers.autoscaling.metricsapi:FACTORY",
+    ("scheduler_plugin", "wasm"): "sextant.scheduler.wasm.plugin:FACTORY",
     ("system", "runtime"): "sextant.runtime.factory:FACTORY",
     ("program", "containerd"): "sextant.runtime.program:PROGRAM",
     ("system", "node"): "sextant.node.factory:FACTORY",

@@ -112,6 +112,7 @@ class Bootstrap:
         if not await self._has("", "services", service):
             # a cluster that gets its first node: whoever deletes the class later does not see it again
             await self._ensure("storage.k8s.io", "storageclasses", policy.storage_classes())
+        await self._ensure("node.k8s.io", "runtimeclasses", policy.runtime_classes())
         await self._ensure("", "services", [service])
         await self._ensure("discovery.k8s.io", "endpointslices", [_dns_slice(self._config.advertise[0])], _repair_slice)
 

@@ -30,6 +30,7 @@ __all__ = [
     "priority_level_configurations",
     "role_bindings",
     "roles",
+    "runtime_classes",
     "storage_classes",
 ]
 
@@ -145,6 +146,11 @@ def priority_classes() -> list[JSONObject]:
         }
         for name, value, text in rows
     ]
+
+
+def runtime_classes() -> list[JSONObject]:
+    """Those whose handlers our own nodes bring."""
+    return [{"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "wasm"}, "handler": "wasm"}]
 
 
 def storage_classes() -> list[JSONObject]:

@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 from functools import partial
+from importlib.util import find_spec
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from sextant.foundation.jsonio import JSONObject
@@ -32,6 +34,7 @@ from sextant.runtime.shim.handler import ShimHandler, shim_program
 from sextant.runtime.streaming.server import StreamingServer
 from sextant.runtime.system.records import RecordStore
 from sextant.runtime.tasks.runc import Runc
+from sextant.runtime.tasks.wasm import WasmHandler
 
 Create = Callable[[Any, Deps], Any]
 
@@ -111,6 +114,15 @@ def _crun(_: JSONObject, deps: Deps) -> Runc:
     if (config.cgroup_root / "unified" / "cgroup.controllers").exists():
         raise SkipPlugin("crun does not support cgroups in hybrid mode")
     return Runc(program, config.root / "handlers" / "crun")
+
+
+def _wasm(_: JSONObject, deps: Deps) -> Runc:
+    config, library = deps["context"].config, find_spec("wasmtime")
+    if library is None or library.origin is None:
+        raise SkipPlugin("the extra wasm is not installed")
+    return WasmHandler(
+        find_program(config.runc) or config.runc, config.root / "handlers" / "wasm", Path(library.origin).parent
+    )
 
 
 def _configured_handler(name: str, handler: HandlerConfig, _: JSONObject, deps: Deps) -> Runc:
@@ -214,6 +226,7 @@ BUILTIN = (
     _plugin("image-verifier", "bindir", _bindir, config=BindirVerifier),
     _plugin("runtime", "runc", _runc),
     _plugin("runtime", "crun", _crun),
+    _plugin("runtime", "wasm", _wasm),
     _plugin("network", "bridge", _bridge),
     _plugin("network", "cni", _cni),
     _plugin("metadata", "records", _metadata, "content", "snapshotter", "differ", "runtime"),

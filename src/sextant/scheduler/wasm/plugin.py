@@ -133,3 +133,6 @@ class WasmPlugin(Plugin):
             self._guest, self._pod, self._failure = None, None, str(error)
             self._rests_until = begun + (self._clock.monotonic() - begun) * REST_FACTOR
             raise
+
+
+FACTORY = wasm_factory("wasm")

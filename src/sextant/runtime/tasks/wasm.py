@@ -1,0 +1,86 @@
+"""The handler ``wasm``: a WASI program under wasmtime, inside an ordinary container with the pod's limits and logs."""
+
+import json
+import posixpath
+import sys
+from pathlib import Path
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.oci.platform import Platform
+from sextant.runtime.errors import InvalidArgumentError, UnimplementedError
+from sextant.runtime.tasks.runc import Runc
+from sextant.wasm import command
+
+_SYSTEM_LIBRARIES = ("/lib", "/lib64", "/usr/lib", "/usr/lib64")
+
+
+class WasmHandler(Runc):
+    """The container's root holds this machine's Python, read only. The program sees its image and its volumes alone."""
+
+    platforms = (Platform("wasip1", "wasm"), Platform("wasi", "wasm"), Platform("wasi", "wasm32"))
+    is_native = False
+
+    def __init__(self, binary: str, root: Path, wasmtime: Path) -> None:
+        super().__init__(binary, root / "state")
+        self._skeleton = root / "skeleton"
+        self._skeleton.mkdir(parents=True, exist_ok=True)
+        self._skeleton.chmod(0o755)
+        self._python = str(Path(sys.executable).resolve())
+        self._libraries = str(Path(sys.base_prefix, sys.platlibdir).resolve())
+        lent = {path: path for path in (*_SYSTEM_LIBRARIES, self._libraries, self._python) if Path(path).exists()}
+        self._lent = {**lent, "/host/wasmtime": str(wasmtime), "/host/command.py": command.__file__}
+
+    def adapt(self, spec: JSONObject) -> JSONObject:
+        image, process = Path(spec["root"]["path"]), spec["process"]
+        mounts, directories = _guest_mounts(image, spec["mounts"])
+        module = _located(posixpath.join(process["cwd"], process["args"][0]), directories)
+        runner = {
+            "cwd": "/",
+            "args": [self._python, "-S", "/host/command.py", json.dumps(directories), module, *process["args"]],
+            "env": [
+                f"LD_LIBRARY_PATH={self._libraries}",
+                "PYTHONUTF8=1",
+                *(command.PREFIX + one for one in process["env"]),
+            ],
+        }
+        frozen = [*spec["linux"].get("readonlyPaths", ()), *(["/guest"] if spec["root"].get("readonly") else [])]
+        return {
+            **spec,
+            "linux": {**spec["linux"], "readonlyPaths": frozen},
+            "root": {"path": str(self._skeleton), "readonly": True},
+            "mounts": [*mounts, *(_bind(source, place, "ro") for place, source in self._lent.items())],
+            "process": {**process, **runner},
+        }
+
+    def exec_argv(self, *_arguments: object, **_named: object) -> list[str]:
+        raise UnimplementedError("a WebAssembly container has no programs to execute")
+
+
+def _guest_mounts(image: Path, given: list[JSONObject]) -> tuple[list[JSONObject], dict[str, str]]:
+    """Return the container's mounts, and by the guest's paths the directories that it may open.
+
+    No mount lies behind a link or inside a volume, from where it could be led onto the interpreter.
+    """
+    mounts, directories = [_bind(str(image), "/guest", "rw")], {"/": "/guest"}
+    for mount in given:
+        place = posixpath.normpath("/" + mount["destination"].lstrip("/"))
+        if mount.get("type") != "bind":
+            mounts += [mount] if place in ("/proc", "/dev", "/dev/pts") else []
+        elif Path(mount["source"]).is_dir():
+            directories[place] = f"/volumes/{len(mounts)}"
+            mounts.append({**mount, "destination": directories[place]})
+        elif (image / place[1:]).resolve() == image.resolve() / place[1:]:
+            mounts.append({**mount, "destination": f"/guest{place}"})
+        else:
+            raise InvalidArgumentError(f"cannot mount a file at {place}: in the image, that path has a symbolic link")
+    return mounts, directories
+
+
+def _located(path: str, directories: dict[str, str]) -> str:
+    wanted = Path(posixpath.normpath("/" + path.lstrip("/")))
+    nearest = max(filter(wanted.is_relative_to, directories), key=len)
+    return str(directories[nearest] / wanted.relative_to(nearest))
+
+
+def _bind(source: str, destination: str, mode: str) -> JSONObject:
+    return {"type": "bind", "source": source, "destination": destination, "options": ["rbind", "rprivate", mode]}

@@ -1,0 +1,28 @@
+"""Modules from a registry are verified like images."""
+
+import json
+
+import pytest
+
+from registries import policy, serving
+from sextant.images.artifacts import push_artifact
+from sextant.images.errors import ImageError, VerificationError
+from sextant.wasm.loading import load_module
+
+pytest.importorskip("wasmtime")
+
+
+async def test_only_what_a_policy_accepts_is_compiled(tmp_path):
+    async with serving(tmp_path) as registry:
+        digests = {}
+        for name in ("good", "bad"):
+            async with registry.open(f"plugin:{name}") as repository:
+                code = f'(module (memory (export "memory") 1) (func (export "{name}")))'.encode()
+                digests[name] = (await push_artifact(repository, code, "application/wasm")).digest
+        file, name = tmp_path / "policy.json", f"registry://{registry.address}/plugin"
+        file.write_text(json.dumps(policy({"digests": [digests["good"]]})))
+        assert (await load_module(f"{name}@{digests['good']}", {}, str(file))).functions == {"good"}
+        with pytest.raises(VerificationError):
+            await load_module(f"{name}:bad", {}, str(file))
+        with pytest.raises(ImageError, match="not in a registry"):
+            await load_module("plugin.wasm", {}, str(file))
