@@ -58,7 +58,7 @@ def join(
     settings = ClusterSettings(
         node_name=node_name or socket.gethostname().lower(), advertise_address=own, joined=f"https://{place[1]}:{port}"
     )
-    requirements.require_ports(layout, settings)
+    requirements.require_ports(settings, layout)
     settings = asyncio.run(enrol(layout, settings, token.strip(), pins))
     save_settings(layout, settings)
     return starting.start_detached(layout, settings)
