@@ -16,7 +16,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.apiserver.objects.contract import ResourceStore
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.pki.credentials import FrontProxy
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.jsonio import JSONObject
 
 AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"
@@ -33,12 +33,12 @@ class BootstrapConfig:
     The nodes' DNS servers answer on the same host, so with ``advertise`` and ``has_own_nodes`` there is a service of cluster DNS too.
     """
 
-    service_network: str = "10.96.0.0/16"
     service_address: str = "10.96.0.1"
     dns_address: str = "10.96.0.10"
     advertise: tuple[str, int] | None = None
     client_ca: bytes = b""
     front_proxy_ca: bytes = b""
+    service_network: str = "10.96.0.0/16"
     request_headers: Mapping[str, str] = field(default_factory=FrontProxy().published)
     has_own_nodes: bool = True
 
@@ -46,8 +46,8 @@ class BootstrapConfig:
 class Bootstrap:
     """Makes the objects; ``is_done`` feeds readyz."""
 
-    def __init__(self, registry: ResourceRegistry, config: BootstrapConfig, clock: Clock) -> None:
-        self._clock = clock
+    def __init__(self, registry: ResourceRegistry, config: BootstrapConfig, clock: Clock | None = None) -> None:
+        self._clock = clock or SystemClock()
         self._registry = registry
         self._config = config
         self.is_done = False

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from sextant.api.strategies import checks
 from sextant.api.strategies.generic import METADATA, SPEC, Strategy
+from sextant.api.strategies.trust import PodCertificateStrategy, TrustBundleStrategy  # noqa: F401 - released here
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import Path
 
@@ -16,6 +17,10 @@ if TYPE_CHECKING:
 
 class SpecGenerationStrategy(Strategy):
     generation_fields = ("spec",)
+
+
+class AdmissionPolicyStrategy(SpecGenerationStrategy):
+    """Policies and their bindings. Their expressions are checked by admission, which knows the variables."""
 
 
 class FixedSpecStrategy(Strategy):
@@ -116,10 +121,10 @@ _STORAGE = "storage.k8s.io"
 _RESOURCE = "resource.k8s.io"
 _NETWORKING = "networking.k8s.io"
 STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
-    (_ADMISSION, "ValidatingAdmissionPolicy"): SpecGenerationStrategy,
-    (_ADMISSION, "ValidatingAdmissionPolicyBinding"): SpecGenerationStrategy,
-    (_ADMISSION, "MutatingAdmissionPolicy"): SpecGenerationStrategy,
-    (_ADMISSION, "MutatingAdmissionPolicyBinding"): SpecGenerationStrategy,
+    (_ADMISSION, "ValidatingAdmissionPolicy"): AdmissionPolicyStrategy,
+    (_ADMISSION, "ValidatingAdmissionPolicyBinding"): AdmissionPolicyStrategy,
+    (_ADMISSION, "MutatingAdmissionPolicy"): AdmissionPolicyStrategy,
+    (_ADMISSION, "MutatingAdmissionPolicyBinding"): AdmissionPolicyStrategy,
     ("apiregistration.k8s.io", "APIService"): APIServiceStrategy,
     (_FLOW, "FlowSchema"): SpecGenerationStrategy,
     (_FLOW, "PriorityLevelConfiguration"): SpecGenerationStrategy,

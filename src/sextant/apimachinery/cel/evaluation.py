@@ -185,6 +185,9 @@ class Maker:
 
     def _list(self, node: ListOf) -> Run:
         items, optional = [self.make(one) for one in node.items], node.optional
+        constants = [one.value for one in node.items if isinstance(one, Literal)]
+        if len(constants) == len(items):  # upstream folds it, so it costs nothing
+            return lambda _: constants.copy()
 
         def run(scope: Scope) -> list[Any]:
             scope.budget.spend(10)
@@ -358,8 +361,10 @@ _MACROS: Final[dict[str, Callable[[_Turns, Run | None, Run | None], Any]]] = {
 
 # ----------------------------------------------------------------------------------------------------------------- closures
 def _applied(name: str, call: Callable[..., Any], cost: Cost | None, arguments: Sequence[Run]) -> Run:
+    is_binary = len(arguments) == 2
+
     def run(scope: Scope) -> Any:
-        given = [one(scope) for one in arguments]
+        given = (arguments[0](scope), arguments[1](scope)) if is_binary else [one(scope) for one in arguments]
         try:
             scope.budget.spend(1 if cost is None else cost(*given))
             return call(*given)

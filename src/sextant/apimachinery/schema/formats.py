@@ -1,6 +1,5 @@
 """String formats and patterns of custom resources."""
 
-import base64
 import binascii
 import datetime as dt
 import ipaddress
@@ -81,7 +80,7 @@ def _mac(text: str) -> bool:
 
 
 FORMATS: dict[str, Callable[[str], bool]] = {
-    "byte": _parses(lambda text: base64.b64decode(text, validate=True)),
+    "byte": lambda text: len(text) % 4 == 0 and bool(re.fullmatch(r"[A-Za-z0-9+/]+={0,2}", text)),
     "cidr": _parses(lambda text: ipaddress.ip_network(text, strict=False) if "/" in text else int("no mask")),
     "creditcard": _luhn,
     "date": _parses(lambda text: dt.datetime.strptime(text, "%Y-%m-%d")),  # noqa: DTZ007 - a date has no zone

@@ -7,7 +7,8 @@ from typing import Any, TypeVar
 from sextant.apimachinery.field import FieldError, Path, invalid
 from sextant.apimachinery.meta import JSONObject
 from sextant.apimachinery.schema.decoding import DecodeError, build_decoder
-from sextant.apimachinery.schema.navigation import References, Resolve, SchemaNode, resource_schema
+from sextant.apimachinery.schema.navigation import References as Family
+from sextant.apimachinery.schema.navigation import Resolve, SchemaNode, resource_schema
 from sextant.apimachinery.schema.shaping import build_defaulter, build_pruner
 from sextant.apimachinery.schema.validating import build_validator
 
@@ -20,14 +21,22 @@ class NestingError(ValueError):
     """The document is nested more deeply than the walkers can follow."""
 
 
+class References(Family["Schema"]):
+    """A family of compiled schemas, kept in ``nodes``."""
+
+    def __init__(self, nodes: dict[bytes, "Schema"], resolve: Resolve | None) -> None:
+        super().__init__(Schema, resolve)
+        self._nodes = nodes
+
+
 def compile_schema(openapi: JSONObject, resolve: Resolve | None = None) -> "Schema":
     """Wrap a schema; nothing is compiled before it is used, and ``$ref`` targets are shared per ``resolve``."""
-    return (References(Schema, None) if resolve is None else _references(resolve)).node(openapi)
+    return (References({}, None) if resolve is None else _references(resolve)).node(openapi)
 
 
 @lru_cache(maxsize=16)
-def _references(resolve: Resolve) -> "References[Schema]":
-    return References(Schema, resolve)
+def _references(resolve: Resolve) -> References:
+    return References({}, resolve)
 
 
 class Schema(SchemaNode):

@@ -379,6 +379,13 @@ def _composite(text: str) -> list[Problem]:
     return _problem(lambda path: FieldError(field.INVALID, "<nil>", "", f"{field.quote(path)} {text}"))
 
 
+def _closest(parts: list[SchemaNode], failures: list[list[Problem]]) -> list[Problem]:
+    """Upstream tells of the alternative with the most checks passed: that with most properties, then fewest errors."""
+    return min(
+        zip(parts, failures, strict=True), key=lambda one: (-len(one[0].node.get("properties", ())), len(one[1]))
+    )[1]
+
+
 def _any_of(parts: list[SchemaNode]) -> Rule:
     def check(value: Any) -> list[Problem] | None:
         failures: list[list[Problem]] = []
@@ -387,7 +394,7 @@ def _any_of(parts: list[SchemaNode]) -> Rule:
             if not found:
                 return None
             failures.append(found)
-        return [*_composite("must validate at least one schema (anyOf)"), *min(failures, key=len)]
+        return [*_composite("must validate at least one schema (anyOf)"), *_closest(parts, failures)]
 
     return check
 
@@ -399,7 +406,7 @@ def _one_of(parts: list[SchemaNode]) -> Rule:
         if valid == 1:
             return None
         count = f"Found {valid} valid alternatives" if valid else "Found none valid"
-        best = [] if valid else min(failures, key=len)
+        best = [] if valid else _closest(parts, failures)
         return [*_composite(f"must validate one and only one schema (oneOf). {count}"), *best]
 
     return check

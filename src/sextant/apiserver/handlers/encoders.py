@@ -42,6 +42,9 @@ class MetadataEncoder(_JsonErrors):
         self._api_version = registered.api_version
         self.key = f"metadata {self._api_version}"
 
+    def object(self, stored: Stored) -> JSONObject:
+        return meta.partial_object_metadata(orjson.loads(stored.json(self._api_version)))
+
     def event(self, type_: str, stored: Stored, *, first: bool) -> bytes:  # noqa: ARG002 - only tables care
         return b'{"type":"%b","object":%b}\n' % (type_.encode(), stored.partial(self._api_version))
 

@@ -79,8 +79,8 @@ class KindRules:
     schema: "Callable[[], Schema | None]"
     strategy: "Strategy"
     validate_schema: bool = False
-    expressions: "Expressions | None" = None
     hooks: WriteHooks = NO_HOOKS
+    expressions: "Expressions | None" = None
 
     @property
     def group_kind(self) -> GroupKind:

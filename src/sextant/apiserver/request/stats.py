@@ -17,8 +17,8 @@ _DURATION: Final = "apiserver_request_duration_seconds"
 class RequestStats:
     """A resource becomes a label once it has answered with success, so that made-up paths add no series."""
 
-    def __init__(self) -> None:
-        self.requests: dict[tuple[str, str, int], int] = {}
+    def __init__(self, requests: dict[tuple[str, str, int], int] | None = None) -> None:
+        self.requests = {} if requests is None else requests
         """By verb, resource and code."""
         self._served: set[tuple[str, ...]] = set()
         self._meter = Meter()

@@ -2,6 +2,7 @@
 
 import datetime as dt
 import math
+import re
 from collections.abc import Mapping
 from typing import Any, Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
@@ -269,7 +270,7 @@ def regex(pattern: str) -> Regex:
 )
 def to_int(value: Any) -> int:
     if isinstance(value, str):
-        return int64(_whole(value, "ParseInt"))
+        return int64(_whole(value, "int"))
     if isinstance(value, Timestamp):
         return value.nanos // NANOS
     if isinstance(value, Duration):
@@ -282,15 +283,19 @@ def to_int(value: Any) -> int:
 @define("uint(uint) uint", "uint(int) uint", "uint(double) uint", "uint(string) uint")
 def to_uint(value: Any) -> UInt:
     if isinstance(value, str):
-        return uint64(_whole(value, "ParseUint"))
+        return uint64(_whole(value, "uint"))
     if isinstance(value, float) and not math.isfinite(value):
         raise EvaluationError("unsigned integer overflow")
     return uint64(int(value))
 
 
-def _whole(text: str, function: str) -> int:
-    if len(text) > 20 or not text.lstrip("+-").isdecimal() or not text.isascii():
-        raise EvaluationError(f'strconv.{function}: parsing "{text}": invalid syntax')
+def _no_conversion(kind: str) -> EvaluationError:
+    return EvaluationError(f"type conversion error from 'string' to '{kind}'")
+
+
+def _whole(text: str, kind: str) -> int:
+    if len(text) > 20 or not re.fullmatch(r"[+-]?[0-9]+", text):
+        raise _no_conversion(kind)
     return int(text)
 
 
@@ -301,7 +306,7 @@ def to_double(value: Any) -> float:
             raise ValueError  # noqa: TRY301 - Python reads more than Go
         return float(value)
     except ValueError as error:
-        raise EvaluationError(f'strconv.ParseFloat: parsing "{value}": invalid syntax') from error
+        raise _no_conversion("double") from error
 
 
 @define(
@@ -354,7 +359,7 @@ def to_bool(value: str | bool) -> bool:
         return True
     if value in ("0", "f", "F", "FALSE", "false", "False"):
         return False
-    raise EvaluationError(f'strconv.ParseBool: parsing "{value}": invalid syntax')
+    raise _no_conversion("bool")
 
 
 @define("dyn(A) dyn")
@@ -370,7 +375,10 @@ def type_of(value: Any) -> TypeValue:
 # ------------------------------------------------------------------------------------------------------------------- times
 @define("duration(string) duration", "duration(duration) duration")
 def to_duration(value: str | Duration) -> Duration:
-    return parse_duration(value) if isinstance(value, str) else value
+    try:
+        return parse_duration(value) if isinstance(value, str) else value
+    except EvaluationError as error:
+        raise _no_conversion("google.protobuf.Duration") from error
 
 
 @define("timestamp(string) timestamp", "timestamp(timestamp) timestamp", "timestamp(int) timestamp")

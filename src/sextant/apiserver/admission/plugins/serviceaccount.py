@@ -7,7 +7,7 @@ from sextant.apimachinery.gvk import GroupResource
 from sextant.apimachinery.names import ALPHABET
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
 from sextant.apiserver.admission.live import LiveObjects
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, SystemClock
 
 # Where every client library looks for its credentials.
 MOUNT_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -23,9 +23,9 @@ _LOOKS, _SECONDS_BETWEEN_LOOKS = 10, 0.15
 class ServiceAccount(PassivePlugin):
     name = "ServiceAccount"
 
-    def __init__(self, live: LiveObjects, clock: Clock) -> None:
+    def __init__(self, live: LiveObjects, clock: Clock | None = None) -> None:
         self._live = live
-        self._clock = clock
+        self._clock = clock or SystemClock()
 
     async def mutate(self, request: AdmissionRequest) -> None:
         if request.operation != CREATE or not request.concerns("", "pods") or request.new is None:
