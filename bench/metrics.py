@@ -69,8 +69,8 @@ def scrape() -> Iterable[Result]:
 
 
 def small_targets() -> Iterable[Result]:
-    rates = [asyncio.run(ingest(command, 1000, 50, "5s", scaled(12)))[0] for command in COMMANDS]
-    yield result("targets", rates, "samples/s", "1,000 targets of 50 series every 5 s; per CPU second")
+    rates = [asyncio.run(ingest(command, 1000, 50, "15s", scaled(8)))[0] for command in COMMANDS]
+    yield result("targets", rates, "samples/s", "1,000 targets of 50 series every 15 s; per CPU second")
 
 
 async def resident(command: Sequence[str], count: int) -> float:

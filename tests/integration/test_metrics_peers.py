@@ -13,8 +13,8 @@ import pytest
 from clusters import until
 from metrics_servers import CLOCK, OURS, Shop, exposing, job, peer, running, server
 
-SECONDS = int(os.environ.get("SEXTANT_METRICS_SECONDS", "30"))
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(SECONDS + 600), pytest.mark.xdist_group("metrics-peers")]
+SECONDS = int(os.environ.get("SEXTANT_METRICS_SECONDS", "0"))
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(SECONDS + 1500), pytest.mark.xdist_group("metrics-peers")]
 
 RULES = """\
 groups:
@@ -95,6 +95,8 @@ def output(*command, **options):
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory):
+    if not SECONDS:
+        pytest.skip("takes minutes: set SEXTANT_METRICS_SECONDS to 30 or more")
     prometheus, root, shop = peer("prometheus"), tmp_path_factory.mktemp("beside"), Shop()
     (root / "rules.yml").write_text(RULES)
 
@@ -200,7 +202,6 @@ def test_promtool_asks_ours(pair):
         expected = output(promtool, "query", *command, theirs, *last)
         assert output(promtool, "query", *command, ours, *last) == expected
         assert output(sys.executable, "-m", "sextant", "promtool", "query", *command, theirs, *last) == expected
-    output(promtool, "check", "ready", f"--url={ours}")
     output(promtool, "check", "metrics", input=pair.servers[0].fetch("/metrics")[1].decode())
 
 

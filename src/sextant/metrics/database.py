@@ -72,13 +72,17 @@ class Answer:
         return pandas.DataFrame(self.values.T, index=index, columns=columns)
 
     def to_arrow(self) -> Any:
-        """Return a ``pyarrow.Table`` with a row for each sample: the time, the labels, the value."""
+        """Return a ``pyarrow.Table`` with a row for each sample: the time, the labels, the value.
+
+        Labels named ``time`` or ``value`` get the prefix ``label_``.
+        """
         arrow = import_module("pyarrow")
         series, places = np.nonzero(self._result.present)
         columns = {"time": arrow.array(self._result.times[places], arrow.timestamp("ms", tz="UTC"))}
         for name in sorted({name for labels in self._result.labels for name, _ in labels}):
             texts, codes = np.unique([labels.get(name, "") for labels in self.labels], return_inverse=True)
-            columns[name] = arrow.DictionaryArray.from_arrays(codes[series].astype(np.int32), texts.tolist())
+            column = f"label_{name}" if name in ("time", "value") else name
+            columns[column] = arrow.DictionaryArray.from_arrays(codes[series].astype(np.int32), texts.tolist())
         columns["value"] = arrow.array(self._result.values[series, places])
         return arrow.table(columns)
 

@@ -70,6 +70,8 @@ async def test_arrow(directory):
     assert table.column_names == ["time", "__name__", "instance", "job", "value"]
     assert table["instance"].to_pylist() == ["a"] * 3 + ["b"] * 3
     assert table["value"].to_pylist() == [0.0, 30.0, 60.0, 0.0, 60.0, 120.0]
+    (row,) = Database(directory).query('count_values("value", vector(7))').to_arrow().to_pylist()
+    assert (row["label_value"], row["value"]) == ("7", 1)
 
 
 def test_the_package_is_light():
