@@ -41,6 +41,7 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     },
     "Images": {
         "image": ("image:image", "Build, push, sign and verify images; load, pull and list the node's."),
+        "pipeline": ("supply.pipeline:pipeline", "Print the catalogue of tasks, and follow a run's logs."),
         "registry": ("supply.upkeep:registry", "Check a registry's audit log, and free its space."),
     },
     "Single systems": {

@@ -5,6 +5,8 @@ from dataclasses import replace
 from sextant.cli.cluster import POD_BRIDGE, ClusterSettings, load_settings
 from sextant.cli.layout import Layout
 from sextant.foundation.cgroups import DEFAULT_ROOT
+from sextant.imagepolicy.mirror import MirrorConfig
+from sextant.images.policy.pull import CLUSTER_FILE
 from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.net.network import NodeNetworkConfig
 from sextant.runtime.config import RuntimeConfig
@@ -23,6 +25,10 @@ def runtime_config(layout: Layout) -> RuntimeConfig:
     if not (file := layout.root / "runtime.toml").exists():
         return base
     return replace(configured(base, read_document(file)), data_dir=base.data_dir, socket=base.socket)
+
+
+def policy_mirror_config(layout: Layout) -> MirrorConfig:
+    return MirrorConfig(str(layout.root / CLUSTER_FILE))
 
 
 def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:

@@ -150,6 +150,14 @@ SYSTEMS = (
         is_optional=True,
     ),
     System(
+        "pipelines",
+        "runs tasks and pipelines, and signs their provenance",
+        ("Tekton Pipelines", "Tekton Chains"),
+        after=(CONTROL_PLANE,),
+        arguments=partial(_in_cluster, "pipelines"),
+        is_optional=True,
+    ),
+    System(
         "registry",
         "keeps images and their signatures",
         ("distribution",),
@@ -159,7 +167,17 @@ SYSTEMS = (
     ),
 )
 _PROVIDED = frozenset(
-    {"store", "store-server", "apiserver", "controllers", "scheduler", "kube-scheduler", "resource-metrics", "runtime"}
+    {
+        "store",
+        "store-server",
+        "apiserver",
+        "controllers",
+        "scheduler",
+        "kube-scheduler",
+        "resource-metrics",
+        "runtime",
+        "image-policy",
+    }
 )
 """Systems that are parts of those above."""
 

@@ -13,6 +13,7 @@ from typing import IO
 
 import msgspec
 
+from sextant.foundation.jsonio import JSONObject
 from sextant.images.content import ContentStore
 from sextant.images.errors import ImageError
 from sextant.images.oci.documents import decode
@@ -26,6 +27,7 @@ from sextant.images.oci.manifest import (
     Descriptor,
     Index,
     Manifest,
+    parse_config,
     parse_manifest,
     write_index,
     write_manifest,
@@ -86,15 +88,28 @@ class LocalImage:
 
 async def pull_image(repository: Repository, content: ContentStore, platform: Platform) -> LocalImage:
     """Fetch the repository's image for one platform."""
+    top, data, manifest = await _platform_manifest(repository, platform)
+    for blob in (manifest.config, *manifest.layers):
+        await repository.download(blob, content)
+    await asyncio.to_thread(content.put, data)
+    return LocalImage(content, top)
+
+
+async def fetch_process(repository: Repository, platform: Platform) -> JSONObject:
+    """Return ``Entrypoint``, ``Cmd`` and the other defaults of the repository's image, without its layers."""
+    _, _, manifest = await _platform_manifest(repository, platform)
+    if manifest.config.size > MAX_MANIFEST_BYTES:
+        raise ImageError(f"the config of {repository.reference} has more than {MAX_MANIFEST_BYTES} bytes")
+    return parse_config(await repository.blob(manifest.config), len(manifest.layers)).process
+
+
+async def _platform_manifest(repository: Repository, platform: Platform) -> tuple[Descriptor, bytes, Manifest]:
     top, data = await repository.manifest(repository.reference.target)
     if isinstance(manifest := parse_manifest(data, top.media_type), Index):
         top, data = await repository.manifest(select(manifest.manifests, platform).digest)
     if isinstance(manifest := parse_manifest(data, top.media_type), Index):
         raise ImageError(f"the index of {repository.reference} points at another index")
-    for blob in (manifest.config, *manifest.layers):
-        await repository.download(blob, content)
-    await asyncio.to_thread(content.put, data)
-    return LocalImage(content, top)
+    return top, data, manifest
 
 
 def load_image(source: Path, content: ContentStore) -> LocalImage:

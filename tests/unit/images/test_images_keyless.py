@@ -13,9 +13,11 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from registries import OTHER_KEY, policy, sextant
 from sextant.images.errors import VerificationError
 from sextant.images.oci.documents import to_base64
-from sextant.images.signing.attach import attach_bundle
+from sextant.images.oci.manifest import Descriptor
+from sextant.images.remote.repository import attachment_tag
+from sextant.images.signing.attach import append_layer, attach_bundle
 from sextant.images.signing.dsse import SIGNATURE, Statement, Subject
-from sextant.images.signing.evidence import BUNDLE
+from sextant.images.signing.evidence import BUNDLE, SIGNATURE_ANNOTATION, SIMPLE_SIGNING, SIMPLE_SIGNING_TYPE
 from sextant.images.signing.keys import PrivateKey
 
 pytest.importorskip("sigstore")
@@ -53,6 +55,7 @@ def signing_certificate(ct):
         *(SIGNER, x509.Name([]), timedelta(minutes=10)),
         x509.ExtendedKeyUsage([x509.ExtendedKeyUsageOID.CODE_SIGNING]),
         x509.SubjectAlternativeName([x509.RFC822Name(SUBJECT)]),
+        x509.UnrecognizedExtension(x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.1"), ISSUER.encode()),
         x509.UnrecognizedExtension(
             x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.8"), b"\x0c" + counted(ISSUER.encode(), 1)
         ),
@@ -145,15 +148,50 @@ async def sign_keyless(served, *, after=60, log=LOG, ct=CT, signer=SIGNER, logge
     return image
 
 
+async def sign_keyless_by_tag(served, *, after=60, log=LOG, ct=CT, signer=SIGNER, logged=b""):
+    image, leaf = await served.push(), signing_certificate(ct).public_bytes(Encoding.PEM)
+    payload = encoded({"critical": {"type": SIMPLE_SIGNING_TYPE, "image": {"docker-manifest-digest": image.digest}}})
+    signature = to_base64(signer.sign(payload))
+    spec = {
+        "data": {"hash": {"algorithm": "sha256", "value": sha256(logged or payload).hexdigest()}},
+        "signature": {"content": signature, "publicKey": {"content": leaf}},
+    }
+    body = encoded({"apiVersion": "0.0.1", "kind": "hashedrekord", "spec": spec})
+    entry = {
+        "body": body,
+        "integratedTime": int(THEN.timestamp()) + after,
+        "logID": LOG.public.fingerprint.hex(),
+        "logIndex": 7,
+    }
+    annotations = {
+        SIGNATURE_ANNOTATION: signature,
+        "dev.sigstore.cosign/certificate": leaf.decode(),
+        "dev.sigstore.cosign/bundle": encoded(
+            {"SignedEntryTimestamp": log.sign(encoded(entry)), "Payload": entry}
+        ).decode(),
+    }
+    async with served.open(image) as repository:
+        await append_layer(
+            repository,
+            attachment_tag(image.digest, ".sig"),
+            Descriptor.of(SIMPLE_SIGNING, payload, annotations),
+            payload,
+        )
+    (served.root / "root.json").write_text(trusted_root())
+    return image
+
+
+FORMS = pytest.mark.parametrize("sign", [sign_keyless, sign_keyless_by_tag])
 FLAGS = ("--trusted-root=root.json", "--certificate-identity", SUBJECT, "--certificate-oidc-issuer", ISSUER)
 
 
-async def test_identity_and_issuer_decide(served, monkeypatch):
+@FORMS
+async def test_identity_and_issuer_decide(served, sign, monkeypatch):
     def trusting(**identity):
         return policy({"keyless": {"identities": [identity], "trustedRoot": trusted_root()}})
 
     await served.push(key=OTHER_KEY)
-    image = await sign_keyless(served)
+    image = await sign(served)
     assert await sextant("image", "verify", *FLAGS, image) == str(image)
     assert (await served.verify(image, trusting(issuer=ISSUER, subjectRegExp=r"@example\.com$"))).passed
     for wrong in (trusting(issuer=ISSUER, subject="x"), trusting(issuerRegExp="^x", subject=SUBJECT)):
@@ -171,16 +209,18 @@ async def test_identity_and_issuer_decide(served, monkeypatch):
         ({"after": 3600}, "expired|not valid at"),
         ({"log": OTHER_KEY}, "invalid log entry"),
         ({"ct": OTHER_KEY}, "SCT"),
-        ({"signer": OTHER_KEY}, "invalid signature"),
-        ({"logged": b"other"}, "payload hash does not match"),
+        ({"signer": OTHER_KEY}, "invalid signature|Signature is invalid"),
+        ({"logged": b"other"}, "payload hash does not match|inconsistent"),
     ],
 )
-async def test_each_fault_refuses(served, fault, reason):
-    image = await sign_keyless(served, **fault)
+@FORMS
+async def test_each_fault_refuses(served, sign, fault, reason):
+    image = await sign(served, **fault)
     with pytest.raises(VerificationError, match=reason):
         await sextant("image", "verify", *FLAGS, image)
 
 
-async def test_cosign_accepts_the_same_bundle(served):
-    image = await sign_keyless(served)
+@FORMS
+async def test_cosign_accepts_the_same(served, sign):
+    image = await sign(served)
     assert image.digest in await served.run("cosign", "verify", *FLAGS, image)

@@ -114,6 +114,18 @@ async def test_all_policies_and_any_authority(served):
                 await served.verify(named, policy(PASS, name="open"), refusing)
 
 
+@FORMS
+async def test_an_image_that_is_attested_again_and_again_still_passes(served, form, monkeypatch):
+    monkeypatch.setattr(evidence, "MAX_ATTACHMENTS", 2)
+    image = await served.push(key=KEY, form=form)
+    async with served.open(image) as repository:
+        for build in range(5):
+            statement = Statement(subject=[Subject.of(image)], predicate_type="urn:t", predicate={"build": build})
+            await attest(repository, await repository.resolve(), KEY, statement, form)
+    latest = policy(BY_KEY | {"attestations": [{"predicateType": "urn:t", "require": {"build": 4}}]}, name="q")
+    assert (await served.verify(image, policy(BY_KEY), latest)).passed == ["p", "q"]
+
+
 async def test_too_much_evidence_and_an_outage_refuse(tmp_path, monkeypatch):
     monkeypatch.setattr(evidence, "MAX_BYTES", 100)
     async with serving(tmp_path) as served:

@@ -245,7 +245,7 @@ def node(socket: Path | None, data_dir: Path, kubeconfig: Path | None, log_forma
     """The node: the agent and its container runtime. Without root it runs in namespaces of its own."""
     from sextant.cli.controlplane import remote_endpoint
     from sextant.cli.identity import node_kubeconfig
-    from sextant.cli.nodeconfig import node_config, runtime_config
+    from sextant.cli.nodeconfig import node_config, policy_mirror_config, runtime_config
     from sextant.cli.serve import serve
 
     layout, settings = _cluster(data_dir)
@@ -259,7 +259,8 @@ def node(socket: Path | None, data_dir: Path, kubeconfig: Path | None, log_forma
         keep_certificates(layout, settings)
     endpoint = remote_endpoint(kubeconfig or node_kubeconfig(layout))
     agent = replace(node_config(layout, settings), cri_socket=socket or layout.cri_socket)
-    configs = {**({} if socket else {"runtime": runtime_config(layout)}), "node": agent}
+    own_runtime = {} if socket else {"runtime": runtime_config(layout), "image-policy": policy_mirror_config(layout)}
+    configs = {**own_runtime, "node": agent}
     return serve([lambda: configs], {"apiserver": endpoint}, log_format=log_format, level=log_level)
 
 

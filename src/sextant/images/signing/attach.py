@@ -1,9 +1,11 @@
 """Storing signatures and attestations beside an image, where cosign looks for them."""
 
+from datetime import UTC, datetime
 from typing import Literal
 
 import msgspec
 
+from sextant.foundation.clock import SystemClock
 from sextant.images.errors import ImageError, NotFoundError
 from sextant.images.oci.documents import to_base64
 from sextant.images.oci.manifest import (
@@ -17,7 +19,15 @@ from sextant.images.oci.manifest import (
 )
 from sextant.images.remote.repository import Repository, attachment_tag
 from sextant.images.signing.dsse import SIGNATURE, Statement, Subject
-from sextant.images.signing.evidence import BUNDLE, ENVELOPE, SIGNATURE_ANNOTATION, SIMPLE_SIGNING, SIMPLE_SIGNING_TYPE
+from sextant.images.signing.evidence import (
+    BUNDLE,
+    CREATED,
+    ENVELOPE,
+    PREDICATE_TYPE,
+    SIGNATURE_ANNOTATION,
+    SIMPLE_SIGNING,
+    SIMPLE_SIGNING_TYPE,
+)
 from sextant.images.signing.keys import PrivateKey
 
 Form = Literal["referrers", "tag"]
@@ -59,7 +69,8 @@ async def attach_bundle(repository: Repository, image: Descriptor, bundle: bytes
     config, layer = Descriptor.of(OCI_EMPTY, b"{}"), Descriptor.of(BUNDLE, bundle)
     await repository.put_blob(config, b"{}")
     await repository.put_blob(layer, bundle)
-    notes = {"dev.sigstore.bundle.content": "dsse-envelope", "dev.sigstore.bundle.predicateType": predicate_type}
+    created = datetime.fromtimestamp(SystemClock.now(), UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    notes = {"dev.sigstore.bundle.content": "dsse-envelope", PREDICATE_TYPE: predicate_type, CREATED: created}
     manifest = write_manifest(config, [layer], artifactType=BUNDLE, subject=image.to_json(), annotations=notes)
     await repository.put_manifest(OCI_MANIFEST, manifest)
 

@@ -1,12 +1,14 @@
 """Finding what is said to sign an image. Nothing found here is trusted yet."""
 
+from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from itertools import islice, zip_longest
 from typing import Any
 
 import msgspec
 
-from sextant.images.errors import ImageError, NotFoundError, VerificationError
+from sextant.images.errors import ImageError, NotFoundError
 from sextant.images.oci.documents import decode, from_base64
 from sextant.images.oci.manifest import OCI_EMPTY, Descriptor, Manifest, parse_manifest
 from sextant.images.remote.repository import Fetcher, attachment_tag
@@ -18,8 +20,11 @@ ENVELOPE = "application/vnd.dsse.envelope.v1+json"
 SIMPLE_SIGNING = "application/vnd.dev.cosign.simplesigning.v1+json"
 SIMPLE_SIGNING_TYPE = "cosign container image signature"
 SIGNATURE_ANNOTATION = "dev.cosignproject.cosign/signature"
+CREATED = "org.opencontainers.image.created"
+PREDICATE_TYPE = "dev.sigstore.bundle.predicateType"
 MAX_ATTACHMENTS = 100
 MAX_BYTES = 64 << 20
+_SMALL_BYTES = 64 << 10  # read first, so that bills of materials cannot crowd signatures out
 _ANY_BUNDLE = "application/vnd.dev.sigstore.bundle"
 # Some clients list a referrer under the media type of its config.
 _REFERRER_TYPES = (_ANY_BUNDLE, "application/vnd.dev.cosign.artifact.sig", OCI_EMPTY)
@@ -65,21 +70,20 @@ class _Bundle(msgspec.Struct, rename="camel"):
 async def collect_evidence(fetcher: Fetcher, digest: str) -> tuple[list[Evidence], list[str]]:
     """Return what is attached to ``digest`` in either form, and what is wrong with the attachments that cannot be read."""
     referrers = [
-        one.digest
-        for one in await fetcher.referrers(digest)
-        if (one.artifact_type or OCI_EMPTY).startswith(_REFERRER_TYPES)
+        one for one in await fetcher.referrers(digest) if (one.artifact_type or OCI_EMPTY).startswith(_REFERRER_TYPES)
     ]
-    if len(referrers) > MAX_ATTACHMENTS:
-        raise VerificationError(f"it has more than {MAX_ATTACHMENTS} signatures and attestations")
+    problems: list[str] = []
     layers: list[Descriptor] = []
-    for target in (*referrers, attachment_tag(digest, ".sig"), attachment_tag(digest, ".att")):
-        layers += await _signed_layers(fetcher, target)
-        if len(layers) > MAX_ATTACHMENTS or sum(layer.size for layer in layers) > MAX_BYTES:
-            raise VerificationError(
-                f"it has more than {MAX_ATTACHMENTS} signatures and attestations, or more than {MAX_BYTES} bytes of them"
-            )
-    found, problems = [], []
-    for layer in layers:
+    for referrer in _newest(referrers, problems):
+        layers += (await _signed_layers(fetcher, referrer.digest))[-1:]
+    for suffix in (".sig", ".att"):
+        layers += _newest(await _signed_layers(fetcher, attachment_tag(digest, suffix)), problems)
+    found, room = [], MAX_BYTES
+    for layer in sorted(layers, key=lambda one: one.size > _SMALL_BYTES):
+        if layer.size > room:
+            problems.append(f"more than {MAX_BYTES} bytes of attachments are not read")
+            continue
+        room -= layer.size
         try:
             found.append(read_evidence(layer, await fetcher.blob(layer)))
         except NotFoundError:
@@ -87,6 +91,17 @@ async def collect_evidence(fetcher: Fetcher, digest: str) -> tuple[list[Evidence
         except ImageError as problem:
             problems.append(str(problem))
     return found, problems
+
+
+def _newest(attached: list[Descriptor], problems: list[str]) -> list[Descriptor]:
+    """Take the newest of each predicate type in turns: a reproducible image gathers attachments with every build."""
+    by_type = defaultdict(list)
+    for one in sorted(attached, key=lambda one: one.annotations.get(CREATED, ""))[::-1]:
+        by_type[one.annotations.get(PREDICATE_TYPE) or one.annotations.get("predicateType")].append(one)
+    if len(attached) > MAX_ATTACHMENTS:
+        problems.append(f"only the newest {MAX_ATTACHMENTS} of {len(attached)} attachments are read")
+    in_turns = (one for turn in zip_longest(*by_type.values()) for one in turn if one)
+    return list(islice(in_turns, MAX_ATTACHMENTS))
 
 
 async def _signed_layers(fetcher: Fetcher, target: str) -> list[Descriptor]:

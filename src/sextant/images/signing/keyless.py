@@ -5,10 +5,13 @@ import tempfile
 from dataclasses import dataclass
 from typing import Any
 
+import msgspec
 from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from sextant.images.errors import UnavailableError, VerificationError
-from sextant.images.signing.evidence import Evidence
+from sextant.images.oci.documents import decode
+from sextant.images.signing.evidence import BUNDLE, Evidence
 
 _ISSUER = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.8")
 _PLAIN_ISSUER = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.1")
@@ -34,21 +37,79 @@ def verified_signer(evidence: Evidence, trusted_root: str) -> Signer:
 
     ``trusted_root`` is the text of a ``trusted_root.json``, empty for that of the public Sigstore instance.
     """
-    if not evidence.bundle:
-        raise VerificationError("a signature in the tag form has no inclusion proof, which keyless verification needs")
     try:
         from sigstore import errors, models  # noqa: PLC0415 - optional, and slow to load
     except ImportError as problem:
         raise UnavailableError("keyless verification needs: pip install 'sextant-cloud[sign]'") from problem
     try:
-        bundle = models.Bundle.from_json(evidence.bundle)
-        verified = _verifier(trusted_root).verify_dsse(bundle, _AnyIdentity())
+        bundle = models.Bundle.from_json(evidence.bundle or _bundle_of_annotations(evidence))
+        if not evidence.bundle:
+            # The tag form has the log's signed promise and no inclusion proof. cosign checks the promise alone; the library
+            # has no option for that. Should these names change, the empty proof refuses the signature.
+            vars(bundle.log_entry)["_verify"] = bundle.log_entry._verify_set  # noqa: SLF001
+        verifier, verified = _verifier(trusted_root), (None, evidence.payload)
+        if evidence.payload_type is None:
+            verifier.verify_artifact(evidence.payload, bundle, _AnyIdentity())
+        else:
+            verified = verifier.verify_dsse(bundle, _AnyIdentity())
         signer = _signer(bundle.signing_certificate)
     except (errors.Error, ValueError, x509.ExtensionNotFound) as problem:
         raise VerificationError(" ".join(str(problem).split())[:300]) from problem
     if verified != (evidence.payload_type, evidence.payload):
         raise VerificationError("the bundle can be read in two ways")
     return signer
+
+
+class _Logged(msgspec.Struct, rename="camel"):
+    body: bytes
+    integrated_time: int
+    log_index: int
+    log_id: str = msgspec.field(name="logID")
+
+
+class _Promise(msgspec.Struct, rename="pascal"):
+    signed_entry_timestamp: bytes
+    payload: _Logged
+
+
+def _bundle_of_annotations(evidence: Evidence) -> bytes:
+    certificate, promised = (
+        evidence.annotations.get(f"dev.sigstore.cosign/{one}") for one in ("certificate", "bundle")
+    )
+    if not certificate or not promised:
+        raise VerificationError("it has no certificate, or no entry in a transparency log")
+    promise = decode(promised.encode(), _Promise, "log entry")
+    logged, body = promise.payload, decode(promise.payload.body, dict[str, Any], "log entry")
+    entry = {
+        "logIndex": str(logged.log_index),
+        "logId": {"keyId": bytes.fromhex(logged.log_id)},
+        "kindVersion": {"kind": body.get("kind"), "version": body.get("apiVersion")},
+        "integratedTime": str(logged.integrated_time),
+        "inclusionPromise": {"signedEntryTimestamp": promise.signed_entry_timestamp},
+        "inclusionProof": {
+            "logIndex": "0",
+            "rootHash": "",
+            "treeSize": "1",
+            "hashes": [],
+            "checkpoint": {"envelope": ""},
+        },
+        "canonicalizedBody": logged.body,
+    }
+    leaf = x509.load_pem_x509_certificate(certificate.encode()).public_bytes(Encoding.DER)
+    bundle: dict[str, Any] = {
+        "mediaType": BUNDLE,
+        "verificationMaterial": {"certificate": {"rawBytes": leaf}, "tlogEntries": [entry]},
+    }
+    if evidence.payload_type is None:
+        bundle["messageSignature"] = {"signature": evidence.signatures[0]}
+    else:
+        signatures = [{"sig": one} for one in evidence.signatures]
+        bundle["dsseEnvelope"] = {
+            "payload": evidence.payload,
+            "payloadType": evidence.payload_type,
+            "signatures": signatures,
+        }
+    return msgspec.json.encode(bundle)
 
 
 @functools.lru_cache(maxsize=8)

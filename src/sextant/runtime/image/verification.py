@@ -44,7 +44,8 @@ class Verifiers:
     clock: Clock
 
     def __bool__(self) -> bool:
-        return bool(self.running or self.failures)
+        """Whether anybody must be asked. A verifier that ``is_idle`` spares a repeated pull the manifest."""
+        return bool(self.failures) or not all(getattr(one, "is_idle", False) for one in self.running.values())
 
     async def verify(self, reference: Reference, descriptor: Descriptor, fetcher: Fetcher) -> None:
         blocked = f"blocked pull of {reference} with digest {descriptor.digest} for reason"

@@ -1,0 +1,14 @@
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: camera}
+spec:
+  selector: {matchLabels: {app: camera}}
+  template:
+    metadata: {labels: {app: camera}}
+    spec:
+      hostNetwork: true
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: camera
+          image: localhost:5000/inspector/camera
+          args: ["http://127.0.0.1:8008/v2/models/inspector.staging/infer"]

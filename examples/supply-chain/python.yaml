@@ -1,0 +1,3 @@
+# The base of the camera's image.
+host:
+  python: [numpy]

@@ -1,0 +1,182 @@
+# Sextant's tasks. Parameters reach scripts as arguments, never as their text.
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: git-fetch}
+spec:
+  description: Check one revision of a repository out, and report the commit for the provenance.
+  params:
+    - {name: url}
+    - {name: revision, default: HEAD}
+  workspaces: [{name: source}]
+  results: [{name: CHAINS-GIT_URL}, {name: CHAINS-GIT_COMMIT}]
+  steps:
+    - name: fetch
+      image: TOOLS
+      workingDir: $(workspaces.source.path)
+      args: [$(params.url), $(params.revision)]
+      script: |
+        git init --quiet --template= --initial-branch=main
+        git fetch --quiet --depth=1 -- "$1" "$2"
+        git checkout --quiet --force --detach FETCH_HEAD
+        git clean --quiet -ffdx
+        git log --oneline
+        printf %s "$1" > $(results.CHAINS-GIT_URL.path)
+        printf %s "$(git rev-parse HEAD)" > $(results.CHAINS-GIT_COMMIT.path)
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: lint}
+spec:
+  description: Check the format of Python sources, and lint them.
+  workspaces: [{name: source, readOnly: true}]
+  stepTemplate: {image: TOOLS, workingDir: $(workspaces.source.path)}
+  steps:
+    - {name: format, command: [ruff, format, --no-cache, --diff]}
+    - {name: lint, command: [ruff, check, --no-cache]}
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: unit-test}
+spec:
+  description: Run the tests. They cannot change the sources that are built afterwards.
+  params:
+    - {name: image, default: TOOLS}
+    - {name: command, default: [python, -m, pytest, -q, -p, "no:cacheprovider"]}
+  workspaces: [{name: source, readOnly: true}]
+  steps:
+    - {name: test, image: $(params.image), workingDir: $(workspaces.source.path), command: ["$(params.command[*])"]}
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: build-image}
+spec:
+  description: Build an image from an image.yaml or a pyproject.toml, and push it.
+  params:
+    - {name: image}
+    - {name: recipe, default: .}
+  workspaces: [{name: source}]
+  results: [{name: IMAGES, description: NAME@DIGEST}]
+  steps:
+    - name: build
+      image: TOOLS
+      workingDir: $(workspaces.source.path)
+      args: [$(params.image), $(params.recipe)]
+      script: |
+        built=$(sextant image build --push --tag "$1" -- "$2")
+        printf %s "$built" | tee $(results.IMAGES.path)
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: build-artifact}
+spec:
+  description: Run a command that makes one file, such as a model or a WebAssembly module, and push that file.
+  params:
+    - {name: image}
+    - {name: command, type: array}
+    - {name: file}
+    - {name: type, default: application/octet-stream}
+  workspaces: [{name: source}]
+  results: [{name: IMAGES, description: NAME@DIGEST}]
+  stepTemplate: {image: TOOLS, workingDir: $(workspaces.source.path)}
+  steps:
+    - {name: build, command: ["$(params.command[*])"]}
+    - name: push
+      args: [$(params.type), $(params.file), $(params.image)]
+      script: |
+        built=$(sextant image push --artifact-type "$1" -- "$2" "$3")
+        printf %s "$built" | tee $(results.IMAGES.path)
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: sbom}
+spec:
+  description: Store signed bills of materials beside an image, as CycloneDX and as SPDX.
+  params:
+    - {name: image}
+  workspaces:
+    - {name: key, readOnly: true, description: "cosign.key and, unless it is empty, cosign.password"}
+    - {name: source, readOnly: true, optional: true, description: Describe these sources in place of the image's layers.}
+  steps:
+    - name: describe
+      image: TOOLS
+      workingDir: $(workspaces.key.path)
+      args: [$(params.image), $(workspaces.source.path)]
+      script: |
+        export COSIGN_PASSWORD="$([ ! -f cosign.password ] || cat cosign.password)"
+        for format in cyclonedx spdx; do
+          sextant image sbom --format $format -- "${2:-$1}" > /workspace/bill.json
+          sextant image attest --key cosign.key --type $format --predicate /workspace/bill.json -- "$1"
+        done
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: sign}
+spec:
+  description: Sign images.
+  params:
+    - {name: images, type: array}
+  workspaces:
+    - {name: key, readOnly: true, description: "cosign.key and, unless it is empty, cosign.password"}
+  steps:
+    - name: sign
+      image: TOOLS
+      workingDir: $(workspaces.key.path)
+      args: ["$(params.images[*])"]
+      script: |
+        export COSIGN_PASSWORD="$([ ! -f cosign.password ] || cat cosign.password)"
+        for image; do sextant image sign --key cosign.key -- "$image"; done
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: verify}
+spec:
+  description: Verify images by the cluster's ClusterImagePolicies, which the service account must be allowed to list.
+  params:
+    - {name: images, type: array}
+  steps:
+    - name: verify
+      image: TOOLS
+      workingDir: /workspace
+      args: ["$(params.images[*])"]
+      script: |
+        sextant get clusterimagepolicies -o json > policies.json
+        for image; do
+          # provenance is signed a moment after the task that built the image has ended
+          for pause in 0 2 8; do
+            sleep $pause
+            sextant image verify --policy policies.json -- "$image" && continue 2
+          done
+          exit 1
+        done
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: deploy}
+spec:
+  description: Apply a manifest in which each repository among the images has got its digest, and wait for its first object.
+  params:
+    - {name: manifest}
+    - {name: images, type: array}
+    - {name: namespace, default: staging}
+    - {name: condition, default: Available}
+  workspaces: [{name: source, readOnly: true}]
+  steps:
+    - name: deploy
+      image: TOOLS
+      workingDir: $(workspaces.source.path)
+      args: [$(params.manifest), $(params.namespace), $(params.condition), "$(params.images[*])"]
+      script: |
+        #!/usr/bin/env python3
+        import pathlib, re, subprocess, sys
+        manifest, namespace, condition, *images = sys.argv[1:]
+        text = pathlib.Path(manifest).read_text()
+        for image in images:
+            name = re.escape(image.partition("@")[0])
+            text, uses = re.subn(rf"(?<![\w.-]){name}(:[\w.-]+)?(@sha256:\w+)?(?![\w./-])", lambda _: image, text)
+            if not uses:
+                sys.exit(f"{manifest} does not use {image}")
+        sextant = ["sextant", "--namespace", namespace]
+        applied = subprocess.run([*sextant, "apply", "-f", "-"], input=text, text=True, stdout=subprocess.PIPE)
+        print(applied.stdout, end="", flush=True)
+        first = applied.stdout.partition(" ")[0]
+        sys.exit(applied.returncode or subprocess.call([*sextant, "wait", f"--for=condition={condition}", "--timeout=5m", first]))

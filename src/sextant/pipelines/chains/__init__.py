@@ -1,0 +1,1 @@
+"""Provenance of finished runs, signed and stored beside the images that they report."""

@@ -1,0 +1,1 @@
+"""What tasks and pipelines share: their kinds, variables, parameters, conditions and validation. No I/O."""

@@ -1,0 +1,1 @@
+"""A PipelineRun is a graph of TaskRuns."""

@@ -1,0 +1,1 @@
+"""A TaskRun is one pod for each attempt."""

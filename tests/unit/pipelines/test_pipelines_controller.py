@@ -1,0 +1,106 @@
+"""The controller on an API server without a node: references, credentials, hindrances and restarts."""
+
+import base64
+import gzip
+import json
+
+import pytest
+
+from registries import serving, sextant
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import PODS, SECRETS, SERVICEACCOUNTS
+from sextant.foundation import yamlio
+from sextant.foundation.lifecycle import running
+from sextant.images.oci.layout import FileEntry, write_archive, write_layer
+from sextant.images.oci.manifest import OCI_LAYER, Descriptor
+from sextant.images.signing.attach import append_layer
+from sextant.pipelines.controller import Pipelines, PipelinesConfig
+from sextant.pipelines.model.kinds import PIPELINERUNS, TASKRUNS, TASKS
+from sextant.pipelines.model.params import as_pairs
+from sextant.pipelines.model.runs import condition_of
+from sextant.testing.cluster import Cluster, ClusterOptions
+
+TASK = {"steps": [{"image": "localhost/unused", "script": "true"}]}
+
+
+@pytest.fixture
+async def cluster():
+    async with Cluster(ClusterOptions((), scheduler=False)) as started:
+        yield started
+
+
+def controller(cluster):
+    return running({"pipelines": Pipelines(cluster.client(), PipelinesConfig())})
+
+
+async def create(cluster, resource, name, **fields):
+    document = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": {"name": name}, **fields}
+    return await cluster.client().create(resource, document, "default")
+
+
+async def reaches(cluster, resource, name, text):
+    client = cluster.client()
+    while text not in "{reason}: {message}".format_map(
+        {"message": ""} | condition_of(run := await client.get(resource, name, "default"))
+    ):
+        assert condition_of(run)["status"] == "Unknown", run["status"]
+        await client.clock.sleep(0.02)
+    return run
+
+
+async def test_a_bundled_task_with_an_entrypoint_and_credentials(cluster, tmp_path):
+    hosts = {"tekton.dev/git-0": "https://git.example", "tekton.dev/docker-0": "registry.example"}
+    login = {"type": "kubernetes.io/basic-auth", "stringData": {"username": "ci", "password": "p@ss/"}}
+    await create(cluster, SECRETS, "", metadata={"name": "login", "annotations": hosts}, **login)
+    await create(cluster, SERVICEACCOUNTS, "default", secrets=[{"name": "login"}])
+    write_archive(tmp_path / "tool.tar", [write_layer({})], name="tool", config={"Cmd": ["/tool"]})
+    async with serving(tmp_path) as served, controller(cluster), served.open("bundle:1") as repository:
+        image = await sextant("image", "push", tmp_path / "tool.tar", f"{served.address}/tool")
+        task = {"spec": {"steps": [{"image": image, "args": ["work"], "onError": "continue"}]}}
+        layer = gzip.compress(write_layer({"t": FileEntry(json.dumps(task).encode())}))
+        names = {"dev.tekton.image.kind": "task", "dev.tekton.image.name": "t"}
+        await append_layer(repository, "1", Descriptor.of(f"{OCI_LAYER}+gzip", layer, names), layer)
+        params = as_pairs({"bundle": str(repository.reference), "name": "t", "kind": "task"})
+        await create(cluster, TASKRUNS, "r", spec={"taskRef": {"resolver": "bundles", "params": params}})
+        run = await reaches(cluster, TASKRUNS, "r", "Pending: Pending")
+    assert run["status"]["provenance"]["refSource"]["uri"].startswith(f"oci://{served.address}/bundle@sha256:")
+    (step,) = (await cluster.client().get(PODS, "r-pod", "default"))["spec"]["containers"]
+    assert step["command"][2:] + step["args"] == ["/tool", "work"]
+    files = {
+        name: base64.b64decode(text)
+        for name, text in (await cluster.client().get(SECRETS, "r-pod", "default"))["data"].items()
+    }
+    assert files[".git-credentials"] == b"https://ci:p%40ss%2F@git.example\n"
+    assert json.loads(files[".docker_config.json"]) == {"auths": {"registry.example": {"auth": "Y2k6cEBzcy8="}}}
+
+
+async def test_a_run_waits_survives_a_restart_and_is_cancelled(cluster):
+    client, reference = (
+        cluster.client(),
+        {"resolver": "cluster", "params": as_pairs({"name": "t", "namespace": "default"})},
+    )
+    pipeline = {"tasks": [{"name": "a", "taskRef": reference}], "finally": [{"name": "z", "taskSpec": TASK}]}
+    async with controller(cluster):
+        await create(cluster, PIPELINERUNS, "r", spec={"pipelineSpec": pipeline, "status": "PipelineRunPending"})
+        assert "startTime" not in (await reaches(cluster, PIPELINERUNS, "r", "PipelineRunPending"))["status"]
+        await create(cluster, TASKS, "t", spec=TASK)
+        await client.patch(PIPELINERUNS, "r", {"spec": {"status": None}}, "default")
+        await reaches(cluster, PIPELINERUNS, "r", "Running")
+        await reaches(cluster, TASKRUNS, "r-a", 'serviceaccount "default" not found')
+    await create(cluster, SERVICEACCOUNTS, "default")
+    async with controller(cluster):
+        await reaches(cluster, TASKRUNS, "r-a", "Pending: Pending")
+        await client.patch(PIPELINERUNS, "r", {"spec": {"status": "CancelledRunFinally"}}, "default")
+        await reaches(cluster, PIPELINERUNS, "r", "Cancelled 1), Incomplete: 1")
+        await reaches(cluster, TASKRUNS, "r-z", "Pending: Pending")
+        assert [one["metadata"]["name"] for one in (await client.list(PODS))["items"]] == ["r-z-pod"]
+        await client.delete(PODS, "r-z-pod", "default")
+        await reaches(cluster, PIPELINERUNS, "r", "Failed: Tasks Completed: 2 (Failed: 1, Cancelled 1)")
+
+
+async def test_the_catalogue_is_valid_and_a_broken_task_is_not(cluster):
+    async with controller(cluster):
+        for task in yamlio.load_all(await sextant("pipeline", "catalogue", "--image=localhost:5000/tools")):
+            assert (await create(cluster, TASKS, "", **task))["spec"] == task["spec"]
+        with pytest.raises(StatusError, match=r"steps\[0\]: missing field image"):
+            await create(cluster, TASKS, "t", spec={"steps": [{"script": "true"}]})

@@ -1,0 +1,50 @@
+"""From a task to the containers of its pod."""
+
+from sextant.pipelines.model.params import as_pairs
+from sextant.pipelines.taskrun.pod import PodBuilder
+from sextant.pipelines.taskrun.progress import Progress
+from sextant.pipelines.taskrun.steps import Attempt, with_action
+
+
+def attempt(task, **spec):
+    metadata = {"name": "r", "namespace": "n", "uid": "u"}
+    return Attempt({"kind": "TaskRun", "metadata": metadata, "spec": spec, "status": {"taskSpec": task}})
+
+
+def test_an_action_gets_arrays_and_objects_and_keeps_its_defaults():
+    declared = [{"name": "o", "default": {"a": "1", "b": "2"}}, {"name": "l", "type": "array"}]
+    action = {"params": declared, "args": ["$(params.o.a)$(params.o.b)", "$(params.l[*])", "$(params.l[0])"]}
+    passed, given = {"o": "$(params.l[*])", "l": "$(params.o[*])"}, {"l": {"a": "$(params.o[0])"}, "o": ["x", "y"]}
+    step = with_action({"params": as_pairs(passed)}, action, {f"params.{name}": value for name, value in given.items()})
+    assert attempt({"steps": [step]}, params=as_pairs(given)).steps[0]["args"] == ["$(params.o[0])2", "x", "y", "x"]
+
+
+def test_sidecars_come_first_and_an_isolated_workspace_reaches_only_its_step():
+    task = {
+        "workspaces": [{"name": "key"}],
+        "stepTemplate": {"image": "i", "env": as_pairs({"A": "template", "B": "template"})},
+        "sidecars": [{"name": "db", "image": "i", "readinessProbe": {"tcpSocket": {"port": 1}}}],
+        "steps": [
+            {"env": as_pairs({"B": "$(workspaces.key.path)"}), "workspaces": [{"name": "key", "mountPath": "/k"}]},
+            {},
+        ],
+    }
+    spec = PodBuilder(attempt(task, workspaces=[{"name": "key", "secret": {"secretName": "s"}}]), {}).pod()["spec"]
+    sidecar, first, _ = containers = spec["initContainers"] + spec["containers"]
+    assert (sidecar["restartPolicy"], sidecar["startupProbe"]["tcpSocket"]) == ("Always", {"port": 1})
+    assert first["env"] == as_pairs({"A": "template", "B": "/k"})
+    assert [[m["mountPath"] for m in one["volumeMounts"] if m["name"].startswith("ws-")] for one in containers] == [
+        [],
+        ["/k"],
+        [],
+    ]
+
+
+def test_a_step_that_could_not_start_says_why():
+    status = {
+        "name": "step-a",
+        "state": {"waiting": {}},
+        "lastState": {"terminated": {"exitCode": 128, "message": "no such file"}},
+    }
+    progress = Progress(attempt({"steps": [{"name": "a"}]}), {"status": {"containerStatuses": [status]}})
+    assert (progress.is_over, str(progress.failure())) == (True, '"step-a" exited with code 128: no such file')
