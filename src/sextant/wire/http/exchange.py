@@ -221,6 +221,7 @@ class Exchange:
     async def _send_pieces(self, reply: Response, body: AsyncIterator[bytes]) -> None:
         outbound = self._carrier.outbound
         has_body, is_chunked, given = self._begin(reply.status, reply.headers)
+        self._carrier.state.mark_dirty(outbound)  # the head must not wait for a first piece, which may never come
         if has_body:
             await send_pieces(body, given, self._send_chunk if is_chunked else self._send_piece)
             if is_chunked:
