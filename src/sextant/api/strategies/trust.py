@@ -18,6 +18,7 @@ from sextant.apimachinery.validation import (
     dns1123_label,
     dns1123_subdomain,
     invalid_each,
+    validate_label_selector,
     validate_object_meta,
     validate_object_meta_update,
 )
@@ -30,6 +31,8 @@ _MAX_BUNDLE, _MAX_CHAIN, _MAX_REQUEST, _MAX_UID = 1 << 20, 100 * 1024, 10 * 1024
 _HOUR = 3600
 _LONGEST, _LONGEST_OF_KUBERNETES = 91 * 24 * _HOUR, 24 * _HOUR
 _CURVES = ("secp256r1", "secp384r1", "secp521r1")
+_KEY_TYPES = ("RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519")
+CERTIFICATE_FILES = ("credentialBundlePath", "keyPath", "certificateChainPath")
 _VERDICTS = ("Issued", "Denied", "Failed")
 _BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----\r?\n([^-]*)-----END \1-----")
 _STATUS = Path("status")
@@ -52,6 +55,46 @@ def check_signer(name: str, path: Path) -> list[FieldError]:
     if "." not in domain:
         text = "should be a domain with at least two segments separated by dots"
         errors.append(field.invalid(path, domain, text))
+    return errors
+
+
+def _longest_lifetime(signer: str) -> int:
+    return _LONGEST_OF_KUBERNETES if f".{signer.partition('/')[0]}".endswith(".kubernetes.io") else _LONGEST
+
+
+def check_bundle_projection(source: JSONObject, path: Path) -> list[FieldError]:
+    """Bundles are chosen either by name, or by signer and labels."""
+    errors = checks.present(source, ["path"], path)
+    name, signer, selector = source.get("name"), source.get("signerName"), source.get("labelSelector")
+    if name is not None and signer is not None:
+        errors.append(field.invalid(path, source, "only one of name and signerName may be used"))
+    elif signer is not None:
+        errors += check_signer(signer, path.child("signerName"))
+        errors += validate_label_selector(selector, path.child("labelSelector"))
+    elif name is None:
+        errors.append(field.required(path, "either name or signerName must be specified"))
+    else:
+        problems = [f"not a valid clustertrustbundlename: {one}" for one in dns1123_subdomain(name.rpartition(":")[2])]
+        errors += invalid_each(path.child("name"), name, problems)
+        if selector is not None:
+            text = "labelSelector must be unset if name is specified"
+            errors.append(field.invalid(path.child("labelSelector"), selector, text))
+    return errors
+
+
+def check_certificate_projection(source: JSONObject, path: Path) -> list[FieldError]:
+    """Refuse with the pod what its node could never ask a signer for."""
+    signer, seconds = source.get("signerName") or "", source.get("maxExpirationSeconds")
+    errors = check_signer(signer, path.child("signerName"))
+    if source.get("keyType") not in _KEY_TYPES:
+        errors.append(field.not_supported(path.child("keyType"), source.get("keyType") or "", _KEY_TYPES))
+    if seconds is not None and not _HOUR <= seconds <= _longest_lifetime(signer):
+        bound = f">= {_HOUR}" if seconds < _HOUR else f"<= {_longest_lifetime(signer)}"
+        text = f"if provided, maxExpirationSeconds must be {bound}"
+        errors.append(field.invalid(path.child("maxExpirationSeconds"), seconds, text))
+    if not any(source.get(name) for name in CERTIFICATE_FILES):
+        text = "specify at least one of credentialBundlePath, keyPath, and certificateChainPath"
+        errors.append(field.required(path, text))
     return errors
 
 
@@ -148,9 +191,7 @@ class PodCertificateStrategy(Strategy):
         seconds, path = spec.get("maxExpirationSeconds"), SPEC.child("maxExpirationSeconds")
         if seconds is None:
             return [*errors, field.required(path, "must be set")]
-        domain = signer.partition("/")[0]
-        is_kubernetes = domain == "kubernetes.io" or domain.endswith(".kubernetes.io")
-        longest = _LONGEST_OF_KUBERNETES if is_kubernetes else _LONGEST
+        longest = _longest_lifetime(signer)
         if not _HOUR <= seconds <= longest:
             errors.append(field.invalid(path, seconds, f"must be in the range [{_HOUR}, {longest}]"))
         return errors + _check_key(spec)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from sextant.api.strategies import checks
+from sextant.api.strategies import checks, trust
 from sextant.api.strategies.containers import check_field_reference, relative_path
 from sextant.apimachinery import field
 from sextant.apimachinery.validation import dns1123_label, invalid_each
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from sextant.apimachinery.meta import JSONObject
 
 _MODE_TEXT = "must be a number between 0 and 0777 (octal), both inclusive"
+_FILE_FIELDS = ("path", *trust.CERTIFICATE_FILES)
 _HOST_PATH_TYPES = (
     "",
     "BlockDevice",
@@ -97,8 +98,16 @@ def _check_keyed(source: JSONObject, path: Path) -> list[FieldError]:
     for item, where in checks.items(source, "items", path):
         errors += checks.present(item, ["key", "path"], where)
         if item.get("path"):
-            errors += relative_path(item["path"], where.child("path"))
+            errors += _check_file(item["path"], where.child("path"))
         errors += _check_mode(item, "mode", where)
+    return errors
+
+
+def _check_file(name: str, path: Path) -> list[FieldError]:
+    """Names that begin with two dots belong to the node, which swaps a volume's content through them."""
+    errors = relative_path(name, path)
+    if name.startswith("..") and not name.startswith("../"):
+        errors.append(field.invalid(path, name, "must not start with '..'"))
     return errors
 
 
@@ -113,7 +122,7 @@ def _check_downward(source: JSONObject, path: Path) -> list[FieldError]:
     for item, where in checks.items(source, "items", path):
         errors += checks.present(item, ["path"], where)
         if item.get("path"):
-            errors += relative_path(item["path"], where.child("path"))
+            errors += _check_file(item["path"], where.child("path"))
         if item.get("fieldRef"):
             errors += check_field_reference(item["fieldRef"], _VOLUME_FIELDS, where.child("fieldRef"))
         elif not item.get("resourceFieldRef"):
@@ -146,12 +155,22 @@ def _check_nfs(source: JSONObject, path: Path) -> list[FieldError]:
 
 def _check_projected(source: JSONObject, path: Path) -> list[FieldError]:
     errors = _check_mode(source, "defaultMode", path)
+    taken: set[str] = set()
     for entry, where in checks.items(source, "sources", path):
         found = [name for name, value in entry.items() if isinstance(value, dict)]
         errors += [field.forbidden(where.child(name), "may not specify more than 1 volume type") for name in found[1:]]
         for name in found[:1]:
             errors += _check_projection(name, entry[name], where.child(name))
+            # Upstream does not count a token's file.
+            for file in () if name == "serviceAccountToken" else _files_of(entry[name]):
+                if file in taken:
+                    errors.append(field.invalid(path, entry[name].get("name") or file, "conflicting duplicate paths"))
+                taken.add(file)
     return errors
+
+
+def _files_of(source: JSONObject) -> list[str]:
+    return [one[key] for one in (source, *(source.get("items") or ())) for key in _FILE_FIELDS if one and one.get(key)]
 
 
 def _check_projection(kind: str, source: JSONObject, path: Path) -> list[FieldError]:
@@ -159,14 +178,16 @@ def _check_projection(kind: str, source: JSONObject, path: Path) -> list[FieldEr
         return checks.present(source, ["name"], path) + _check_keyed(source, path)
     if kind == "downwardAPI":
         return _check_downward(source, path)
-    if kind != "serviceAccountToken":
-        return []
-    errors = checks.present(source, ["path"], path)
+    errors = [error for key in _FILE_FIELDS for error in _check_file(source.get(key) or "", path.child(key))]
+    if kind == "clusterTrustBundle":
+        return errors + trust.check_bundle_projection(source, path)
+    if kind == "podCertificate":
+        return errors + trust.check_certificate_projection(source, path)
+    errors += checks.present(source, ["path"], path)
     seconds = source.get("expirationSeconds") or 0
-    if seconds < 600:
-        errors.append(
-            field.invalid(path.child("expirationSeconds"), seconds, "may not specify a duration less than 10 minutes")
-        )
+    if not 600 <= seconds <= 1 << 32:
+        bound = "less than 10 minutes" if seconds < 600 else "larger than 2^32 seconds"
+        errors.append(field.invalid(path.child("expirationSeconds"), seconds, f"may not specify a duration {bound}"))
     return errors
 
 
