@@ -14,6 +14,7 @@ import orjson
 import pytest
 
 from sextant.foundation.clock import SystemClock
+from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 
 CLOCK = SystemClock()
 ROOT = Path(__file__).parents[2]
@@ -279,6 +280,14 @@ def test_commands_and_logs_over_websockets_of_old_clients(cluster: RealCluster) 
         str(b"\0" + (8080).to_bytes(2, "little")),
         "0kB8=",
     ]
+
+
+def test_an_image_is_loaded_from_standard_input(cluster: RealCluster, tmp_path: Path) -> None:
+    archive, name = tmp_path / "piped.tar", "sextant.local/piped:1"
+    write_archive(archive, [write_layer({"file": FileEntry(b"x")})], name=name, config={})
+    load = [sys.executable, "-m", "sextant", "image", "load", "-", "--data-dir", str(cluster.directory)]
+    assert cluster.inside("sh", "-c", 'cat "$0" | "$@"', str(archive), *load) == f"loaded {name}\n"
+    assert name in cluster.sextant("image", "ls")
 
 
 def test_what_is_measured(cluster: RealCluster) -> None:

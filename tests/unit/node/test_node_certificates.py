@@ -73,6 +73,7 @@ async def test_issued_and_renewed(world: World) -> None:
 
     async def second() -> dict[str, Any] | None:
         found = [one for one in await requests(world) if one["metadata"]["uid"] != first["metadata"]["uid"]]
+        await world.clock.advance(0 if found else 2)
         return found[0] if found else None
 
     await issued(world, await world.until(second), 80000)

@@ -67,6 +67,14 @@ async def test_pieces_of_a_line_are_one_line(tmp_path: Path) -> None:
     assert await shown(tmp_path, tail_lines=1) == "next\n"
 
 
+async def test_a_tail_does_not_grow_while_it_is_sent(tmp_path: Path) -> None:
+    (tmp_path / "0.log").write_text(line("a") + line("b"))
+    pieces = stream_log(tmp_path, 0, LogOptions(tail_lines=1), SystemClock(), lambda: True)
+    assert await anext(pieces) == b"b\n"
+    (tmp_path / "0.log").write_text(line("a") + line("b") + line("c"))
+    assert [piece async for piece in pieces] == []
+
+
 async def test_what_is_not_a_log_line_is_left_out(tmp_path: Path) -> None:
     (tmp_path / "0.log").write_text("rubbish\n" + line("good") + "half a li")
     assert await shown(tmp_path, since=1.0) == "good\n"

@@ -35,6 +35,12 @@ class LineFormatter:
     def __init__(self, options: LogOptions) -> None:
         self._options = options
         self._is_fresh = True
+        self._shown = 0
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether a tail that is not followed has all its lines: what was written meanwhile is no part of it."""
+        return not self._options.follow and self._shown == self._options.tail_lines
 
     def format(self, lines: Iterable[bytes]) -> bytes:
         return b"".join(self._one(line) for line in lines)
@@ -43,7 +49,7 @@ class LineFormatter:
         """One line; ``b""`` when it is not wanted or not a log line."""
         options = self._options
         parts = raw.split(b" ", 3)
-        if len(parts) < 3:
+        if len(parts) < 3 or self.is_complete:
             return b""
         stamp, stream, tag = parts[:3]
         text = parts[3] if len(parts) == 4 else b""
@@ -55,6 +61,7 @@ class LineFormatter:
         shown = text if is_partial else text + b"\n"
         head = stamp + b" " if options.timestamps and self._is_fresh else b""
         self._is_fresh = not is_partial
+        self._shown += not is_partial
         return head + shown
 
     def _is_recent(self, stamp: bytes) -> bool:
@@ -171,7 +178,7 @@ async def _pieces(
             await clock.sleep(0)
     while follower is not None:
         was_running = is_running()
-        while lines := follower.read():
+        while not formatter.is_complete and (lines := follower.read()):
             yield formatter.format(lines)
         if not (options.follow and was_running):
             return
