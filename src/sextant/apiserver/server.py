@@ -47,6 +47,8 @@ class ApiServerConfig:
     compaction_interval_seconds: float = 300.0
     seed: int | None = None
     encryption: EncryptionConfig | None = None
+    strict_apply: bool = False
+    """An apply with unknown fields is refused whatever its fieldValidation says, as by kube-apiserver."""
 
 
 class ApiServer:
@@ -74,7 +76,7 @@ class ApiServer:
         self.builder.hooks[("", "services")] = self._allocation
         self.builder.register_built_in(self.registry)
         self.admission = AdmissionChain(built_in_plugins(self.registry, self.clock))
-        environment = Environment(self.admission, self._decide)
+        environment = Environment(self.admission, self._decide, self.config.strict_apply)
         self.chain = HandlerChain(
             Dispatcher(self.registry, self.routes, environment),
             authenticators=list(authenticators),

@@ -29,6 +29,8 @@ def etcd(arguments: Sequence[str], serve: Serve) -> int:
 
     if {"--help", "-h"} & set(arguments):
         click.echo(inspect.cleandoc(etcd.__doc__ or "").replace("\b\n", ""))
+        # envtest passes this flag only where a line of the help starts with it
+        click.echo("\nFor tests:\n  --unsafe-no-fsync  a loss of power may take acknowledged writes")
         return exit_codes.OK
     if "--version" in arguments:
         return etcdflags.print_version()

@@ -404,3 +404,11 @@ async def test_the_same_apply_again_writes_nothing(tmp_path, path, kind, body):
         # the second may still change who owns a default
         assert len(versions) == 1
         assert versions == {first.json["metadata"]["resourceVersion"]}
+
+
+async def test_what_controller_runtime_expects_of_dry_runs_and_lists(api):
+    path, made = "/api/v1/namespaces/default/configmaps", await api.config_map("a")
+    copied = {**made, "metadata": {**made["metadata"], "name": "b"}}
+    assert (await api.post(f"{path}?dryRun=All", copied)).status == 201
+    listed = await api.get(path, accept="application/vnd.kubernetes.protobuf, */*")
+    assert listed.json["items"] == [{"metadata": made["metadata"], "data": made["data"]}]

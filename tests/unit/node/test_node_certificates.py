@@ -68,7 +68,7 @@ async def test_issued_and_renewed(world: World) -> None:
     key = serialization.load_pem_private_key(before, None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)
     assert x509.load_pem_x509_certificate(before).public_key() == key.public_key()
-    await world.pass_time(300)
+    await world.pass_time(580)
     assert len(await requests(world)) == 1
 
     async def second() -> dict[str, Any] | None:

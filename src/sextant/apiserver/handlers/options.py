@@ -29,6 +29,7 @@ class Environment:
 
     admission: AdmissionChain
     authorize: Callable[[Attributes], Awaitable[Decision]]
+    strict_apply: bool = False
 
     async def require_create(self, ctx: RequestContext) -> None:
         """Refuse an update or apply that would create, unless the user may create, too.

@@ -136,7 +136,8 @@ def _patching(
 
 # ------------------------------------------------------------------------------------------------------ server-side apply
 def _apply(ctx: RequestContext, registered: RegisteredResource, environment: Environment, body: bytes) -> Transform:
-    applied = _applied_document(ctx, registered, body)
+    is_strict = environment.strict_apply or ctx.param("fieldValidation") == "Strict"
+    applied = _applied_document(ctx, registered, body, is_strict=is_strict)
     schema = registered.schema()
     if schema is None:
         raise status.unsupported_media_type(accepted=accepted_types(registered)[:-1])
@@ -173,7 +174,9 @@ def _require_no_uid(ctx: RequestContext, registered: RegisteredResource, wanted:
         raise status.conflict(registered.store.rules.group_resource, ctx.info.name, text)
 
 
-def _applied_document(ctx: RequestContext, registered: RegisteredResource, body: bytes) -> JSONObject:
+def _applied_document(
+    ctx: RequestContext, registered: RegisteredResource, body: bytes, *, is_strict: bool
+) -> JSONObject:
     document, duplicates = parse(body, "application/json" if body.lstrip()[:1] == b"{" else "application/yaml")
     applied = expect_kind(document, registered.api_version, registered.resource.kind, default=False)
     metadata = applied.setdefault("metadata", {})
@@ -182,7 +185,6 @@ def _applied_document(ctx: RequestContext, registered: RegisteredResource, body:
     unknown, errors = clean(applied, registered)
     if errors:
         raise status.bad_request(f"failed to create typed patch object: {errors[0].message}")
-    is_strict = ctx.param("fieldValidation") == "Strict"
     told = [] if is_strict else [f'unknown field "{path}"' for path in unknown]
     complain(ctx, [*told, *(f'duplicate field "{path}"' for path in duplicates)])
     metadata.setdefault("name", ctx.info.name)

@@ -8,9 +8,9 @@ from sextant.apiserver.handlers.encoders import META_VERSION, TableEncoder
 from sextant.apiserver.handlers.options import list_options
 from sextant.apiserver.handlers.turns import Turns
 from sextant.apiserver.objects.resources import RegisteredResource
-from sextant.apiserver.persistence.encoded import Stored
+from sextant.apiserver.persistence.encoded import without_type
 from sextant.apiserver.request.context import RequestContext
-from sextant.apiserver.request.negotiation import JSON, Accepted, document_reply, form_of, wants_pretty
+from sextant.apiserver.request.negotiation import JSON, PROTOBUF, Accepted, document_reply, form_of, wants_pretty
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
 
@@ -31,7 +31,9 @@ async def list_(ctx: RequestContext, registered: RegisteredResource) -> Response
     accepted = form_of(ctx, registered)
     listed = await registered.store.list_stored(ctx.info.namespace, list_options(ctx))
     if _is_plain(ctx, accepted):
-        return Response(200, [("content-type", JSON)], list_bytes(registered, listed))
+        # Go's typed clients, which offer protobuf, compare items with objects whose kind their decoder has cleared.
+        is_bare = registered.typed and PROTOBUF in ctx.request.headers.get("accept")
+        return Response(200, [("content-type", JSON)], list_bytes(registered, listed, is_bare=is_bare))
     if accepted.media_type == JSON and accepted.transform not in {"", "Table"} and not wants_pretty(ctx):
         head = {"kind": "PartialObjectMetadataList", "apiVersion": META_VERSION, "metadata": listed.metadata()}
         parts = [item.partial(registered.api_version) for item in listed.items]
@@ -40,15 +42,16 @@ async def list_(ctx: RequestContext, registered: RegisteredResource) -> Response
     return await transformed_list(ctx, registered, items, listed.metadata(), accepted)
 
 
-def list_bytes(registered: RegisteredResource, listed: Listed) -> bytes:
-    """The List document, joined from the items' own bytes."""
+def list_bytes(registered: RegisteredResource, listed: Listed, *, is_bare: bool = False) -> bytes:
+    """The List document, joined from the items' own bytes; bare items name no apiVersion and kind."""
     head = {
         "kind": registered.resource.list_kind,
         "apiVersion": registered.api_version,
         "metadata": listed.metadata(),
     }
     version = registered.api_version
-    return _joined(head, [_json(item, version) for item in listed.items])
+    items = [item.json(version) for item in listed.items]
+    return _joined(head, list(map(without_type, items)) if is_bare else items)
 
 
 def _joined(head: JSONObject, items: list[bytes]) -> bytes:
@@ -135,7 +138,3 @@ def include_object(ctx: RequestContext) -> str:
 
 def _is_plain(ctx: RequestContext, accepted: Accepted) -> bool:
     return accepted.media_type == JSON and not accepted.transform and not wants_pretty(ctx)
-
-
-def _json(item: Stored, version: str) -> bytes:
-    return item.json(version)

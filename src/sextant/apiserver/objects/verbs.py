@@ -162,6 +162,8 @@ class GenericStore:
     async def _create_named(self, obj: JSONObject, namespace: str, options: WriteOptions) -> JSONObject:
         rules, start = self.rules, self._clock.now()
         obj["apiVersion"], obj["kind"] = self.view.api_version, rules.resource.kind
+        if options.dry_run:  # upstream it is the storage that refuses one, and a dry run does not get there
+            obj["metadata"].pop("resourceVersion", None)
         objectmeta.begin_create(obj, namespaced=rules.resource.namespaced, namespace=namespace, now=self._clock.now())
         if rules.resource.has_status and not rules.strategy.creates_status:
             obj.pop("status", None)

@@ -56,6 +56,10 @@ def with_api_version(value: bytes, api_version: str) -> bytes:
     return b"%b%b%b" % (_API_VERSION, api_version.encode(), value[end:])
 
 
+def without_type(value: bytes) -> bytes:
+    return b"{" + value[value.index(_METADATA) :]
+
+
 def api_version_of(value: bytes) -> str:
     return value[len(_API_VERSION) : value.index(b'"', len(_API_VERSION))].decode()
 
