@@ -245,6 +245,9 @@ class _Journey:
             if not group.get("priority")
             for one in group.get("lb_endpoints", ())
         ]
+        if not endpoints and "|" in cluster["name"] and not self._world.all("EndpointSlice"):
+            self._note("endpoints", "not known without a cluster")
+            return
         if not endpoints:
             self._note("endpoints", "none is ready (UH)", status=503)
             return

@@ -27,17 +27,28 @@ def _table(columns: Sequence[str], rows: Sequence[Iterable[object]], empty: str)
 
 
 def _places(edges: Sequence[JSONMapping]) -> dict[str, tuple[int, int]]:
-    """Callers stand left of what they call, as far as circles allow."""
+    """Callers stand left of what they call, and a circle is cut where it is used least."""
     left = {name for one in edges for name in (one["source"], one["destination"])}
     places: dict[str, tuple[int, int]] = {}
     column = 0
     while left:
-        uncalled = left - {one["destination"] for one in edges if one["source"] in left - {one["destination"]}} or {
-            min(left)
-        }
+        inner = [
+            one for one in edges if one["source"] != one["destination"] and {one["source"], one["destination"]} <= left
+        ]
+        callers = {one["source"] for one in inner}
+        circling = sorted((one["requests"], one["destination"]) for one in inner if one["destination"] in callers)
+        uncalled = left - {one["destination"] for one in inner} or {circling[0][1]}
         places |= {name: (2 + column * _COLUMN, 24 + row * _ROW) for row, name in enumerate(sorted(uncalled))}
         left, column = left - uncalled, column + 1
     return places
+
+
+def _arrow(x: int, y: int, to_x: int, to_y: int) -> str:
+    """One that does not lead to the next column runs between the rows."""
+    if to_x - x == _COLUMN:
+        return f"M{x + _BOX} {y} C{x + _BOX + 60} {y} {to_x - 60} {to_y} {to_x} {to_y} m-8 -4 l8 4 l-8 4"
+    lane = to_y + (36 if to_x > x else 29)
+    return f"M{x + _BOX} {y + 10} h{14 if to_x > x else 7} V{lane} H{to_x + _BOX // 2} V{to_y + 18} m-4 8 l4 -8 l4 8"
 
 
 def _graph(edges: Sequence[JSONMapping]) -> str:
@@ -45,15 +56,14 @@ def _graph(edges: Sequence[JSONMapping]) -> str:
         return "<p>No proxy has reported a request yet.</p>"
     places, parts = _places(edges), []
     for one in edges:
-        (x, y), (to_x, to_y) = places[one["source"]], places[one["destination"]]
-        curve = f"M{x + _BOX} {y} C{x + _BOX + 60} {y} {to_x - 60} {to_y} {to_x} {to_y} m-8 -4 l8 4 l-8 4"
+        curve = _arrow(*places[one["source"]], *places[one["destination"]])
         parts.append(f'<path class="{"bad" if one["errors"] else "good"}" d="{curve}"/>')
     for name, (x, y) in places.items():
         label = escape(name if len(name) <= 24 else f"{name[:23]}…")
         parts.append(
             f'<rect x="{x}" y="{y - 18}" width="{_BOX}" height="36" rx="6"/><text x="{x + _BOX // 2}" y="{y + 5}">{label}</text>'
         )
-    width, height = max(x for x, _ in places.values()) + _BOX + 4, max(y for _, y in places.values()) + 24
+    width, height = max(x for x, _ in places.values()) + _BOX + 16, max(y for _, y in places.values()) + 40
     return (
         f'<svg role="img" aria-label="Calls between services" width="{width}" height="{height}">{"".join(parts)}</svg>'
     )

@@ -56,11 +56,17 @@ def outbound_endpoints(world: World, scope: Workload) -> Sequence[Resource]:
 @derived
 def _views(world: World, scope: Workload) -> Sequence[tuple[Workload, Service, Config | None]]:
     """Each service with its rule and with as little of the client as matters, so that namespaces share clusters."""
-    anybody = Workload(scope.type, captures=scope.captures, has_agent=scope.has_agent)
-    located = replace(anybody, locality=scope.locality, label_items=scope.label_items)
+    anybody = _interned(world, Workload(scope.type, captures=scope.captures, has_agent=scope.has_agent))
+    located = _interned(world, replace(anybody, locality=scope.locality, label_items=scope.label_items))
     plain = located if world.settings.locality_lb_setting else anybody
     rules = ((service, destination_rule(world, scope, service)) for service in visible_services(world, scope))
     return [(located if rule else plain, service, rule) for service, rule in rules]
+
+
+@derived
+def _interned(_world: World, workload: Workload) -> Workload:
+    """Keys that are identical need no comparison field by field."""
+    return workload
 
 
 def _parts(client: Workload, service: Service, rule: Config | None) -> Iterator[tuple[Port, str]]:

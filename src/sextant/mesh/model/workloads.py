@@ -49,6 +49,10 @@ class Workload:
     may_read_secrets: bool = False
     """Whether the service account may list the Secrets of its namespace."""
 
+    def __hash__(self) -> int:
+        """Cheap, as a workload is part of the key of most derived values."""
+        return hash(self.namespace) ^ hash(self.label_items)
+
     @cached_property
     def labels(self) -> Mapping[str, str]:
         return dict(self.label_items)
