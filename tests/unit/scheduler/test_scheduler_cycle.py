@@ -248,3 +248,11 @@ def test_counting_and_uncounting_leaves_nothing() -> None:
     assert not any(column.any() for column in (*columns.requested.values(), *columns.nonzero.values()))
     assert not any(slot.ports for _, slot in columns.indexed_slots())
     assert np.count_nonzero(columns.live) == 5
+
+
+def test_an_absurd_request_leaves_no_trace() -> None:
+    columns = cluster(node("a"))
+    columns.add_pod(pod("small", cpu="101m"), "a")
+    columns.add_pod(pod("absurd", cpu="9P"), "a")
+    columns.remove_pod("absurd")
+    assert columns.requested["cpu"][0] == 101

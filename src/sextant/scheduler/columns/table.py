@@ -26,6 +26,8 @@ Mask = NDArray[np.bool_]
 
 FIRST_CAPACITY = 16
 PODS = "pods"
+MAX_CHARGE = 1 << 50
+"""More than any node has. A larger request would round the other pods' away in the sum, for good."""
 MAX_GROWTH = 256
 MAX_MASKS = 2048
 MAX_JOURNAL = 4096
@@ -308,9 +310,9 @@ class Columns:
 
     def _charge(self, pod: PodInfo, index: int, *, sign: int) -> None:
         for resource, value in pod.requests.items():
-            self.column(self.requested, resource)[index] += sign * value
+            self.column(self.requested, resource)[index] += sign * min(value, MAX_CHARGE)
         for resource, value in pod.nonzero.items():
-            self.column(self.nonzero, resource)[index] += sign * value
+            self.column(self.nonzero, resource)[index] += sign * min(value, MAX_CHARGE)
         self.column(self.requested, PODS)[index] += sign
         for port in pod.host_ports:
             self.held.add(port, index, sign)
