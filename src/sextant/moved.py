@@ -93,7 +93,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.node.podservices": "sextant.node.lifecycle.shared",
     "sextant.node.podspec": "sextant.node.pod.spec",
     "sextant.node.podworker": "sextant.node.lifecycle.worker",
-    "sextant.node.portforward": "sextant.runtime.streaming.portforward",
+    "sextant.node.portforward": ("sextant.runtime.streaming.portforward", "sextant.cri.carriers"),
     "sextant.node.probes": "sextant.node.lifecycle.probes",
     "sextant.node.pullsecrets": "sextant.node.pod.pullsecrets",
     "sextant.node.registration": "sextant.node.machine.registration",

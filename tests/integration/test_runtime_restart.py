@@ -199,7 +199,7 @@ async def test_a_container_whose_sandbox_is_lost_does_not_keep_the_runtime_from_
 
 async def test_containers_of_the_last_release_are_taken_over(daemon: Daemon, tmp_path: Path, release: Path) -> None:
     with daemon.up(source=release / "src") as cri:
-        with pytest.raises(CRICallError, match="not implemented"):
+        with pytest.raises(CRICallError, match="Unimplemented"):
             await cri.call("ListPlugins")
         await load(cri, tmp_path)
         sandbox = await cri.sandbox("p")

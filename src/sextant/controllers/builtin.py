@@ -85,6 +85,8 @@ SERVICE_ACCOUNTS: dict[str, str] = {
     "node-lifecycle-controller": "node-controller",
     "taint-eviction-controller": "node-controller",
     "horizontal-pod-autoscaler-controller": "horizontal-pod-autoscaler",
+    "node-ipam-controller": "node-controller",
+    "persistentvolume-attach-detach-controller": "attachdetach-controller",
     "daemonset-controller": "daemon-set-controller",
     "pod-garbage-collector-controller": "pod-garbage-collector",
     "certificatesigningrequest-signing-controller": "certificate-controller",

@@ -17,7 +17,7 @@ from sextant.node.observed import Container, Observed, Sandbox, State
 from sextant.node.operations import OperationCounts
 from sextant.wire.grpc import GrpcChannel, GrpcError, Status
 from sextant.wire.grpc.stubs import Stub
-from sextant.wire.http.messages import Transport, TransportError
+from sextant.wire.http.messages import ClientStream, Transport, TransportError
 
 JSONObject = dict[str, Any]
 __all__ = ["IMAGES", "RUNTIME", "CRIClient", "CRIError", "channel_to"]
@@ -156,6 +156,11 @@ class CRIClient:
 
     async def images(self) -> list[JSONObject]:
         return list((await self.call(IMAGES, "ListImages", {})).get("images") or [])
+
+    async def events(self) -> ClientStream:
+        """The stream of container events over an HTTP transport, one JSON document a line."""
+        assert not isinstance(self._transport, GrpcChannel), "over gRPC there is follow()"
+        return await self._transport.stream("POST", f"/{RUNTIME}/GetContainerEvents", body=b"{}")
 
     async def follow(self, on_begun: Callable[[], None], on_change: Callable[[str], None]) -> None:
         """Call ``on_change`` with the pod UID of every container event, until the runtime ends the stream."""

@@ -1,10 +1,12 @@
 """What further machines need of controllers: ranges, and volumes that follow their pods."""
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric import ec
 
 from sextant.client import resources as r
 from sextant.client.rest import DeleteOptions
-from sextant.node.machine.enrolment import EnrolmentError, claim_range
+from sextant.controllers.nodes.ranges import is_own_gateway
+from sextant.node.machine.enrolment import EnrolmentError, certificate_request, claim_range
 
 
 async def test_joined_nodes_get_ranges_of_their_own(world):
@@ -40,3 +42,20 @@ async def test_a_volume_for_one_node_follows_its_pods(world):
         await world.until(lambda: is_attached_to("a"))
     await world.client.delete(r.PODS, "a", namespace, options=DeleteOptions(grace_seconds=0))
     await world.until(lambda: is_attached_to("b"))
+
+
+@pytest.mark.parametrize(
+    ("user", "node", "address", "is_approved"),
+    [
+        ("a", "a", "10.89.0.1", True),
+        ("a", "a", "10.96.0.1", False),
+        ("b", "a", "10.89.0.1", False),
+        ("b", "b", "10.89.1.1", False),
+        ("d", "d", "10.96.0.1", False),
+    ],
+)
+def test_a_node_serves_only_at_its_own_gateway(user, node, address, is_approved):
+    ranges = {"a": "10.89.0.0/24", "b": "10.89.1.0/24", "c": "10.89.1.0/24", "d": "10.96.0.0/24"}
+    nodes = [{"metadata": {"name": name}, "spec": {"podCIDR": cidr}} for name, cidr in ranges.items()]
+    spec = certificate_request(ec.generate_private_key(ec.SECP256R1()), node, address)
+    assert is_own_gateway({**spec, "username": f"system:node:{user}"}, nodes) is is_approved

@@ -135,6 +135,11 @@ CONTROLLERS: dict[str, tuple[str, ...]] = {
         f"delete {READ} | core | pods",
         EVENTS,
     ),
+    "node-gateway-approving-controller": (
+        "list | core | nodes",
+        "update | certificates.k8s.io | certificatesigningrequests/approval",
+        "approve | certificates.k8s.io | signers | kubernetes.io/kubelet-serving",
+    ),
     "persistent-volume-binder": (
         f"create delete update {READ} | core | persistentvolumes",
         "update | core | persistentvolumeclaims/status persistentvolumes/status",

@@ -61,18 +61,22 @@ class GatewayApprover:
         request = self._requests.store.get(key)
         if request is None or request["spec"]["signerName"] != "kubernetes.io/kubelet-serving" or request.get("status"):
             return None
-        user, wanted = request["spec"].get("username"), read_request(request["spec"]["request"])
-        subject = [one.value for one in wanted.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
-        if subject != [user] or check_kubelet_serving(wanted, set(request["spec"].get("usages") or ())):
-            return None
-        ranges = {f"system:node:{meta.name(node)}": _range(node) for node in (await self._client.list(NODES))["items"]}
-        own = ranges.pop(user, "")
-        names = list(wanted.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
-        if own in RANGES and own not in ranges.values() and names == [x509.IPAddress(IPv4Network(own)[1])]:
+        if is_own_gateway(request["spec"], (await self._client.list(NODES))["items"]):
             text = "Auto approving a node's serving certificate for its own gateway."
             status = {"conditions": [conditions.make("Approved", "True", "AutoApproved", text, self._clock.now())]}
             await self._client.update(CERTIFICATESIGNINGREQUESTS, {**request, "status": status}, subresource="approval")
         return None
+
+
+def is_own_gateway(spec: JSONObject, nodes: list[JSONObject]) -> bool:
+    user, wanted = spec.get("username", ""), read_request(spec["request"])
+    subject = [one.value for one in wanted.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+    if subject != [user] or check_kubelet_serving(wanted, set(spec.get("usages") or ())):
+        return False
+    ranges = {f"system:node:{meta.name(node)}": _range(node) for node in nodes}
+    own = ranges.pop(user, "")
+    names = list(wanted.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
+    return own in RANGES and own not in ranges.values() and names == [x509.IPAddress(IPv4Network(own)[1])]
 
 
 def _range(node: JSONObject) -> str:

@@ -68,7 +68,7 @@ class Sweeper:
         known: Callable[[], Collection[str]],
         cri: CRIClient,
         clock: Clock,
-        storage: LocalStorageWatch,
+        storage: LocalStorageWatch | None = None,
     ) -> None:
         self._services = services
         self._pods = pods
@@ -86,7 +86,8 @@ class Sweeper:
             turn += 1
             try:
                 await self.rotate_logs()
-                await self._storage.check()
+                if self._storage is not None:
+                    await self._storage.check()
                 if turn % ROUNDS_PER_CLEANUP == 0:
                     await adopt_orphans()
                     await asyncio.to_thread(remove_strange_logs, self._services.log_root, set(self._known()))

@@ -11,6 +11,7 @@ from urllib.parse import unquote
 import orjson
 
 from sextant.cri.carriers import FORWARD_PROTOCOL, TUNNEL_PROTOCOL, is_spdy
+from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Host
 from sextant.foundation.flows import local_addresses
 from sextant.node.config import KubeletTLS, NodeConfig
@@ -20,6 +21,7 @@ from sextant.node.kubeletapi.podlogs import PodLogs, is_true
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.node.kubeletapi.streaming import relay_spdy, relay_websocket
 from sextant.node.observed import Container
+from sextant.node.operations import OperationCounts
 from sextant.node.usage.measures import METRICS, TEXT_FORMAT, NodeMeasures
 from sextant.wire.http.messages import (
     Reply,
@@ -47,7 +49,7 @@ class KubeletServer:
         cri: CRIClient,
         pods: Callable[[], list[JSONObject]],
         tls: KubeletTLS,
-        measures: NodeMeasures,
+        measures: NodeMeasures | None = None,
     ) -> None:
         self._config = config
         self._cri = cri
@@ -62,7 +64,9 @@ class KubeletServer:
         )
         self._host: Host | None = None
         self._logs: PodLogs | None = None
-        self._measures = measures
+        self._measures = measures or NodeMeasures(
+            config, cri, pods, OperationCounts(SystemClock()), list, SystemClock()
+        )
 
     @property
     def addresses(self) -> list[tuple[str, int] | str]:

@@ -45,6 +45,14 @@ async def _dialing(url: str) -> AsyncIterator[tuple[HttpClient, str]]:
         failure.pop_all()
 
 
+@asynccontextmanager
+async def open_stream(url: str, protocol: str) -> AsyncIterator[WebSocket]:
+    """Connect to a one-time URL of the runtime."""
+    async with _dialing(url) as (client, target):
+        yield await client.websocket(target, subprotocols=[protocol])
+        await client.close()
+
+
 async def _closing(client: HttpClient, relay: Awaitable[None]) -> None:
     try:
         await relay

@@ -88,11 +88,15 @@ class ImageManager:
         await self._tasks.cancel()
 
     async def ensure(
-        self, key: Key, container: Mapping[str, Any], credentials: Sequence[JSONObject], wake: Callable[[], None]
+        self,
+        key: Key,
+        container: Mapping[str, Any],
+        auth: Sequence[JSONObject] | JSONObject | None,
+        wake: Callable[[], None],
     ) -> PresentImage:
         """The container's image. ``key`` names the start it is for: pod uid, container, attempt.
 
-        All ``credentials`` are tried in turn; without any the registry is asked as anybody may.
+        All credentials in ``auth`` are tried in turn; without any the registry is asked as anybody may.
 
         Raises:
             ImagePending: it is being pulled; ``wake`` is called then.
@@ -111,7 +115,7 @@ class ImageManager:
         if policy == "Never":
             raise ImageError("ErrImageNeverPull", f'Container image "{name}" is not present with pull policy of Never')
         self._check_backoff(key[0], name)
-        raise ImagePending(self._join(key, name, credentials, wake))
+        raise ImagePending(self._join(key, name, [auth] if isinstance(auth, dict) else auth or (), wake))
 
     def forget(self, uid: str) -> None:
         """The pod is gone; a pull that it waited for goes on, its replacement may need it."""

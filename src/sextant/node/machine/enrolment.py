@@ -22,6 +22,7 @@ from sextant.client.response_status import is_already_exists
 from sextant.client.rest import RestClient
 from sextant.foundation import yamlio
 from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.net.tunnel import ADDRESS_ANNOTATION
 
 WAIT_SECONDS = 120.0
@@ -58,9 +59,8 @@ async def discover_authority(untrusted: RestClient, pins: Collection[str]) -> by
     return b"".join(one.public_bytes(Encoding.PEM) for one in pinned)
 
 
-async def request_certificate(client: RestClient, node: str, serving: str = "") -> Credential:
-    """A new key with a certificate: to serve at the address ``serving``, or else to call the API."""
-    key = ec.generate_private_key(ec.SECP256R1())
+def certificate_request(key: ec.EllipticCurvePrivateKey, node: str, serving: str = "") -> JSONObject:
+    """The spec of a request: to serve at the address ``serving``, or else to call the API."""
     subject = [
         x509.NameAttribute(NameOID.ORGANIZATION_NAME, "system:nodes"),
         x509.NameAttribute(NameOID.COMMON_NAME, f"system:node:{node}"),
@@ -70,11 +70,16 @@ async def request_certificate(client: RestClient, node: str, serving: str = "") 
         builder = builder.add_extension(
             x509.SubjectAlternativeName([x509.IPAddress(IPv4Address(serving))]), critical=False
         )
-    spec = {
+    return {
         "request": base64.b64encode(builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)).decode(),
         "signerName": "kubernetes.io/kubelet-serving" if serving else "kubernetes.io/kube-apiserver-client-kubelet",
         "usages": ["digital signature", "server auth" if serving else "client auth"],
     }
+
+
+async def request_certificate(client: RestClient, node: str, serving: str = "") -> Credential:
+    key = ec.generate_private_key(ec.SECP256R1())
+    spec = certificate_request(key, node, serving)
     made = await client.create(CERTIFICATESIGNINGREQUESTS, {"metadata": {"generateName": "csr-"}, "spec": spec})
     issued = await _wait_for(client, CERTIFICATESIGNINGREQUESTS, made["metadata"]["name"], "status", "certificate")
     return Credential(base64.b64decode(issued), key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))

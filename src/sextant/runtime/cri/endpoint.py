@@ -5,12 +5,14 @@ import logging
 from collections.abc import Awaitable, Callable
 
 from sextant.cri.api import IMAGES, RUNTIME, code_name
+from sextant.cri.server import handle_json
 from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.cri.image_service import ImageService
 from sextant.runtime.cri.runtime_service import RuntimeService
 from sextant.runtime.errors import CRIError
 from sextant.wire.grpc import GrpcError, Status
+from sextant.wire.http.messages import Reply, Request
 
 logger = logging.getLogger("sextant.runtime.cri")
 # Half a start or stop is worse than one that nobody waits for.
@@ -27,6 +29,9 @@ class Endpoint:
 
     def run_in(self, host: Host) -> None:
         self._host = host
+
+    async def handle(self, request: Request) -> Reply:
+        return await handle_json(self, request)
 
     def subscribe(self, write: Callable[[JSONObject], None]) -> Callable[[], None]:
         return self._runtime.GetContainerEvents(write)

@@ -59,7 +59,7 @@ class Container:
     log_path: str = ""
     cgroups_path: str = ""
     stop_signal: str = ""
-    is_started: bool = False
+    is_started: bool = field(default=False, kw_only=True)
     """Whether the OCI runtime has confirmed the start; a record that says running may have been cut off before."""
     user: dict[str, Any] = field(default_factory=dict)
     exited: asyncio.Event = field(default_factory=asyncio.Event, compare=False)
