@@ -16,34 +16,24 @@ from sextant.cli.cluster import supervisor_pid
 from sextant.cli.invocation import to_type
 from sextant.cli.layout import Layout
 from sextant.cli.leftovers import leftovers
+from sextant.cli.systems import systems
 from sextant.foundation.errors import SextantError
 
-KEPT = (
-    "pki",
-    "store",
-    "node/volumes",
-    "kubeconfig",
-    "telemetry.yaml",
-    "metrics.yaml",
-    "metrics",
-    "mesh",
-    "run/cluster.json",
+_SETTINGS = (
+    "admission.yaml",
+    "audit-policy.yaml",
+    "authentication.yaml",
+    "encryption.yaml",
+    "scheduler.yaml",
+    "runtime.toml",
 )
-"""What cannot be made anew."""
-KNOWN = (
-    "pki",
-    "store",
-    "runtime",
-    "node",
-    "run",
-    "logs",
-    "mesh",
-    "metrics",
-    "telemetry",
-    "kubeconfig",
-    "telemetry.yaml",
-    "metrics.yaml",
-)
+KEPT = ("pki", "store", "node/volumes", "kubeconfig", "metrics", "mesh", "registry", "run/cluster.json", *_SETTINGS)
+"""What cannot be made anew, besides the systems' own configurations."""
+KNOWN = ("runtime", "node", "run", "logs", "telemetry", *KEPT)
+
+
+def _configurations() -> list[str]:
+    return [f"{system.name}.yaml" for system in systems()]
 
 
 class BackupError(SextantError):
@@ -63,7 +53,7 @@ def save(layout: Layout, archive: Path) -> None:
     try:
         with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
             with tarfile.open(fileobj=file, mode="w:gz" if archive.suffix in (".gz", ".tgz") else "w") as tar:
-                for name in KEPT:
+                for name in (*KEPT, *_configurations()):
                     if (layout.root / name).exists():
                         tar.add(layout.root / name, name)
             file.flush()
@@ -110,7 +100,7 @@ def forget(layout: Layout) -> None:
     mounts = [line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()]
     if inside := [path for path in mounts if Path(path).is_relative_to(layout.root / "node")]:
         raise BackupError(f"{inside[0]} is still mounted: '{to_type('down', layout=layout)}' first")
-    for name in KNOWN:
+    for name in (*KNOWN, *_configurations()):
         path = layout.root / name
         if path.is_dir() and not path.is_symlink():
             shutil.rmtree(path)
