@@ -88,7 +88,7 @@ def systems() -> str:
     rows = [
         (
             f"`{one.name}`",
-            one.summary,
+            one.summary + (f"; only with `--with {one.name}`" if one.is_optional else ""),
             *(", ".join(map(str, cell)) for cell in (one.stands_for, one.ports, one.after + one.needs)),
         )
         for one in SYSTEMS

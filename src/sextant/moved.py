@@ -60,6 +60,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.apiserver.watchers": "sextant.apiserver.cache.watchers",
     # apimachinery, api
     # cli
+    "sextant.dashboard": (),
     # controllers, scheduler
     # images
     "sextant.runtime.content": "sextant.images.content",

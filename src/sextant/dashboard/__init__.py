@@ -1,1 +1,0 @@
-"""Reserved for server-rendered pages over all systems. Nothing is implemented here yet."""
