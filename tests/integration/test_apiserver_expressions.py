@@ -1,5 +1,7 @@
 """What is refused of expressions before they run, what updates may keep, and a conversion webhook that fails."""
 
+import base64
+
 import orjson
 import pytest
 
@@ -113,6 +115,7 @@ async def test_policies_are_compiled_and_checked_against_the_types_they_match():
 
 async def test_a_failing_conversion_webhook_costs_only_its_kind_and_only_while_it_fails(tmp_path):
     async def convert(request):
+        assert request.path == "/convert"
         review = orjson.loads(await request.body(1 << 20))
         asked = review.pop("request")
         objects = [{**one, "apiVersion": asked["desiredAPIVersion"]} for one in asked["objects"]]
@@ -122,7 +125,12 @@ async def test_a_failing_conversion_webhook_costs_only_its_kind_and_only_while_i
     code, (first, second) = 500, (ResourceType("a.example", one, "ws", "W", namespaced=False) for one in ("v1", "v2"))
     async with https_server(tmp_path, convert) as hook, bare_cluster() as cluster:
         client, schema = cluster.client(), {"openAPIV3Schema": {"type": "object"}}
-        webhook = {"conversionReviewVersions": ["v1"], "clientConfig": {"url": hook.url, "caBundle": hook.bundle}}
+        # As envtest configures it: the server's own certificate for an authority, and a double slash.
+        leaf = base64.b64encode((tmp_path / "served/apiserver.crt").read_bytes()).decode()
+        webhook = {
+            "conversionReviewVersions": ["v1"],
+            "clientConfig": {"url": f"{hook.url}//convert", "caBundle": leaf},
+        }
         spec = {
             "group": "a.example",
             "scope": "Cluster",

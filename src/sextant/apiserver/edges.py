@@ -128,8 +128,8 @@ class Edges:
         Scales(server.environment, custom.scale_paths).install(server.routes)
         await custom.start()
         await RemoteServices(server, services, self._credentials.front_proxy).start()
-        server.spawn(LocalServices(server, ServedResources(server.registry, server.routes)).run(), "local API services")
-        server.spawn(TypeChecking(server.registry, custom.openapi).run(), "type checks of policies")
+        await LocalServices(server).start()
+        await TypeChecking(server.registry, custom.openapi).start(server.spawn)
         if self.config.seats:
             await FlowControl(server, self.config.seats).start()
         if self.config.audit is not None:

@@ -99,6 +99,8 @@ class ClientTLS:
             Path(file).stat()  # the ssl module does not say which one is missing
         data = None if self.ca_data is None else self.ca_data.decode("ascii")
         context = ssl.create_default_context(cafile=self.ca_file, cadata=data)
+        # As in Go, whatever is listed is trusted: an intermediate authority, or the server's own certificate.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         context.minimum_version = _lowest(only_tls13=self.only_tls13)
         context.set_alpn_protocols(list(alpn))
         if self.server_uri is not None:

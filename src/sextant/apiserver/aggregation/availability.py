@@ -8,6 +8,7 @@ import msgspec
 import orjson
 
 from sextant.apimachinery import meta
+from sextant.apimachinery.status import StatusError
 from sextant.apiserver.aggregation.backend import Backend
 from sextant.apiserver.objects.contract import ResourceStore
 from sextant.apiserver.openapi.protobuf import encode_v2
@@ -15,9 +16,20 @@ from sextant.apiserver.request.delegates import ListedResource
 from sextant.apiserver.webhooks.services import UnreachableServiceError
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
+from sextant.store.engine import StoreError
 from sextant.wire.http.messages import TransportError
 
-_NO_ANSWER = (TransportError, TimeoutError, OSError, ValueError, msgspec.DecodeError)
+_NO_ANSWER = (
+    TransportError,
+    TimeoutError,
+    OSError,
+    ValueError,
+    RecursionError,
+    msgspec.DecodeError,
+    StatusError,
+    StoreError,
+    UnreachableServiceError,
+)
 _log = logging.getLogger("sextant.apiserver.aggregation")
 
 
@@ -107,6 +119,7 @@ async def openapi_v2(backend: Backend) -> bytes:
                     holder["parameters"] = [_inlined(one, whole) for one in holder["parameters"]]
         part = {"swagger": "2.0", "info": {"title": "", "version": ""}, "paths": own, "definitions": whole.definitions}
         encode_v2(part)
+        return orjson.dumps(part)
     except (
         msgspec.DecodeError,
         ValueError,
@@ -118,7 +131,6 @@ async def openapi_v2(backend: Backend) -> bytes:
     ) as error:
         _log.warning("OpenAPI v2 of %s is left out: %r", _root(backend), error)
         return b""
-    return orjson.dumps(part)
 
 
 def _inlined(parameter: JSONObject, whole: _Swagger) -> JSONObject:
@@ -128,7 +140,7 @@ def _inlined(parameter: JSONObject, whole: _Swagger) -> JSONObject:
 async def _download(backend: Backend, path: str) -> bytes:
     try:
         reply = await backend.get(path)
-    except (UnreachableServiceError, TransportError, TimeoutError, OSError) as error:
+    except _NO_ANSWER as error:
         _log.warning("%s of %s could not be read: %s", path, _root(backend), one_sentence(error))
         return b""
     return reply.body if reply.status == 200 else b""

@@ -21,16 +21,20 @@ _log = logging.getLogger("sextant.apiserver.aggregation")
 
 
 class LocalServices:
-    def __init__(self, server: ApiServer, served: ServedResources) -> None:
+    def __init__(self, server: ApiServer) -> None:
         self._clock = server.clock
-        self._served = served
+        self._spawn = server.spawn
+        self._served = ServedResources(server.registry, server.routes)
         self._store = server.registry.store_of(GROUP, "apiservices")
         self._objects: dict[str, JSONObject] = {}
         self._changed = asyncio.Event()
         server.registry.subscribe(lambda _event: self._changed.set())
 
-    async def run(self) -> None:
+    async def start(self) -> None:
         await self._store.observe(self._observe, with_old=False)
+        self._spawn(self._run(), "local API services")
+
+    async def _run(self) -> None:
         while True:
             await self._clock.sleep(_DELAY_SECONDS)
             self._changed.clear()

@@ -11,7 +11,8 @@ from sextant.apimachinery.cel import CompileError, type_of_schema
 from sextant.apimachinery.cel.types import Type
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.admission.matching import GROUP
-from sextant.apiserver.objects.contract import WatchEvent
+from sextant.apiserver.cache.collection import Spawn
+from sextant.apiserver.objects.contract import ResourceStore, WatchEvent
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.openapi.definitions import CustomSchema
 from sextant.apiserver.openapi.operations import META
@@ -31,9 +32,12 @@ class TypeChecking:
         self._custom_schema = custom_schema
         self._due: asyncio.Queue[str] = asyncio.Queue()
 
-    async def run(self) -> None:
+    async def start(self, spawn: Spawn) -> None:
         store = self._registry.store_of(GROUP, "validatingadmissionpolicies")
         await store.observe(self._observe, with_old=False)
+        spawn(self._run(store), "type checks of policies")
+
+    async def _run(self, store: ResourceStore) -> None:
         while name := await self._due.get():
             try:
                 await store.update("", name, self._checked, subresource="status")

@@ -2,6 +2,7 @@
 
 import base64
 import binascii
+import re
 from collections import OrderedDict
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -78,7 +79,7 @@ class WebhookCalls:
         service = config.get("service")
         if service is None:
             parts = urlsplit(str(config.get("url", "")))
-            path = parts.path or "/"
+            path = re.sub("/+", "/", f"/{parts.path}")  # envtest writes a double slash
             return f"https://{parts.netloc}", parts.hostname or "", f"{path}?{parts.query}" if parts.query else path
         namespace, name = str(service["namespace"]), str(service["name"])
         host, port = await self._services.address(namespace, name, service.get("port") or 443)
