@@ -4,6 +4,7 @@ Usage: run_tekton_examples.py IMAGE FILE...
 
 IMAGE stands in for every image that the examples name; it needs busybox, bash, jq, perl, python and node. Nothing else is
 changed. An example passes if all its runs succeed, as in Tekton's own test. Those that reach the internet are left out.
+Three examples rely on the entry point of the image "bash": run them with an IMAGE whose entry point is ``env``.
 """
 
 import asyncio
@@ -48,6 +49,7 @@ async def run_example(client: RestClient, documents: list[JSONObject]) -> str:
 
 async def judge(client: RestClient, file: Path, image: str, turns: asyncio.Semaphore) -> str:
     text = await asyncio.to_thread(file.read_text)
+    text = text.replace("value: ubuntu\n", f"value: {image}\n")  # one example names its image in a param
     if online := ONLINE.search(yamlio.dump_all(yamlio.load_all(text))):
         outcome, detail = "online", online[0]
     else:

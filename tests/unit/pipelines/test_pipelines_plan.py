@@ -24,7 +24,7 @@ CLOSING = [task("z", uses="$(tasks.status) $(tasks.a.status) $(tasks.b.status)")
 class Simulation:
     def __init__(self, *tasks, closing=(), results=(), **spec):
         pipeline = {"tasks": list(tasks), "finally": list(closing), "results": results}
-        check_pipeline(pipeline)
+        check_pipeline(pipeline, values_of(spec.get("params")))
         self.now, self.children = 0, {}
         self.status = {"startTime": rfc3339(0), "pipelineSpec": pipeline}
         self.run = {
@@ -124,8 +124,18 @@ def test_results_of_an_ignored_failure_count_and_a_missing_one_fails():
     assert Simulation(*tasks, closing=CLOSING).end("a").end("z").state == ("PipelineValidationFailed",)
 
 
+def test_an_embedded_task_gets_the_params_that_it_uses_and_objects_are_merged():
+    embedded = {"steps": [{"image": "$(params.image)", "args": ["$(params.git.url)", "$(params.git.commit)"]}]}
+    given = as_pairs({"image": "i", "unused": "u", "git": {"url": "outer", "commit": "c"}})
+    run = Simulation({"name": "a", "taskSpec": embedded, "params": as_pairs({"git": {"url": "inner"}})}, params=given)
+    assert run.given_to("a") == {"image": "i", "git": {"url": "inner", "commit": "c"}}
+
+
 def test_a_matrix_fans_out_and_in_in_order():
-    include = [{"params": as_pairs({"os": "b", "flag": "f"})}, {"params": as_pairs({"os": "c"})}]
+    include = [
+        {"params": as_pairs({"os": "b", "flag": "f"})},
+        {"name": "$(params.os)", "params": as_pairs({"os": "c"})},
+    ]
     matrix = {"params": as_pairs({"os": "$(tasks.a.results.x[*])"}), "include": include}
     parts = {"results": as_pairs({"all": "$(tasks.m.results.y[*])"})}
     run = Simulation(task("a"), task("m", matrix=matrix), **parts).end("a", x=["a", "b"])

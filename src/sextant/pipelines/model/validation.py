@@ -66,7 +66,7 @@ def check_pipeline(spec: JSONObject, inherited: Collection[str] = ()) -> None:
         _check_one_of(task, ("taskRef", "taskSpec", "pipelineRef", "pipelineSpec"), place)
         _check_control(task, place)
         _check_names([*task.get("params", ()), *task.get("matrix", {}).get("params", ())], f"{place}: params")
-        _check_params_known([task.get(key) for key in ("params", "when", "matrix", "workspaces")], params)
+        _check_params_known([_passed(task), task.get("when"), task.get("workspaces")], params)
         if "taskSpec" in task:
             check_task(task["taskSpec"], [*params, *passed_params(task)])
         if task.get("retries") and is_pipeline(task):
@@ -108,8 +108,12 @@ def is_pipeline(task: JSONObject) -> bool:
 
 
 def passed_params(task: JSONObject) -> set[str]:
+    return set(by_name(_passed(task)))
+
+
+def _passed(task: JSONObject) -> list[JSONObject]:
     matrix = task.get("matrix", {})
-    return {one["name"] for part in (task, matrix, *matrix.get("include", ())) for one in part.get("params", ())}
+    return [one for part in (task, matrix, *matrix.get("include", ())) for one in part.get("params", ())]
 
 
 def task_variables(task: JSONObject) -> list[str]:

@@ -31,7 +31,9 @@ def children_of(run: JSONObject, task: JSONObject, variables: Variables) -> list
     )
     definition = _definition(task, filled, variables)
     own = definition.get("taskSpec", {}).pop("metadata", {})
-    passed = _propagated(task, variables) | values_of(filled.get("params"))
+    passed = _propagated(task, variables)
+    for key, value in values_of(filled.get("params")).items():
+        passed[key] = passed[key] | value if isinstance(passed.get(key), dict) and isinstance(value, dict) else value
     common = definition | {"workspaces": _workspaces(run, task | filled, variables)}
     children = []
     for index, combination in enumerate(combinations(filled.get("matrix", {}))):
