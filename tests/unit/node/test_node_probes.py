@@ -1,6 +1,7 @@
 """Probes and hooks: what they gate, what they kill, what they tell."""
 
 import asyncio
+import time
 from typing import Any, Self
 
 import pytest
@@ -8,7 +9,7 @@ import pytest
 from sextant.client import resources as r
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt, port_number
-from sextant.node.lifecycle.probes import Verdict
+from sextant.node.lifecycle.probes import Verdict, attentive_timeout
 from sextant.wire.grpc import GrpcServer, Health, Services, Serving
 from sextant.wire.http.server import TCPListener
 
@@ -296,6 +297,15 @@ async def test_the_host_that_a_probe_names() -> None:
         assert await attempt(action, {"name": "c"}, "127.0.0.1", never) == ""
         hosts = [line for head in server.heads for line in head.splitlines() if line.lower().startswith("host:")]
         assert hosts == ["host: shop.example", "host: shop.example", f"host: 127.0.0.1:{server.port}"]
+
+
+async def test_a_stall_of_the_node_is_not_the_containers_silence() -> None:
+    async with HttpAnswers({}) as server, attentive_timeout(0.2):
+        asyncio.get_running_loop().call_soon(time.sleep, 0.3)
+        assert await attempt({"tcpSocket": {"port": server.port}}, {"name": "c"}, "127.0.0.1", never) == ""
+    with pytest.raises(TimeoutError):
+        async with attentive_timeout(0.05):
+            await asyncio.Event().wait()
 
 
 async def test_tcp_and_what_is_wrong() -> None:

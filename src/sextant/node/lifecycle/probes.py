@@ -9,7 +9,8 @@ Upstream counterpart: kubelet's ``prober``.
 import asyncio
 import logging
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -26,6 +27,7 @@ JSONObject = Mapping[str, Any]
 
 KINDS = ("startupProbe", "livenessProbe", "readinessProbe")
 EXEC_MARGIN_SECONDS = 5.0
+TIMEOUT_STEPS = 20
 
 logger = logging.getLogger("sextant.node.probes")
 
@@ -149,7 +151,7 @@ class ProbeManager:
         seconds = probe.get("timeoutSeconds") or 1
         try:
             # the runtime itself ends a command in time; the margin is for its answer
-            async with asyncio.timeout(seconds + (EXEC_MARGIN_SECONDS if "exec" in probe else 0)):
+            async with attentive_timeout(seconds + (EXEC_MARGIN_SECONDS if "exec" in probe else 0)):
                 return await attempt(probe, container, address, lambda command: self._exec(run.id, command, seconds))
         except TimeoutError:
             return f"no answer within {seconds} s"
@@ -163,6 +165,27 @@ class ProbeManager:
     async def _exec(self, container_id: str, command: list[str], seconds: int) -> str:
         output, code = await self._cri.exec_sync(container_id, command, seconds)
         return output.decode(errors="replace").strip() or f"command exited with code {code}" if code else ""
+
+
+@asynccontextmanager
+async def attentive_timeout(seconds: float) -> AsyncIterator[None]:
+    """A timeout counted in steps, of which a stall of this process uses up only one: a busy node kills no healthy container."""
+    loop = asyncio.get_running_loop()
+    timer: asyncio.Handle
+
+    def step(left: int) -> None:
+        nonlocal timer
+        if left:
+            timer = loop.call_later(seconds / TIMEOUT_STEPS, step, left - 1)
+        else:
+            scope.reschedule(0)
+
+    async with asyncio.timeout(None) as scope:
+        timer = loop.call_soon(step, TIMEOUT_STEPS)
+        try:
+            yield
+        finally:
+            timer.cancel()
 
 
 def _title(kind: str) -> str:
