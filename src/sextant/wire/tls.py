@@ -98,7 +98,11 @@ class ClientTLS:
         for file in filter(None, (self.ca_file, self.cert_file, self.key_file)):
             Path(file).stat()  # the ssl module does not say which one is missing
         data = None if self.ca_data is None else self.ca_data.decode("ascii")
-        context = ssl.create_default_context(cafile=self.ca_file, cadata=data)
+        if self.insecure:
+            # Loading the machine's authorities costs more than a handshake, and every HTTPS probe makes a context.
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        else:
+            context = ssl.create_default_context(cafile=self.ca_file, cadata=data)
         # As in Go, whatever is listed is trusted: an intermediate authority, or the server's own certificate.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         context.minimum_version = _lowest(only_tls13=self.only_tls13)

@@ -237,3 +237,7 @@ def test_a_client_certificate_without_alternative_names_has_none() -> None:
     )
     identity = identity_of(certificate.public_bytes(Encoding.DER))
     assert (identity.common_name, identity.dns_names, identity.uris) == ("admin", (), ())
+
+
+def test_a_client_that_verifies_nothing_loads_no_authorities():
+    assert ClientTLS(insecure=True).context().get_ca_certs() == []
