@@ -125,6 +125,13 @@ def test_a_dead_sandbox_takes_everything_and_init_runs_again() -> None:
     assert names(plan) == [("i", 1)]
 
 
+def test_only_crashes_lengthen_the_back_off_not_restarts_of_the_machine() -> None:
+    ended = run("a", State.EXITED, 1, attempt=5, streak=5)
+    (after_crash,) = compute(pod("a"), seen(ended), NO_PROBES, 1000).start
+    (after_boot,) = compute(pod("a"), seen(ended, sandbox=replace(BOX, is_ready=False)), NO_PROBES, 0).start
+    assert (after_crash.streak, after_boot.streak, after_boot.attempt) == (6, 0, 6)
+
+
 def test_the_agent_restarted_on_a_finished_pod_does_nothing_new() -> None:
     assert compute(pod("a", policy="Never"), seen(run("a", State.EXITED), sandbox=None), NO_PROBES, 0).finish
 

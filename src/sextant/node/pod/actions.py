@@ -202,12 +202,12 @@ def _has_post_start(container: JSONObject) -> bool:
 
 
 def _start(pod: JSONObject, name: str, last: Container | None) -> Start:
+    """The first run in a sandbox has no back-off behind it: restarts of the machine are not the container's crashes."""
     if last is None:
         return Start(name, _lost_runs(pod, name))
     if last.state is State.CREATED:
         return Start(name, last.attempt, last.streak, replaces=last.id)
-    attempt, streak = next_run(last)
-    return Start(name, attempt, streak)
+    return Start(name, last.attempt + 1)
 
 
 def _lost_runs(pod: JSONObject, name: str) -> int:
@@ -304,7 +304,7 @@ class _Planner:
         if wait > 0:
             self.plan.waiting[run.name] = wait
         else:
-            self.plan.start.append(_start(self.pod, run.name, run))
+            self.plan.start.append(Start(run.name, *next_run(run)))
 
     def _current(self, name: str) -> Container | None:
         """The newest run, if it belongs to the newest sandbox."""
