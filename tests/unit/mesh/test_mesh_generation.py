@@ -129,6 +129,14 @@ def test_resources_have_istios_names():
     assert {f"{WEB}:80", "xds.istio.io/grpc/lds/inbound/0.0.0.0:8080"} <= names(world, PROXYLESS, LISTENER)
 
 
+def test_only_sidecars_pass_the_clients_http_version_to_a_port_without_a_protocol():
+    clusters = (
+        snapshot_for(world_of(OBJECTS[0]), one, ())[CLUSTER].resources[f"outbound|82||{WEB}"]
+        for one in (SIDECAR, GATEWAY)
+    )
+    assert ["use_downstream_protocol_config" in str(document_of(one)) for one in clusters] == [True, False]
+
+
 def test_secrets_go_only_to_those_with_a_right_to_them():
     world, proved = world_of(*OBJECTS), replace(GATEWAY, is_authenticated=True)
     for stranger in (

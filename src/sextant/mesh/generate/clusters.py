@@ -88,10 +88,12 @@ def _clusters(
     found = []
     for port, subset in _parts(client, service, rule):
         name, policy = cluster_name(service.hostname, port.number, subset), traffic_policy(rule, port.number, subset)
+        # a gateway offers HTTP/2 to every browser, which says nothing of what a backend speaks
+        protocol = Protocol.HTTP if port.protocol is Protocol.AUTO and client.type == ROUTER else port.protocol
         cluster = {
             "name": name,
             "metadata": provenance(rule, f"spec.subsets[{subset}]" if subset else "spec") if rule else None,
-            **connection_pool(world, policy.get("connectionPool", {}), port.protocol, policy.get("retryBudget")),
+            **connection_pool(world, policy.get("connectionPool", {}), protocol, policy.get("retryBudget")),
             **_balancing(world, client, policy),
         }
         keeps_address = (

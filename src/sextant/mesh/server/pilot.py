@@ -4,6 +4,7 @@ Like istiod it listens once it has read all objects. As a part of a cluster on t
 cluster's start does not wait; ``/ready`` says when it serves.
 """
 
+import asyncio
 import logging
 import socket
 import tempfile
@@ -81,6 +82,8 @@ class Pilot:
 
     async def start(self, host: Host) -> None:
         self._host = host
+        if self._client is not None:
+            host.spawn(_closing(self._client), name="client")
         raise_open_files()
         self._read_settings()
         if self._config.config_dir and not self._config.config_dir.is_dir():
@@ -104,8 +107,6 @@ class Pilot:
 
     async def stop(self) -> None:
         await self._stack.aclose()
-        if self._client is not None:
-            await self._client.close()
 
     def _servers(self, tls: ServerTLS) -> list[Component]:
         config, traffic = self._config, Traffic(self.control)
@@ -228,6 +229,14 @@ class Pilot:
                     await self._persistently(self._register)
             except (SextantError, TransportError, OSError) as error:
                 logger.warning("keeping the settings and the authority: %s", error)
+
+
+async def _closing(client: RestClient) -> None:
+    """Close a client when the tasks are cancelled. In ``stop`` its watches would still run, and complain."""
+    try:
+        await asyncio.Event().wait()
+    finally:
+        await client.close()
 
 
 def _listener(address: str, tls: ServerTLS | None = None) -> TCPListener:
