@@ -43,9 +43,9 @@ def load(
     return documents[0] if documents else None
 
 
-def load_all(text: str | bytes) -> list[Any]:
+def load_all(text: str | bytes, *, resolve: Callable[..., Any] = resolve_scalar) -> list[Any]:
     """Every document of a stream, an empty one as None."""
-    return _documents(text, None, resolve_scalar)
+    return _documents(text, None, resolve)
 
 
 def _documents(text: str | bytes, duplicates: list[str] | None, resolve: Callable[..., Any]) -> list[Any]:

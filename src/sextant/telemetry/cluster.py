@@ -14,9 +14,11 @@ from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import ClientConfig, KubeconfigError, in_cluster, load
 from sextant.client.leaderelection import LeaderElector, LeadershipLostError, LeaseSettings
 from sextant.client.resources import (
+    CRONJOBS,
     DAEMONSETS,
     DEPLOYMENTS,
     ENDPOINTSLICES,
+    HORIZONTALPODAUTOSCALERS,
     JOBS,
     NAMESPACES,
     NODES,
@@ -32,9 +34,11 @@ from sextant.foundation.clock import Clock
 from sextant.telemetry.component import Config
 
 __all__ = [
+    "CRONJOBS",
     "DAEMONSETS",
     "DEPLOYMENTS",
     "ENDPOINTSLICES",
+    "HORIZONTALPODAUTOSCALERS",
     "JOBS",
     "NAMESPACES",
     "NODES",

@@ -3,7 +3,13 @@
 from sextant.foundation.errors import SextantError
 
 
-class RefusedError(SextantError):
+class NotTakenError(SextantError):
+    """``code`` is the gRPC status of the back-end that refused, if one did: a sender that waits is told the same."""
+
+    code: int | None = None
+
+
+class RefusedError(NotTakenError):
     """The payload was not taken; the sender may try again."""
 
 
@@ -15,7 +21,7 @@ class ThrottledError(RefusedError):
         self.retry_after = retry_after
 
 
-class PermanentError(SextantError):
+class PermanentError(NotTakenError):
     """The payload will never be taken: trying again does not help."""
 
 

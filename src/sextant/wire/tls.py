@@ -34,10 +34,13 @@ class ServerTLS:
     client_ca_file: str | None = None
     requires_client_cert: bool = field(default=False, kw_only=True)
     only_tls13: bool = field(default=False, kw_only=True)
+    only_tls12: bool = field(default=False, kw_only=True)
 
     def context(self, *, http2: bool = False) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = _lowest(only_tls13=self.only_tls13)
+        if self.only_tls12:
+            context.maximum_version = ssl.TLSVersion.TLSv1_2
         context.options |= ssl.OP_NO_RENEGOTIATION  # HTTP/2 forbids it, and it costs the server more than the client
         context.set_alpn_protocols(H2_ALPN if http2 else ALPN)
         context.load_cert_chain(self.cert_file, self.key_file)
@@ -81,6 +84,7 @@ class ClientTLS:
     """How a client checks the server and shows who it is. PEM data and files are alternatives.
 
     ``server_uri`` asks for a server by the URI in its certificate, a SPIFFE ID, instead of its host name.
+    ``adjust`` is given each context when it is made.
     """
 
     ca_file: str | None = None
@@ -93,6 +97,7 @@ class ClientTLS:
     server_name: str | None = None
     server_uri: str | None = None
     only_tls13: bool = False
+    adjust: Callable[[ssl.SSLContext], None] | None = None
 
     def context(self, alpn: Sequence[str] = ALPN) -> ssl.SSLContext:
         for file in filter(None, (self.ca_file, self.cert_file, self.key_file)):
@@ -116,6 +121,8 @@ class ClientTLS:
             _load_pair(context, self.cert_data, self.key_data)
         elif self.cert_file is not None:
             context.load_cert_chain(self.cert_file, self.key_file)
+        if self.adjust is not None:
+            self.adjust(context)
         return context
 
 

@@ -2,7 +2,7 @@
 
 Understood as types of fields: structs, ``bool``, ``int``, ``float``, ``str``, ``Any``, lists, tuples, dicts, ``Literal``, enums, ``X | None``,
 ``Section[X]``, and every class with a class method ``parse(text)`` that raises ``ValueError``. A struct may have a class method
-``prepared(raw)`` that returns the mapping its fields are read from, for older spellings.
+``prepared(raw)`` that returns the mapping its fields are read from, for older spellings. A struct that may be None is switched by ``enabled``.
 """
 
 import types
@@ -95,7 +95,7 @@ class _Decoder:
                 value = self.value(given[key], _hints(struct)[field.name], (*path, key), default)
             else:
                 value = default
-            if value is _MISSING:
+            if value is _MISSING and key not in given:
                 self.invalid.append(((*path, key), "must be specified"))
             values[field.name] = value
         if before != (len(self.problems), len(self.invalid)):
@@ -110,7 +110,9 @@ class _Decoder:
         """Read a value of type ``kind``; nothing (null) leaves the default."""
         kind, is_section = _unwrapped(kind)
         options = _options(kind)
-        wants_text = any(option is str or hasattr(option, "parse") for option in options)
+        wants_text = any(
+            option is str or (hasattr(option, "parse") and not issubclass(option, int | float)) for option in options
+        )
         if isinstance(raw, Expanded):
             raw = raw.text if wants_text and not (raw.value is None and type(None) in options) else raw.value
         if raw is None:
@@ -123,7 +125,18 @@ class _Decoder:
             got = _GO_TYPES.get(type(raw), type(raw).__name__)
             self.problems.append(f"{_quoted(path)} expected type '{wanted}', got unconvertible type '{got}'")
             return default
+        if type(None) in options and _is_struct(fitting[0]) and "enabled" not in _hints(fitting[0]):
+            return self._switched(raw, fitting[0], path, default)
         return self._read(raw, fitting[0], path, default)
+
+    def _switched(self, raw: dict[str, Any], kind: Any, path: tuple[str, ...], default: Any) -> Any:
+        """Read an optional struct; one that is switched off needs the right form, but no values that make sense."""
+        before = len(self.invalid)
+        value = self._read({key: inner for key, inner in raw.items() if key != "enabled"}, kind, path, default)
+        if self.value(raw.get("enabled"), bool, (*path, "enabled"), default=True):
+            return value
+        del self.invalid[before:]
+        return None
 
     def _nothing(self, options: tuple[Any, ...], path: tuple[str, ...], default: Any, *, is_section: bool) -> Any:
         structs = [option for option in options if _is_struct(option)]
@@ -150,7 +163,7 @@ class _Decoder:
             return self._choice(raw, kind, path, default)
         if hasattr(kind, "parse"):
             return self._parsed(raw, kind, path, default)
-        return float(raw) if kind is float else raw
+        return kind(raw) if kind in (float, int) else raw
 
     def _choice(self, raw: Any, kind: Any, path: tuple[str, ...], default: Any) -> Any:
         choices = {choice: choice for choice in get_args(kind)} or {choice.value: choice for choice in kind}
@@ -202,7 +215,7 @@ def _fits(raw: Any, kind: Any) -> bool:
     if kind is float:
         return isinstance(raw, int | float) and not isinstance(raw, bool)
     if kind is int:
-        return type(raw) is int
+        return type(raw) is int or (type(raw) is float and raw.is_integer())
     if kind is bool:
         return type(raw) is bool
     if origin is Literal:

@@ -1,5 +1,6 @@
 """Where configurations come from: files, the environment, the command line, web servers."""
 
+import codecs
 import logging
 import os
 import re
@@ -26,10 +27,15 @@ async def from_file(path: str) -> Retrieved:
 
 def _read(path: str) -> str:
     try:
-        return Path(path).read_text()
+        return _decoded(Path(path).read_bytes())
     except (OSError, UnicodeDecodeError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise ConfmapError(f"unable to read the file file:{path}: {reason}") from error
+
+
+def _decoded(data: bytes, errors: str = "strict") -> str:
+    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return data.decode("utf-16" if is_wide else "utf-8-sig", errors)
 
 
 async def from_yaml(text: str) -> Retrieved:
@@ -75,7 +81,7 @@ def from_server(scheme: str) -> Provider:
             await client.close()
         if reply.status != 200:
             raise ConfmapError(f'failed to load resource from uri "{uri}". status code: {reply.status}')
-        return read_document(reply.body.decode("utf-8", "replace"))
+        return read_document(_decoded(reply.body, "replace"))
 
     return retrieve
 

@@ -139,8 +139,9 @@ class Resolver:
                 start = close + 1
                 continue
             dollars = opening - len(text[start:opening].rstrip("$")) - start
-            # as upstream: an escaped reference ends the search
-            return "" if dollars % 2 else text[opening : close + 1]
+            if not dollars % 2:
+                return text[opening : close + 1]
+            start = close + 1
         return ""
 
     async def _retrieve(self, reference: str) -> Retrieved:

@@ -5,14 +5,22 @@ from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, Final
 
+from google.protobuf import json_format
 from google.protobuf.message import DecodeError
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2
 from opentelemetry.proto.collector.metrics.v1 import metrics_service_pb2
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2
 
 from sextant.foundation.clock import Clock
-from sextant.telemetry.errors import OversizedError, PermanentError, PoisonError, RefusedError, ThrottledError
-from sextant.telemetry.net.status import message_of, retry_delay
+from sextant.telemetry.errors import (
+    NotTakenError,
+    OversizedError,
+    PermanentError,
+    PoisonError,
+    RefusedError,
+    ThrottledError,
+)
+from sextant.telemetry.net.status import code_of_http, message_of, retry_delay
 from sextant.telemetry.pdata.signal import Signal
 from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.http.messages import ClientResponse
@@ -22,6 +30,7 @@ _RESPONSES: Final[dict[Signal, tuple[Any, str, str]]] = {
     Signal.METRICS: (metrics_service_pb2.ExportMetricsServiceResponse, "rejected_data_points", "dropped_data_points"),
     Signal.LOGS: (logs_service_pb2.ExportLogsServiceResponse, "rejected_log_records", "dropped_log_records"),
 }
+_LONGEST_DELAY: Final = 86400.0
 _WHOLE: Final = frozenset((b"", b"\x0a\x00"))
 _RETRYABLE: Final = frozenset(
     (
@@ -35,16 +44,17 @@ _RETRYABLE: Final = frozenset(
 )
 
 
-def tell_partial_success(signal: Signal, reply: bytes, logger: logging.Logger) -> None:
+def tell_partial_success(signal: Signal, reply: bytes, logger: logging.Logger, *, is_json: bool = False) -> None:
     """Log what a server that took a request dropped of it; it must not be sent again."""
     if reply in _WHOLE:
         return
     kind, rejected, dropped = _RESPONSES[signal]
     try:
-        partial = kind.FromString(reply).partial_success
-    except DecodeError:
+        response = json_format.Parse(reply, kind(), ignore_unknown_fields=True) if is_json else kind.FromString(reply)
+    except (DecodeError, json_format.ParseError, ValueError):
         logger.debug("the server's reply is not understood")
         return
+    partial = response.partial_success
     count = getattr(partial, rejected)
     if count or partial.error_message:
         logger.warning("Partial success response", extra={"reason": partial.error_message, dropped: count})
@@ -52,6 +62,12 @@ def tell_partial_success(signal: Signal, reply: bytes, logger: logging.Logger) -
 
 def error_of_grpc(error: GrpcError) -> Exception:
     """Say what a failed call means."""
+    refusal = _grpc_refusal(error)
+    refusal.code = error.code
+    return refusal
+
+
+def _grpc_refusal(error: GrpcError) -> NotTakenError:
     text = f"rpc error: code = {error.code.name} desc = {error.message}"
     delay = retry_delay(error.details) if error.details else None
     if error.code is Status.RESOURCE_EXHAUSTED and delay is None:
@@ -63,6 +79,12 @@ def error_of_grpc(error: GrpcError) -> Exception:
 
 def error_of_http(url: str, reply: ClientResponse, clock: Clock) -> Exception:
     """Say what an answer other than 2xx means."""
+    refusal = _http_refusal(url, reply, clock)
+    refusal.code = code_of_http(reply.status)
+    return refusal
+
+
+def _http_refusal(url: str, reply: ClientResponse, clock: Clock) -> NotTakenError:
     text = f"error exporting items, request to {url} responded with HTTP Status Code {reply.status}"
     if message := message_of(reply.body[: 64 * 1024]):
         text = f"{text}, Message={message}"
@@ -75,8 +97,8 @@ def error_of_http(url: str, reply: ClientResponse, clock: Clock) -> Exception:
 
 def _retry_after(value: str, clock: Clock) -> float | None:
     """Read seconds or a date."""
-    if value.isdigit():
-        return float(value)
+    if value.isdecimal():
+        return min(float(value), _LONGEST_DELAY)
     try:
         date = parsedate_to_datetime(value) if value else None
     except ValueError:

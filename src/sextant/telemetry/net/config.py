@@ -1,12 +1,14 @@
 """The keys that network components have in common: otelcol's ``confighttp``, ``configgrpc``, ``configtls``, ``configauth``."""
 
 import os
+import ssl
 from dataclasses import replace
 from typing import Any, Literal
 
 import msgspec
 
-from sextant.telemetry.component import Config, Duration, Secret, Section
+from sextant.telemetry.component import Config, Duration, NoConfig, Secret, Section
+from sextant.telemetry.confmap.documents import plain
 from sextant.telemetry.net.listening import host_and_port
 from sextant.wire.grpc.server import GRPC_LIMITS
 from sextant.wire.http.pool import Origin
@@ -43,8 +45,8 @@ class TLSConfig(Config, frozen=True):
                 raise ValueError(f'invalid TLS version: "{version}" (valid values: ["1.0" "1.1" "1.2" "1.3"])')
         if bool(self.cert_file or self.cert_pem) != bool(self.key_file or self.key_pem):
             raise ValueError("for auth via TLS, provide both certificate and key, or neither")
-        if self.include_system_ca_certs_pool and (self.ca_file or self.ca_pem):
-            raise ValueError("'include_system_ca_certs_pool' beside a CA of one's own is not supported")
+        if self.max_version and self.max_version < max(self.min_version, "1.2"):
+            raise ValueError("invalid TLS configuration: max_version cannot be less than min_version or 1.2")
         if self.cipher_suites or self.curve_preferences:
             raise ValueError("'cipher_suites' and 'curve_preferences' are not supported: OpenSSL's are used")
         if self.tpm.get("enabled"):
@@ -72,6 +74,7 @@ class ServerTLSConfig(TLSConfig, frozen=True):
             self.key_file,
             authority,
             requires_client_cert=authority is not None,
+            only_tls12=self.max_version == "1.2",
             only_tls13=self.min_version == "1.3",
         )
 
@@ -94,7 +97,22 @@ class ClientTLSConfig(TLSConfig, frozen=True):
             insecure=self.insecure_skip_verify,
             server_name=self.server_name_override or None,
             only_tls13=self.min_version == "1.3",
+            adjust=self.adjust,
         )
+
+    def adjust(self, context: ssl.SSLContext) -> None:
+        if self.include_system_ca_certs_pool:
+            context.load_default_certs()
+        if self.max_version == "1.2":
+            context.maximum_version = ssl.TLSVersion.TLSv1_2
+
+
+def _with_header_map(raw: dict[str, Any], key: str) -> dict[str, Any]:
+    """Take headers as a list of names and values too."""
+    headers = raw.get(key)
+    if isinstance(headers, list) and all(isinstance(item, dict) for item in headers):
+        return {**raw, key: {str(plain(item.get("name", ""))): item.get("value", "") for item in headers}}
+    return raw
 
 
 def _refuse_middlewares(middlewares: list[Any]) -> None:
@@ -139,6 +157,12 @@ class ServerConfig(Config, frozen=True):
             host_and_port(self.endpoint)
 
 
+class HTTPServerKeepalive(Config, frozen=True):
+    """How long a server keeps a connection between requests."""
+
+    idle_timeout: Duration = Duration(0)
+
+
 class HTTPServerConfig(ServerConfig, frozen=True):
     """A server of HTTP requests; 0 for ``max_request_body_size`` means 20 MiB, of the body when it is unpacked."""
 
@@ -152,6 +176,11 @@ class HTTPServerConfig(ServerConfig, frozen=True):
     write_timeout: Duration = Duration(30)
     idle_timeout: Duration = Duration(60)
     keep_alives_enabled: bool = True
+    keepalive: HTTPServerKeepalive | None = HTTPServerKeepalive()
+
+    @classmethod
+    def prepared(cls, raw: dict[str, Any]) -> dict[str, Any]:
+        return _with_header_map(raw, "response_headers")
 
     def limits(self) -> Limits:
         """Return the transport's bounds with the times that are given; 0 leaves the usual ones."""
@@ -159,7 +188,9 @@ class HTTPServerConfig(ServerConfig, frozen=True):
         return replace(
             usual,
             header_seconds=self.read_header_timeout or usual.header_seconds,
-            idle_seconds=self.idle_timeout or usual.idle_seconds,
+            idle_seconds=(self.keepalive.idle_timeout if self.keepalive else 0)
+            or self.idle_timeout
+            or usual.idle_seconds,
             stall_seconds=self.write_timeout or usual.stall_seconds,
         )
 
@@ -230,11 +261,16 @@ class ClientConfig(Config, frozen=True):
 
     @classmethod
     def prepared(cls, raw: dict[str, Any]) -> dict[str, Any]:
-        """Take headers as a list of names and values too."""
-        headers = raw.get("headers")
-        if isinstance(headers, list) and all(isinstance(item, dict) for item in headers):
-            return {**raw, "headers": {item.get("name", ""): item.get("value", "") for item in headers}}
-        return raw
+        _refuse_middlewares(raw.get("middlewares", []))
+        return _with_header_map(raw, "headers")
+
+
+class HTTPClientKeepalive(Config, frozen=True):
+    """How long a client keeps a connection between requests."""
+
+    idle_conn_timeout: Duration = Duration(0)
+    max_idle_conns: int = 100
+    max_idle_conns_per_host: int = 0
 
 
 class HTTPClientConfig(ClientConfig, frozen=True):
@@ -249,7 +285,8 @@ class HTTPClientConfig(ClientConfig, frozen=True):
     disable_keep_alives: bool = False
     http2_read_idle_timeout: Duration = Duration(0)
     http2_ping_timeout: Duration = Duration(0)
-    cookies: dict[str, Any] | None = None
+    keepalive: HTTPClientKeepalive | None = HTTPClientKeepalive()
+    cookies: NoConfig | None = None
     force_attempt_http2: bool = True
 
     def proxy(self, url: str) -> str:
@@ -273,3 +310,13 @@ class GRPCClientConfig(ClientConfig, frozen=True):
     user_agent: str = ""
     balancer_name: Literal["round_robin", "pick_first", ""] = "round_robin"
     authority: str = ""
+
+    @property
+    def target(self) -> str:
+        """The endpoint as a URL whose scheme says whether TLS is spoken: an authority to trust outweighs ``insecure``."""
+        scheme, _, place = self.endpoint.rpartition("://")
+        if scheme not in ("", "http", "dns", "passthrough"):
+            return self.endpoint
+        wants_plain = self.tls.insecure or (scheme == "http" and self.tls == ClientTLSConfig())
+        is_plain = wants_plain and not (self.tls.ca_file or self.tls.ca_pem)
+        return f"{'http' if is_plain else 'https'}://{place.lstrip('/')}"

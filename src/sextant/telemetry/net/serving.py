@@ -124,6 +124,8 @@ class HTTPEndpoint(_Endpoint):
         self._encodings = frozenset(config.compression_algorithms or ENCODINGS)
         self._cors = None if config.cors is None or not config.cors.allowed_origins else CrossOrigin(config.cors)
         self._headers = [(name.lower(), str(value)) for name, value in config.response_headers.items()]
+        if config.keepalive is None or not config.keep_alives_enabled:
+            self._headers.append(("connection", "close"))
 
     async def start(self, host: Host) -> None:
         await self._begin(HttpServer(self._handle, [await self._open()], self._config.limits(), host.clock), host)
@@ -210,6 +212,8 @@ class GRPCEndpoint(_Endpoint):
 
         """
         headers = Headers((name, value) for name, value in call.metadata if isinstance(value, str))
+        if "host" not in headers:
+            headers.add("host", call.head.authority.decode("latin-1"))
         try:
             return await self._client(headers, call.peer.address)
         except UnauthenticatedError as error:

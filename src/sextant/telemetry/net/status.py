@@ -8,7 +8,7 @@ from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, duration_p
 from google.protobuf.message import DecodeError
 
 from sextant.foundation.errors import flatten, one_sentence
-from sextant.telemetry.errors import ThrottledError, is_permanent
+from sextant.telemetry.errors import NotTakenError, ThrottledError, is_permanent
 from sextant.wire.grpc.framing import GrpcError, Status
 
 _Field = descriptor_pb2.FieldDescriptorProto
@@ -81,12 +81,15 @@ def grpc_error(error: Exception) -> GrpcError:
     if isinstance(error, GrpcError):
         return error
     text = one_sentence(error)
+    told = Status(error.code) if isinstance(error, NotTakenError) and error.code else None
     if is_permanent(error):
-        return GrpcError(Status.INTERNAL, f"Permanent error: {text}")
+        return GrpcError(told or Status.INTERNAL, f"Permanent error: {text}")
+    code = told or Status.UNAVAILABLE
     delays = [leaf.retry_after for leaf in flatten(error) if isinstance(leaf, ThrottledError)]
-    if not delays:
-        return GrpcError(Status.UNAVAILABLE, text)
-    return GrpcError(Status.UNAVAILABLE, text, details=encode_status(Status.UNAVAILABLE, text, max(delays)))
+    # OTLP's clients take RESOURCE_EXHAUSTED without a delay for final
+    if not delays and code is not Status.RESOURCE_EXHAUSTED:
+        return GrpcError(code, text)
+    return GrpcError(code, text, details=encode_status(code, text, max(delays, default=0.0)))
 
 
 def encode_status(code: Status, message: str, retry_after: float | None = None) -> bytes:

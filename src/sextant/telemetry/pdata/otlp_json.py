@@ -2,6 +2,7 @@
 
 import base64
 import binascii
+import re
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -14,8 +15,16 @@ from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.pdata.signal import Signal
 
 _IDS: Final = frozenset(("traceId", "spanId", "parentSpanId", "trace_id", "span_id", "parent_span_id"))
-_OPAQUE: Final = frozenset(("attributes", "body", "value"))
-"""What holds values of the sender's own, where no ids are meant."""
+_WAY_TO_IDS: Final = frozenset(
+    (
+        *(f"{level}{signal}" for level in ("resource", "scope") for signal in ("spans", "logs", "metrics")),
+        *("spans", "links", "logrecords", "metrics", "datapoints", "exemplars"),
+        *("gauge", "sum", "histogram", "exponentialhistogram"),
+    )
+)
+"""The fields that hold ids at some depth, in small letters and without underscores."""
+_ESCAPE: Final = re.compile(r"\\(?:\\|ud[89ab]\w\w\\ud[c-f]\w\w|(ud[89a-f]\w\w))", re.IGNORECASE)
+"""The group is half of a surrogate pair that stands alone."""
 
 
 def from_json(signal: Signal, data: bytes) -> bytes:
@@ -28,7 +37,7 @@ def from_json(signal: Signal, data: bytes) -> bytes:
     if json_explodes(data):
         raise MalformedError(TOO_MANY_MESSAGES)
     try:
-        document = orjson.loads(data)
+        document = _document(data)
         if not isinstance(document, dict):
             raise MalformedError("ReadObject: expect { or n")
         _change_ids(document, _hex_to_base64)
@@ -37,6 +46,15 @@ def from_json(signal: Signal, data: bytes) -> bytes:
         raise MalformedError(f"cannot unmarshal JSON: {error}") from error
     encoded: bytes = message.SerializeToString()
     return encoded
+
+
+def _document(data: bytes) -> Any:
+    """Read JSON; broken characters are replaced, such as those that JavaScript leaves where it shortens a text."""
+    try:
+        return orjson.loads(data)
+    except orjson.JSONDecodeError:
+        text = data.decode("utf-8-sig", "replace")
+        return orjson.loads(_ESCAPE.sub(lambda found: "\ufffd" if found[1] else found[0], text))
 
 
 def to_json(message: Any) -> bytes:
@@ -54,7 +72,7 @@ def _change_ids(value: Any, change: Callable[[str], str]) -> None:
         for key, inner in value.items():
             if key in _IDS and isinstance(inner, str):
                 value[key] = change(inner)
-            elif key not in _OPAQUE and isinstance(inner, dict | list):
+            elif isinstance(inner, dict | list) and key.replace("_", "").lower() in _WAY_TO_IDS:
                 _change_ids(inner, change)
 
 

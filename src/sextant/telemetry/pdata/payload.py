@@ -47,6 +47,13 @@ class Client:
     metadata: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     auth: Mapping[str, Any] = field(default_factory=dict)
 
+    @property
+    def host(self) -> str:
+        """The address without its port; that of IPv4 also where it came through a socket of IPv6."""
+        has_port = self.address.startswith("[") or self.address.count(":") == 1
+        host = self.address.rpartition(":")[0].strip("[]") if has_port else self.address
+        return host.removeprefix("::ffff:") if "." in host else host
+
 
 NOBODY: Final = Client()
 

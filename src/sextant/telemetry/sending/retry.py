@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import one_sentence
-from sextant.telemetry.errors import PermanentError, RefusedError, ThrottledError, is_permanent
+from sextant.telemetry.errors import RefusedError, ThrottledError, is_permanent
 from sextant.telemetry.pdata.payload import Payload
 from sextant.telemetry.sending.config import RetryConfig
 
@@ -43,9 +43,9 @@ class Attempts:
         """Return when the payload was taken.
 
         Raises:
-            PermanentError: it will never be taken, or the time for attempts is over.
+            PermanentError: it will never be taken.
             InterruptedSendError: the exporter stops; the payload was not taken.
-            RefusedError: it was not taken, and there is to be no second attempt.
+            RefusedError: it was not taken, and no attempt is left; whoever sent it may try again.
 
         """
         config = self._config
@@ -59,9 +59,9 @@ class Attempts:
                     raise
                 delay = pause * (1 + config.randomization_factor * self._rng.uniform(-1, 1))
                 if isinstance(error, ThrottledError):
-                    delay = max(delay, error.retry_after)
+                    delay = max(delay, min(error.retry_after, config.max_interval))
                 if config.max_elapsed_time and self._clock.monotonic() + delay - began > config.max_elapsed_time:
-                    raise PermanentError(f"no more retries left: {one_sentence(error)}") from error
+                    raise RefusedError(f"no more retries left: {one_sentence(error)}") from error
                 if self._stopping.is_set():
                     raise InterruptedSendError(f"interrupted due to shutdown: {one_sentence(error)}") from error
                 self._logger.info(

@@ -163,7 +163,7 @@ async def test_what_is_too_large_is_sent_in_pieces() -> None:
     assert "".join(backend.taken) == "abcdefgh"
 
 
-async def test_pauses_grow_and_the_servers_wish_is_kept() -> None:
+async def test_pauses_grow_and_the_servers_wish_is_kept_up_to_the_longest() -> None:
     clock, at = VirtualClock(), []
     errors: list[Exception] = [RefusedError("down"), OSError("refused"), ThrottledError("slow", 60), RefusedError("x")]
 
@@ -177,7 +177,7 @@ async def test_pauses_grow_and_the_servers_wish_is_kept() -> None:
     sending = asyncio.create_task(attempts.send(spans("a")))
     await clock.advance(300)
     await sending
-    assert at == [0, 5, 12.5, 72.5, 89.375]
+    assert at == [0, 5, 12.5, 42.5, 59.375]
 
 
 async def test_attempts_end_after_a_time_or_at_the_stop() -> None:
@@ -190,7 +190,7 @@ async def test_attempts_end_after_a_time_or_at_the_stop() -> None:
     attempts = Attempts(push, retry, 5, clock, settings_for("x").logger)
     sending = asyncio.create_task(attempts.send(spans("a")))
     await clock.advance(40)
-    with pytest.raises(PermanentError, match="no more retries left: down"):
+    with pytest.raises(RefusedError, match="no more retries left: down"):
         await sending
     sending = asyncio.create_task(attempts.send(spans("a")))
     await clock.advance(1)

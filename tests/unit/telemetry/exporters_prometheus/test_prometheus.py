@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
+from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric, Sum
 
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
@@ -12,6 +13,7 @@ from sextant.scrape.exposition.columns import read
 from sextant.scrape.exposition.formats import media_type_of, reader_for
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
+from sextant.telemetry.exporters.prometheus.naming import Names
 from sextant.testing.ports import free_port
 from sextant.testing.telemetry import settings_for
 from sextant.testing.telemetry_data import configured, exporter, payload
@@ -195,3 +197,9 @@ def test_wrong_configurations() -> None:
     both = "resource_to_telemetry_conversion: {enabled: true}\nresource_constant_labels: {included: [a]}"
     with pytest.raises(InvalidError, match="cannot configure both resource_to_telemetry_conversion and resource_const"):
         configured("telemetry.exporter", "prometheus", both)
+
+
+@pytest.mark.parametrize("namespace", ["app_", "total", "bytes"])
+def test_a_namespace_stays_as_it_is(namespace: str) -> None:
+    metric = Metric(name="sent", unit="By", sum=Sum(is_monotonic=True))
+    assert Names("", namespace).metric(metric) == f"{namespace}_sent_bytes_total"

@@ -8,7 +8,7 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.pdata.payload import Client
-from sextant.telemetry.processors.k8s_attributes.owners import deployment_name
+from sextant.telemetry.processors.k8s_attributes.owners import cronjob_name, deployment_name
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import payload, processor, resources
@@ -18,9 +18,14 @@ POD: dict[str, Any] = {
     "kind": "Pod",
     "metadata": {
         "name": "shop-1",
-        "labels": {"app.kubernetes.io/name": "shop", "app.kubernetes.io/version": "1.2", "tier": "web"},
+        "labels": {
+            "app.kubernetes.io/name": "shop",
+            "app.kubernetes.io/version": "1.2",
+            "tier": "web",
+            "pod-template-hash": "6c45f8d6f",
+        },
         "annotations": {"resource.opentelemetry.io/team": "red"},
-        "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "shop-6c45f8d6f6", "uid": "u1"}],
+        "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "shop-6c45f8d6f", "uid": "u1"}],
     },
     "spec": {"containers": [{"name": "main", "image": "registry.test/shop:1.2"}]},
 }
@@ -68,15 +73,16 @@ async def test_pods_are_found_by_address_and_by_attributes() -> None:
               labels: [{{key: tier}}, {{key: zone, tag_name: zone, from: namespace}}, {{key_regex: "app.kubernetes.io/(v.*)", tag_name: "label.$1"}}]
               otel_annotations: true
             pod_association:
+              - sources: [{{from: resource_attribute, name: host.name}}]
               - sources: [{{from: resource_attribute, name: k8s.pod.name}}, {{from: resource_attribute, name: k8s.namespace.name}}]
-              - sources: [{{from: connection}}]
+              - sources: [{{from: connection, name: ip}}]
         """
         sink = Sink()
         stage = processor("k8s_attributes", config, Signal.LOGS, sink)
         async with StandaloneHost("test") as host:
             await stage.start(host)
             log = [{"body": "x"}]
-            await stage.consume(payload(Signal.LOGS, log, {"a": 1}).with_client(Client("10.1.2.3")))
+            await stage.consume(payload(Signal.LOGS, log, {"host.name": "web"}).with_client(Client("10.1.2.3:40000")))
             await stage.consume(payload(Signal.LOGS, log, {"k8s.pod.name": "shop-1", "k8s.namespace.name": "default"}))
             await stage.consume(payload(Signal.LOGS, log, {"a": 1}).with_client(Client("10.9.9.9")))
             await stage.stop()
@@ -91,30 +97,42 @@ async def test_pods_are_found_by_address_and_by_attributes() -> None:
         "container.image.tag": "1.2",
         "container.id": "c0",
         "k8s.container.name": "main",
-        "k8s.pod.labels.tier": "web",
+        "k8s.pod.label.tier": "web",
         "zone": "z1",
         "label.version": "1.2",
         "team": "red",
     }
     by_address, by_name, unknown = (resources(given)[0] for given in sink.payloads)
     assert by_address.pop("k8s.cluster.uid")
-    assert by_address == {"a": 1, **expected}
+    assert by_address == {"host.name": "web", **expected}
     assert by_name.pop("k8s.cluster.uid")
     assert by_name == expected
     assert unknown == {"a": 1}
 
 
-async def test_passthrough_only_adds_the_address() -> None:
+@pytest.mark.parametrize(
+    ("address", "host"),
+    [
+        ("10.1.2.3:9", "10.1.2.3"),
+        ("[::ffff:10.1.2.3]:9", "10.1.2.3"),
+        ("[fd00::1]:9", "fd00::1"),
+        ("fd00::1", "fd00::1"),
+    ],
+)
+async def test_passthrough_only_adds_the_address(address: str, host: str) -> None:
     sink = Sink()
     stage = processor("k8s_attributes", "passthrough: true", Signal.TRACES, sink)
     await stage.start(None)  # type: ignore[arg-type]
-    await stage.consume(payload(Signal.TRACES, [{"name": "x"}]).with_client(Client("10.1.2.3")))
-    assert resources(sink.payloads[0]) == [{"k8s.pod.ip": "10.1.2.3"}]
+    await stage.consume(payload(Signal.TRACES, [{"name": "x"}]).with_client(Client(address)))
+    assert resources(sink.payloads[0]) == [{"k8s.pod.ip": host}]
 
 
-def test_deployments_by_the_names_of_their_replica_sets() -> None:
-    assert deployment_name("opentelemetry-collector-6c45f8d6f6") == "opentelemetry-collector"
-    assert deployment_name("plain") == ""
+def test_owners_of_owners_by_their_names() -> None:
+    assert deployment_name("web-shop-6c45f8d6f", POD) == "web-shop"
+    assert deployment_name("web-standalone", POD) == ""
+    pod = {"metadata": {"creationTimestamp": "2024-01-01T00:00:05Z"}}
+    assert cronjob_name("backup-28401120", pod) == "backup"
+    assert cronjob_name("backup-20240101", pod) == ""
 
 
 @pytest.mark.parametrize(

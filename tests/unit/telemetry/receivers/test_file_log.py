@@ -1,5 +1,6 @@
 """Files that grow, move, shrink and are packed."""
 
+import fcntl
 import gzip
 import random
 from collections.abc import AsyncIterator
@@ -74,7 +75,7 @@ def append(path: Path, text: str) -> None:
 async def test_files_grow(tmp_path: Path) -> None:
     log, bench = tmp_path / "a.log", Bench(tmp_path)
     append(log, "one\n\n  two \r\nthr")
-    assert await bench.look() == ["one", "", "two"]
+    assert await bench.look() == ["one", "two"]
     append(log, "ee\nfour")
     assert await bench.look() == ["three"]
     assert await bench.look(0.3) == []
@@ -295,3 +296,65 @@ def test_mistakes(tmp_path: Path, config: str, problem: str) -> None:
     with pytest.raises(InvalidError) as caught:
         Bench(tmp_path, config)
     assert problem in str(caught.value)
+
+
+async def test_a_file_that_was_cut_and_grew_longer_is_read_once(tmp_path: Path) -> None:
+    log, bench = tmp_path / "a.log", Bench(tmp_path)
+    log.write_text("old\n")
+    assert await bench.look() == ["old"]
+    log.write_text("a longer line\n\n \nnext\n")
+    assert await bench.look() == ["a longer line", "next"]
+
+
+async def test_a_file_that_was_moved_away_gives_its_last_record(tmp_path: Path) -> None:
+    config = "start_at: beginning\ninclude_file_owner_name: true\nmultiline: {line_start_pattern: ^E}"
+    log, bench = tmp_path / "a.log", Bench(tmp_path, config)
+    log.write_text("E1\nE2\n at\n")
+    assert await bench.look() == ["E1"]
+    log.rename(tmp_path / "gone")
+    assert await bench.look() == ["E2\n at"]
+
+
+async def test_only_what_was_read_whole_is_deleted(tmp_path: Path) -> None:
+    bench = Bench(tmp_path, "start_at: beginning\ndelete_after_read: true\ncompression: auto")
+    plain, packed = tmp_path / "a.log", tmp_path / "b.log.gz"
+    plain.write_text("one\nno end")
+    assert await bench.look() == ["one", "no end"]
+    assert not plain.exists()
+    lines = [random.Random(number).randbytes(500).hex() for number in range(900)]
+    data = gzip.compress("\n".join(lines).encode())
+    packed.write_bytes(data[: len(data) // 2])
+    first = await bench.look()
+    assert packed.exists()
+    packed.write_bytes(data)
+    assert first + await bench.look() == lines
+    assert not packed.exists()
+    packed.write_bytes(data[:10] + b"\xff" * 100)
+    assert await bench.look() == []
+
+
+@pytest.mark.parametrize(("encoding", "saved"), [("ascii", "utf-8"), ("utf8-raw", "utf-8-sig"), ("utf-16", "utf-16")])
+async def test_files_as_they_are_saved(tmp_path: Path, encoding: str, saved: str) -> None:
+    (tmp_path / "caf\udce9.log").write_bytes("é\r\n".encode(saved))
+    assert await Bench(tmp_path, f"start_at: beginning\nencoding: {encoding}").look() == ["é"]
+
+
+async def test_a_writer_gets_the_lock_between_looks(tmp_path: Path) -> None:
+    log, bench = tmp_path / "a.log", Bench(tmp_path, "start_at: beginning\nacquire_fs_lock: true")
+    for line in ("one", "two"):
+        with log.open("a") as file:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            print(line, file=file, flush=True)
+            assert await bench.look() == []
+        assert await bench.look() == [line]
+
+
+async def test_archived_files_are_known_when_they_return(tmp_path: Path) -> None:
+    log, bench = tmp_path / "a.log", Bench(tmp_path, "start_at: beginning\npolls_to_archive: 10")
+    log.write_text("one\n")
+    assert await bench.look() == ["one"]
+    away = log.rename(tmp_path / "away")
+    for _ in range(8):
+        await bench.look()
+    append(away.rename(log), "two\n")
+    assert await bench.look() == ["two"]

@@ -10,6 +10,7 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Duration, Payload, Settings, Signal
 from sextant.telemetry.interfaces import ClientAuthenticator
 from sextant.telemetry.net.answers import error_of_grpc, tell_partial_success
+from sextant.telemetry.net.certificates import renewed_tls
 from sextant.telemetry.net.config import GRPCClientConfig
 from sextant.telemetry.net.resolving import addresses
 from sextant.telemetry.sending.config import QueueConfig, RetryConfig, check_timeout
@@ -49,6 +50,7 @@ class OTLPClient:
         self._config = config
         self._settings = settings
         self._channels: deque[GrpcChannel] = deque()
+        self._tls = config.tls.made()
         self._retired: list[GrpcChannel] = []
         self._authentication: ClientAuthenticator | None = None
 
@@ -57,9 +59,7 @@ class OTLPClient:
         if config.auth is not None and config.auth.authenticator:
             extensions = self._settings.extensions
             self._authentication = extensions.get(config.auth.authenticator, ClientAuthenticator)  # type: ignore[type-abstract]
-        target = re.sub(r"^dns:///?", "", config.endpoint)
-        if "://" not in target:
-            target = f"{'http' if config.tls.insecure else 'https'}://{target}"
+        target, self._tls = config.target, renewed_tls(config.tls, host)
         self._channels.append(self._channel(target, [target]))
         if config.endpoint.startswith("dns:") and config.balancer_name == "round_robin":
             host.spawn(self._follow_addresses(target), name="resolver")
@@ -84,7 +84,7 @@ class OTLPClient:
     def _channel(self, target: str, places: list[str]) -> GrpcChannel:
         """Return a channel that dials ``places`` and expects ``target`` there."""
         config, url = self._config, urlsplit(target)
-        tls = replace(config.tls.made(), server_name=config.tls.server_name_override or url.hostname)
+        tls = replace(self._tls, server_name=config.tls.server_name_override or url.hostname)
         return GrpcChannel(
             places,
             tls if url.scheme == "https" else None,

@@ -87,6 +87,7 @@ class Names:
         adds_suffixes = strategy not in ("UnderscoreEscapingWithoutSuffixes", "NoTranslation")
         self._translation = Translation(escapes=escapes, adds_suffixes=adds_suffixes, adds_key=False)
         self._namespace = namespace
+        self._prefix = re.sub(r"^(?=\d)|[^a-zA-Z0-9:]", "_", namespace)
         self.target_info = f"{self.label(namespace)}_target_info" if namespace else "target_info"
 
     def metric(self, metric: Any) -> str:
@@ -96,6 +97,10 @@ class Names:
             TranslationError: nothing valid is left of it.
 
         """
+        if self._namespace and self._translation.escapes and self._translation.adds_suffixes:
+            # the namespace's words are not taken for a unit or a type, and its underscores stay
+            own = self._translation.metric(metric.name, metric.unit, kind_of(metric)).removeprefix("_")
+            return f"{self._prefix}_{own}"
         name = f"{self._namespace}_{metric.name}" if self._namespace else metric.name
         return self._translation.metric(name, metric.unit, kind_of(metric))
 

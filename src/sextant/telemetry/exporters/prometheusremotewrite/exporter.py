@@ -10,18 +10,14 @@ from sextant.telemetry.errors import PermanentError, RefusedError, is_permanent
 from sextant.telemetry.exporters.prometheusremotewrite.config import V2, PrometheusRemoteWriteConfig
 from sextant.telemetry.exporters.prometheusremotewrite.encoding import requests_v1, requests_v2
 from sextant.telemetry.exporters.prometheusremotewrite.translation import Translator
-from sextant.telemetry.interfaces import ClientAuthenticator
 from sextant.telemetry.net.answers import error_of_http
 from sextant.telemetry.net.compression import compress
+from sextant.telemetry.net.posting import Poster
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.sending.config import QueueConfig, RetryConfig
 from sextant.telemetry.sending.exporter import SendingExporter
 from sextant.telemetry.sending.retry import Attempts
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import TransportError
-from sextant.wire.limits import ClientLimits
 
-_REPLY_BYTES: Final = 1 << 20
 _SERVER_ERRORS: Final = range(500, 600)
 
 
@@ -32,32 +28,22 @@ class RemoteWriter:
         self._config = config
         self._settings = settings
         self._url = config.client.endpoint
-        self._parts = urlsplit(self._url)
-        if self._parts.scheme not in ("http", "https") or not self._parts.hostname:
+        parts = urlsplit(self._url)
+        if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ValueError(f'invalid endpoint: "{self._url}"')
         self._translator = Translator(config)
-        self._client: HttpClient | None = None
-        self._authentication: ClientAuthenticator | None = None
+        self._client: Poster | None = None
         self._running: set[Attempts] = set()
         self._is_stopping = False
         is_second = config.protobuf_message == V2
         self._headers = [
             ("content-encoding", "snappy"),
             ("content-type", f"application/x-protobuf{f';proto={V2}' if is_second else ''}"),
-            ("user-agent", "sextant-otelcol"),
             ("x-prometheus-remote-write-version", "2.0.0" if is_second else "0.1.0"),
-            *((name.lower(), str(value)) for name, value in config.client.headers.items()),
         ]
 
     async def start(self, host: Host) -> None:
-        client = self._config.client
-        if client.auth is not None and client.auth.authenticator:
-            extensions = self._settings.extensions
-            self._authentication = extensions.get(client.auth.authenticator, ClientAuthenticator)  # type: ignore[type-abstract]
-        limits = ClientLimits(response_bytes=_REPLY_BYTES, idle_seconds=client.idle_conn_timeout or 90.0)
-        tls = client.tls.made() if self._parts.scheme == "https" else None
-        origin = f"{self._parts.scheme}://{self._parts.netloc}"
-        self._client = HttpClient(origin, tls, limits=limits, clock=host.clock, proxy=client.proxy(origin))
+        self._client = Poster(self._url, self._config.client, self._settings, host)
 
     async def stop(self) -> None:
         if self._client is not None:
@@ -122,16 +108,10 @@ class RemoteWriter:
         headers = list(self._headers)
         for key in self._config.include_metadata_keys:
             headers += ((key.lower(), value) for value in sender.metadata.get(key.lower(), ()))
-        if self._authentication is not None:
-            headers += await self._authentication.credentials()
-        target = (self._parts.path or "/") + (f"?{self._parts.query}" if self._parts.query else "")
-        try:
-            reply = await self._client.request("POST", target, headers=headers, body=body)
-        except TransportError as error:
-            raise RefusedError(f"failed to make an HTTP request: {error}") from error
+        reply = await self._client.post(headers, body)
         if 200 <= reply.status <= 299:
             return
-        refusal = error_of_http(self._url, reply, self._settings.clock)
+        refusal = error_of_http(self._client.url, reply, self._settings.clock)
         if reply.status in _SERVER_ERRORS and is_permanent(refusal):
             raise RefusedError(str(refusal))
         raise refusal

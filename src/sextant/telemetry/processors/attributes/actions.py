@@ -103,7 +103,7 @@ def compile_actions(actions: Sequence[Action]) -> Change:
 def from_client(key: str, client: Client) -> str | None:
     """Return what is known of the sender: ``metadata.NAME``, ``auth.NAME`` or ``client.address``."""
     if key == "client.address":
-        return client.address
+        return client.host
     if key.startswith("auth."):
         found = client.auth.get(key.removeprefix("auth."))
         if isinstance(found, str):

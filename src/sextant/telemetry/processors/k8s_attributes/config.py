@@ -12,19 +12,19 @@ from sextant.telemetry.component import Config, Duration
 MOST_SOURCES: Final = 4
 _WORKLOADS: Final = ("deployment", "replicaset", "statefulset", "daemonset", "job", "cronjob")
 DEFAULT_METADATA: Final = (
-    *("container.image.name", "container.image.tag", "k8s.deployment.name", "k8s.namespace.name", "k8s.node.name"),
+    *("container.image.name", "container.image.tags", "k8s.deployment.name", "k8s.namespace.name", "k8s.node.name"),
     *("k8s.pod.name", "k8s.pod.start_time", "k8s.pod.uid"),
 )
 METADATA: Final = frozenset(
     {
         *DEFAULT_METADATA,
         *(f"k8s.{kind}.{field}" for kind in _WORKLOADS for field in ("name", "uid")),
-        *("container.id", "container.image.repo_digests", "container.image.tags", "k8s.cluster.uid"),
+        *("container.id", "container.image.repo_digests", "container.image.tag", "k8s.cluster.uid"),
         *("k8s.container.name", "k8s.node.uid", "k8s.pod.hostname", "k8s.pod.ip"),
         *("service.instance.id", "service.name", "service.namespace", "service.version"),
     }
 )
-_FROM: Final = ("pod", "namespace", "deployment", "replicaset", "statefulset", "daemonset", "job", "node")
+_FROM: Final = ("pod", "namespace", *_WORKLOADS, "horizontalpodautoscaler", "node")
 
 
 class FieldRule(Config, frozen=True):
@@ -103,8 +103,11 @@ class PodFilter(Config, frozen=True):
 
     def field_selector(self) -> str:
         parts = [f"{one.key}{'!=' if one.op == 'not-equals' else '='}{one.value}" for one in self.fields]
-        node = os.environ.get(self.node_from_env_var, "") if self.node_from_env_var else self.node
-        return ",".join([*parts, *([f"spec.nodeName={node}"] if node else [])])
+        return ",".join([*parts, *([f"spec.nodeName={self.node_name}"] if self.node_name else [])])
+
+    @property
+    def node_name(self) -> str:
+        return os.environ.get(self.node_from_env_var, "") if self.node_from_env_var else self.node
 
 
 class Source(Config, frozen=True):

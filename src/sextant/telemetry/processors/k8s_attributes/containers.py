@@ -25,12 +25,12 @@ def add_container(attributes: Map, pod: Mapping[str, Any], wanted: frozenset[str
     if not isinstance(name, str) or name not in specs:
         return
     for key, value in _described(pod, specs[name]).items():
-        if key in wanted:
+        if key in wanted and value:
             add_missing(attributes, key, value)
     runs = {int(one.get("restartCount", 0)): one for one in statuses if one["name"] == name}
     run = attributes.get("k8s.container.restart_count")
     status = runs.get(int(str(run)) if str(run).isdigit() else max(runs, default=-1))
-    if status is not None and "container.id" in wanted:
+    if status is not None and "container.id" in wanted and plain_id(status):
         add_missing(attributes, "container.id", plain_id(status))
     if status is not None and "container.image.repo_digests" in wanted:
         image = str(status.get("imageID", "")).rpartition("://")[2]
@@ -70,5 +70,5 @@ def plain_id(status: Mapping[str, Any]) -> str:
 
 def add_missing(attributes: Map, key: str, value: Value) -> None:
     """Add an attribute unless there is one that is not empty."""
-    if value and attributes.get(key) in {None, ""} if not isinstance(value, list) else attributes.find(key) is None:
+    if attributes.get(key) in (None, ""):
         attributes.put(key, value)

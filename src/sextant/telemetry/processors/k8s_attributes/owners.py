@@ -1,16 +1,16 @@
 """Objects that pods belong to: what of them is added to resources."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import datetime
 from typing import Any, Final
 
 from sextant.foundation.regex import Regex
 from sextant.telemetry.processors.k8s_attributes.config import Extract, FieldRule
 
 Object = Mapping[str, Any]
-_PLURAL: Final = frozenset({"pod", "namespace", "node"})
-"""Kinds whose default attributes have names in the plural."""
 _OTEL_ANNOTATION: Final = FieldRule(tag_name="$1", key_regex=r"resource\.opentelemetry\.io/(.+)")
-_HASH: Final = Regex("(.+)-[a-z0-9]{10}")
+_SCHEDULED: Final = Regex(r"(.*)-(\d{8})")
+_DAY: Final = 86400
 
 
 class FieldRules:
@@ -18,9 +18,8 @@ class FieldRules:
 
     def __init__(self, kind: str, extract: Extract) -> None:
         annotations = [*extract.annotations, *([_OTEL_ANNOTATION] if extract.otel_annotations else [])]
-        suffix = "s" if kind in _PLURAL else ""
-        self.labels = [_reader(one, f"k8s.{kind}.label{suffix}.") for one in extract.labels if _is_of(one, kind)]
-        self.annotations = [_reader(one, f"k8s.{kind}.annotation{suffix}.") for one in annotations if _is_of(one, kind)]
+        self.labels = [_reader(one, f"k8s.{kind}.label.") for one in extract.labels if _is_of(one, kind)]
+        self.annotations = [_reader(one, f"k8s.{kind}.annotation.") for one in annotations if _is_of(one, kind)]
 
     def __bool__(self) -> bool:
         return bool(self.labels or self.annotations)
@@ -39,7 +38,7 @@ def read_fields(readers: Sequence[Reader], found: Object, name: str) -> dict[str
 
 
 def _is_of(rule: FieldRule, kind: str) -> bool:
-    return (rule.from_ or "pod") == kind
+    return {"": "pod", "horizontalpodautoscaler": "hpa"}.get(rule.from_, rule.from_) == kind
 
 
 def _reader(rule: FieldRule, prefix: str) -> Reader:
@@ -50,8 +49,8 @@ def _reader(rule: FieldRule, prefix: str) -> Reader:
 
     def read(values: Mapping[str, str]) -> Iterator[tuple[str, str]]:
         for key, value in values.items():
-            name = pattern.expand(key, rule.tag_name or "")
-            if name is not None:
+            name = pattern.expand(key, rule.tag_name if pattern.group_names else "")
+            if name is not None and value:
                 yield name or prefix + key, value
 
     return read
@@ -63,6 +62,16 @@ def owner(found: Object, kind: str) -> Object | None:
     return next((one for one in references if one.get("kind") == kind), None)
 
 
-def deployment_name(replicaset: str) -> str:
-    """Return the name of the deployment that made a replica set, without the hash of its template."""
-    return _HASH.expand(replicaset, "$1") or ""
+def deployment_name(replicaset: str, pod: Object) -> str:
+    """Return the name of the deployment that made a pod's replica set, which ends in the hash of its template."""
+    template = (pod["metadata"].get("labels") or {}).get("pod-template-hash")
+    return replicaset.removesuffix(f"-{template}") if template and replicaset.endswith(f"-{template}") else ""
+
+
+def cronjob_name(job: str, pod: Object) -> str:
+    """Return the name of the cron job that made a pod's job, which ends in the minute it was due."""
+    _, name, minute = _SCHEDULED.groups(job) or ("", "", "")
+    if not name or not minute:
+        return ""
+    created = datetime.fromisoformat(pod["metadata"]["creationTimestamp"]).timestamp()
+    return name if abs(created - int(minute) * 60) <= _DAY else ""

@@ -8,8 +8,10 @@ from typing import Final
 from sextant.foundation.clock import Clock
 from sextant.foundation.regex import Regex
 from sextant.telemetry.cluster import (
+    CRONJOBS,
     DAEMONSETS,
     DEPLOYMENTS,
+    HORIZONTALPODAUTOSCALERS,
     JOBS,
     NAMESPACES,
     NODES,
@@ -28,6 +30,7 @@ from sextant.telemetry.processors.k8s_attributes.config import K8sAttributesConf
 from sextant.telemetry.processors.k8s_attributes.owners import (
     FieldRules,
     Object,
+    cronjob_name,
     deployment_name,
     owner,
     read_fields,
@@ -44,6 +47,8 @@ _KINDS: Final[Mapping[str, ResourceType]] = {
     "statefulset": STATEFULSETS,
     "daemonset": DAEMONSETS,
     "job": JOBS,
+    "cronjob": CRONJOBS,
+    "hpa": HORIZONTALPODAUTOSCALERS,
 }
 _OWNERS: Final = {"ReplicaSet": "replicaset", "StatefulSet": "statefulset", "DaemonSet": "daemonset", "Job": "job"}
 _SERVICE_NAMES: Final = ("deployment", "replicaset", "statefulset", "daemonset", "cronjob", "job", "pod")
@@ -61,7 +66,7 @@ class ClusterView:
         self._pod_rules = FieldRules("pod", config.extract)
         self.rules = {kind: FieldRules(kind, config.extract) for kind in _KINDS}
         self._pods: dict[Identifier, Object] = {}
-        self._leaving: deque[tuple[float, Identifier, str]] = deque()
+        self._leaving: deque[tuple[float, Identifier, Object]] = deque()
         self._by_uid: dict[str, dict[str, Object]] = {}
         self._registrations = list(self._follow(factory))
 
@@ -81,28 +86,33 @@ class ClusterView:
             needed.add("node")
         if "k8s.cluster.uid" in self.wanted:
             needed.add("namespace")
-        if self.wanted & {"k8s.cronjob.name", "k8s.cronjob.uid", "service.name"}:
+        if "k8s.cronjob.uid" in self.wanted or "cronjob" in needed:
             needed.add("job")
+        # no more is asked for than the Collector asks for, so that roles written for it suffice
+        only = {"node": self._config.filter.node_name, "namespace": "" if self.rules["namespace"] else "kube-system"}
         for kind in sorted(needed):
             resource = _KINDS[kind]
             objects = self._by_uid.setdefault(kind, {})
             key = "name" if kind in {"namespace", "node"} else "uid"
-            informer = factory.informer(resource, namespace if resource.namespaced else "")
+            named = Selection(fields=f"metadata.name={only[kind]}") if only.get(kind) else None
+            informer = factory.informer(resource, namespace if resource.namespaced else "", named)
             yield informer.add_handler(_keeping(objects, key))
         selection = Selection(labels=self._config.filter.label_selector(), fields=self._config.filter.field_selector())
-        handler = EventHandler(
-            lambda pod, _: self._add(pod), lambda _, pod: self._add(pod), lambda pod: self._remove(last_state(pod))
-        )
+        handler = EventHandler(lambda pod, _: self._add(pod), self._update, lambda pod: self._remove(last_state(pod)))
         yield factory.informer(PODS, namespace, selection).add_handler(handler)
 
     def pod(self, identifier: Identifier) -> Object | None:
-        """Return the pod with these values."""
+        """Return the pod with these values, unless it is to be ignored."""
+        self._expire()
+        found = self._pods.get(identifier)
+        return None if found is None or self.is_ignored(found) else found
+
+    def _expire(self) -> None:
         now = self._clock.monotonic()
         while self._leaving and self._leaving[0][0] <= now:
-            _, gone, uid = self._leaving.popleft()
-            if gone in self._pods and self._pods[gone]["metadata"]["uid"] == uid:
+            _, gone, pod = self._leaving.popleft()
+            if self._pods.get(gone) is pod:
                 del self._pods[gone]
-        return self._pods.get(identifier)
 
     def related(self, kind: str, key: str) -> Object | None:
         """Return a followed object by its uid, a namespace or node by its name."""
@@ -113,12 +123,21 @@ class ClusterView:
         for identifier in self._identifiers(pod):
             known = self._pods.get(identifier)
             # an address may have gone to a newer pod before the last news of the older one
-            if known is None or started >= ((known.get("status") or {}).get("startTime") or ""):
+            if known is None or not started or started >= ((known.get("status") or {}).get("startTime") or ""):
                 self._pods[identifier] = pod
 
-    def _remove(self, pod: Object) -> None:
+    def _update(self, old: Object, new: Object) -> None:
+        self._remove(old, kept=frozenset(self._identifiers(new)))
+        self._add(new)
+
+    def _remove(self, pod: Object, kept: frozenset[Identifier] = frozenset()) -> None:
+        """Let what a pod was found by expire, after a time for late telemetry."""
+        self._expire()
         at = self._clock.monotonic() + self._config.pod_delete_grace_period
-        self._leaving.extend((at, identifier, pod["metadata"]["uid"]) for identifier in self._identifiers(pod))
+        for identifier in set(self._identifiers(pod)) - kept:
+            known = self._pods.get(identifier)
+            if known is not None and known["metadata"]["uid"] == pod["metadata"]["uid"]:
+                self._leaving.append((at, identifier, known))
 
     def _identifiers(self, pod: Object) -> Iterator[Identifier]:
         status = pod.get("status") or {}
@@ -137,7 +156,10 @@ class ClusterView:
             for key in ("containerStatuses", "initContainerStatuses")
             for one in status.get(key) or ()
         ]
-        names = [[source.name for source in one.sources] for one in self._config.pod_association]
+        names = [
+            ["" if source.from_ == "connection" else source.name for source in one.sources]
+            for one in self._config.pod_association
+        ]
         for keys in [*names, ["k8s.pod.uid"], [""], ["k8s.pod.ip"]]:
             for container in containers if "container.id" in keys else [""]:
                 found = tuple((key, container if key == "container.id" else values.get(key, "")) for key in keys)
@@ -172,11 +194,14 @@ class ClusterView:
             found["k8s.cluster.uid"] = system["metadata"]["uid"]
         labels = metadata.get("labels") or {}
         keys = [f"k8s.{kind}.name" for kind in _SERVICE_NAMES]
-        own = labels.get("app.kubernetes.io/instance") or labels.get("app.kubernetes.io/name")
-        found["service.name"] = own or next(found[key] for key in keys if found.get(key))
-        found["service.version"] = labels.get("app.kubernetes.io/version", "")
+        found["service.name"] = next(found[key] for key in keys if found.get(key))
+        labelled = {
+            "service.name": labels.get("app.kubernetes.io/instance") or labels.get("app.kubernetes.io/name", ""),
+            "service.version": labels.get("app.kubernetes.io/version", ""),
+        }
         chosen = {key: value for key, value in found.items() if key in self.wanted and value}
         chosen |= read_fields(self._pod_rules.labels, pod, "labels")
+        chosen |= {key: value for key, value in labelled.items() if key in self.wanted and value}
         return chosen | read_fields(self._pod_rules.annotations, pod, "annotations")
 
     def owners(self, pod: Object) -> dict[str, str]:
@@ -193,8 +218,10 @@ class ClusterView:
             if upper is not None and above is not None:
                 key = above.lower()
                 found |= {f"k8s.{key}.name": upper["name"], f"k8s.{key}.uid": upper["uid"]}
-            elif name == "replicaset" and self._config.extract.deployment_name_from_replicaset:
-                found["k8s.deployment.name"] = deployment_name(reference["name"])
+            elif known is None and name == "job":
+                found["k8s.cronjob.name"] = cronjob_name(reference["name"], pod)
+            elif known is None and name == "replicaset" and self._config.extract.deployment_name_from_replicaset:
+                found["k8s.deployment.name"] = deployment_name(reference["name"], pod)
         return found
 
 

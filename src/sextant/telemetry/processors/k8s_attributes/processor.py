@@ -12,7 +12,7 @@ from sextant.telemetry.processors.k8s_attributes.containers import add_container
 from sextant.telemetry.processors.k8s_attributes.owners import Object
 from sextant.telemetry.processors.k8s_attributes.pods import ClusterView, Identifier, check_environment
 
-_RELATED = ("deployment", "replicaset", "statefulset", "daemonset", "job")
+_RELATED = ("deployment", "replicaset", "statefulset", "daemonset", "job", "cronjob", "hpa")
 
 
 class K8sAttributes(Processor):
@@ -47,7 +47,7 @@ class K8sAttributes(Processor):
     async def consume(self, payload: Payload) -> None:
         message = payload.editable_resources()
         for holder in message.resources:
-            self._complete(Map(holder.resource.attributes), payload.client.address)
+            self._complete(Map(holder.resource.attributes), payload.client.host)
         await self.next.consume(payload.replaced(message))
 
     def _complete(self, attributes: Map, address: str) -> None:
@@ -59,7 +59,7 @@ class K8sAttributes(Processor):
         if view is None:
             return
         pod = view.pod(identifier) if identifier else None
-        if pod is not None and not view.is_ignored(pod):
+        if pod is not None:
             for key, value in view.attributes(pod).items():
                 add_missing(attributes, key, value)
             add_container(attributes, pod, view.wanted)
@@ -81,7 +81,7 @@ class K8sAttributes(Processor):
                 continue
             for name, value in view.rules[kind].read(found).items():
                 add_missing(attributes, name, value)
-            if kind == "node" and "k8s.node.uid" in view.wanted:
+            if kind == "node":
                 add_missing(attributes, "k8s.node.uid", found["metadata"]["uid"])
 
     def _identifier(self, attributes: Map, address: str) -> Identifier:
@@ -97,16 +97,16 @@ class K8sAttributes(Processor):
                 (source.name, _text(attributes, source.name)) if source.from_ == "resource_attribute" else ("", address)
                 for source in association.sources
             )
-            if all(value for _, value in found):
+            if all(_is_address(value) if name == "host.name" else value for name, value in found):
                 return found
         return ()
 
     def _count(self, identifier: Identifier, *, is_found: bool) -> None:
         self._settings.meter.counter(
-            "otelcol_otelsvc_k8s_pod_association",
+            "otelcol_k8s_pod_association",
             "Number of pod associations performed",
             status="success" if is_found else "error",
-            pod_identifier=",".join(name or "connection" for name, _ in identifier),
+            pod_identifier="+".join(f"resource_attribute/{name}" if name else "connection" for name, _ in identifier),
             **{"otelcol.signal": self._signal},
         ).add()
 

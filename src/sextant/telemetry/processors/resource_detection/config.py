@@ -15,7 +15,7 @@ _OPTIONAL: Final = {
     "system": (
         *("host.arch", "host.cpu.cache.l2.size", "host.cpu.family", "host.cpu.model.id", "host.cpu.model.name"),
         *("host.cpu.stepping", "host.cpu.vendor.id", "host.id", "host.interface", "host.ip", "host.mac"),
-        *("os.build_id", "os.description", "os.name", "os.version"),
+        *("os.build.id", "os.build_id", "os.description", "os.name", "os.version"),
     ),
     "docker": ("container.image.name", "container.name"),
     "k8s_api": ("host.id",),
@@ -134,7 +134,7 @@ class ResourceDetectionConfig(HTTPClientConfig, frozen=True):
     timeout: Duration = Duration(5)
     refresh_interval: Duration = Duration(0)
     fail_on_missing_metadata: bool = False
-    retry: RetryConfig = RetryConfig(initial_interval=Duration(1), max_elapsed_time=Duration(0))
+    retry: RetryConfig = RetryConfig(initial_interval=Duration(1), multiplier=2, max_elapsed_time=Duration(0))
     env: Env = Env()
     system: System = System()
     docker: Remote = Remote()

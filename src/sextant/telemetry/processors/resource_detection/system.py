@@ -29,11 +29,13 @@ async def detect(root: Path, wanted: frozenset[str], sources: Sequence[str]) -> 
         DetectionError: no source knows the host's name.
 
     """
-    found: dict[str, Value] = {"os.type": "linux", "host.name": await _name(sources)}
+    found: dict[str, Value] = {"os.type": "linux", "host.name": await _name(sources or ("dns", "os"))}
     machine = os.uname()
     found["host.arch"] = _ARCHITECTURES.get(machine.machine, machine.machine)
     release = _release(root)
     found |= {key: release[name] for name, key in _RELEASE.items() if name in release}
+    if "os.build_id" in found:
+        found["os.build.id"] = found["os.build_id"]
     found["os.description"] = (
         f"{release.get('NAME', '')} {release.get('VERSION', '')}".strip() + f" ({' '.join(machine)})"
     )

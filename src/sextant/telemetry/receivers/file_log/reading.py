@@ -3,10 +3,11 @@
 import fcntl
 import gzip
 import os
+import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import Any, Final
 
 from sextant.telemetry.receivers.file_log.config import FileLogConfig
 from sextant.telemetry.receivers.file_log.tracking import Mark
@@ -35,16 +36,19 @@ class LogFile:
         self.is_packed = config.compression == "gzip" or (
             config.compression == "auto" and os.pread(self._file.fileno(), 2, 0) == _GZIP
         )
-        self._content: IO[bytes] = gzip.GzipFile(fileobj=self._file) if self.is_packed else self._file  # type: ignore[assignment]
+        self._unpacked = gzip.GzipFile(fileobj=self._file) if self.is_packed else None
+        self._window = b""
+        self.problem = ""
+        """Why it cannot be read to its end: it is damaged, or packed and not yet whole."""
+
+    def stat(self) -> os.stat_result:
+        """Describe the file that is open, whatever has its name by now."""
+        return os.fstat(self._file.fileno())
 
     @property
     def size(self) -> int:
         """Bytes in the file, packed or not."""
-        return os.fstat(self._file.fileno()).st_size
-
-    @property
-    def modified(self) -> float:
-        return os.fstat(self._file.fileno()).st_mtime
+        return self.stat().st_size
 
     def fingerprint(self) -> bytes:
         """Return the first bytes; none for a file that is packed and not yet whole."""
@@ -54,27 +58,32 @@ class LogFile:
         """Return where new records will come."""
         if not self.is_packed:
             return self.size
-        self._content.seek(0)
         total = 0
-        while data := self._content.read(_CHUNK):
+        while data := self._read(total, _CHUNK):
             total += len(data)
         return total
 
     def lock(self) -> bool:
-        """Take the file for this reader alone, if nobody else has it."""
+        """Keep writers that lock away until ``unlock``; False if one is at work."""
         try:
-            fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(self._file, fcntl.LOCK_SH | fcntl.LOCK_NB)
         except OSError:
             return False
         return True
+
+    def unlock(self) -> None:
+        fcntl.flock(self._file, fcntl.LOCK_UN)
 
     def close(self) -> None:
         if self._config.file_cache_advise:
             os.posix_fadvise(self._file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         self._file.close()
 
-    def records(self, mark: Mark, splitter: Splitter, now: float) -> list[Record]:
-        """Return some records behind the mark, which stays; none at the end."""
+    def records(self, mark: Mark, splitter: Splitter, now: float, *, is_last: bool = False) -> list[Record]:
+        """Return some records behind the mark, which stays; none at the end. The last look waits for no record's end."""
+        if not mark.offset and mark.fingerprint.startswith(splitter.byte_order_mark):
+            mark.offset = len(splitter.byte_order_mark)
+        is_whole = is_last or splitter.encoding == "nop"
         size, most = _CHUNK, self._config.max_log_size
         while mark.is_cut:
             data = self._read(mark.offset, size)
@@ -99,16 +108,33 @@ class LogFile:
                     for begin, end, next_ in places
                 ]
             if len(data) < size:
-                return self._rest(mark, splitter, data, now)
+                return (
+                    [Record(splitter.body(data), mark.offset, mark.offset + len(data))]
+                    if data and (is_whole or self._has_rested(mark, len(data), now))
+                    else []
+                )
             size *= 2
 
     def _read(self, offset: int, size: int) -> bytes:
         """Return what is there; nothing of a packed file that is not yet whole."""
-        self._content.seek(offset)
         try:
-            return self._content.read(size)
-        except (EOFError, gzip.BadGzipFile):
+            if self._unpacked is None:
+                return os.pread(self._file.fileno(), size, offset)
+            return b"" if self.problem else self._unpack(self._unpacked, offset, size)
+        except (EOFError, OSError, zlib.error) as error:
+            self.problem = str(error)
             return b""
+
+    def _unpack(self, content: gzip.GzipFile, offset: int, size: int) -> bytes:
+        """Read with the last bytes kept, since a step back would unpack all from the beginning."""
+        begin = content.tell() - len(self._window)
+        if begin <= offset <= content.tell():
+            self._window = self._window[offset - begin :]
+        else:
+            self._window = b""
+            content.seek(offset)
+        self._window += content.read(max(0, size - len(self._window)))
+        return self._window[:size]
 
     def _cut(self, begin: int, end: int, next_: int) -> Iterator[tuple[int, int, int]]:
         """Yield where a record is, in pieces if it is too long."""
@@ -121,16 +147,11 @@ class LogFile:
             begin += most
         yield begin, end, next_
 
-    def _rest(self, mark: Mark, splitter: Splitter, data: bytes, now: float) -> list[Record]:
-        """Return what stands behind the last whole record, once it does not grow any more."""
-        if not data:
-            return []
-        if len(data) != mark.waiting:
-            mark.waiting, mark.waiting_since = len(data), now
-            if splitter.encoding != "nop":
-                return []
-        period = self._config.force_flush_period
-        if splitter.encoding != "nop" and (not period or now - mark.waiting_since <= period):
-            return []
+    def _has_rested(self, mark: Mark, size: int, now: float) -> bool:
+        """Say whether what stands behind the last whole record has stopped growing."""
+        if size != mark.waiting:
+            mark.waiting, mark.waiting_since = size, now
+        if not 0 < self._config.force_flush_period < now - mark.waiting_since:
+            return False
         mark.waiting = 0
-        return [Record(splitter.body(data), mark.offset, mark.offset + len(data))]
+        return True

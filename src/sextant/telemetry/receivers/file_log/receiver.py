@@ -1,7 +1,10 @@
 """The receiver: looks for files in intervals and passes on what is new in them."""
 
 import asyncio
-from collections.abc import Iterable, Mapping
+import grp
+import os
+import pwd
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -83,12 +86,12 @@ class FileLog:
         for batch, first in enumerate(range(0, len(paths), most), 1):
             if self._config.max_batches and batch > self._config.max_batches:
                 break
-            await self._read_batch(paths[first : first + most])
+            await self._read_batch(paths[first : first + most], is_all=len(paths) <= most)
         if not paths:
-            await self._read_batch([])
+            await self._read_batch([], is_all=True)
         await self._sender.send(self._pipeline.flush(self._now()))
         self._from_beginning = True
-        self._marks.forget(self._poll)
+        self._marks.forget(self._poll - self._config.polls_to_archive)
         await self._save()
 
     def _now(self) -> int:
@@ -99,20 +102,30 @@ class FileLog:
             self._is_dirty = False
             await asyncio.to_thread(save, self._store, list(self._marks))
 
-    async def _read_batch(self, paths: list[str]) -> None:
+    async def _read_batch(self, paths: list[str], *, is_all: bool) -> None:
         found = await asyncio.to_thread(self._opened, paths)
         earlier, self._open = self._open, found
         for mark, file in earlier.items():
-            if mark.seen < self._poll:
-                # it is not where it was: what came since the last look is only to be had from here
-                await self._read(mark, file)
+            # it was moved, not cut: what came since the last look is only to be had from here
+            if mark.seen < self._poll and (await asyncio.to_thread(file.fingerprint)).startswith(mark.fingerprint):
+                await self._read(mark, file, is_last=is_all and self._config.force_flush_period > 0)
             file.close()
         for mark, file in list(found.items()):
-            await self._read(mark, file)
-            if self._config.delete_after_read and not self._is_ending:
-                await asyncio.to_thread(Path(file.path).unlink, missing_ok=True)
+            await self._read(mark, file, is_last=self._config.delete_after_read)
+            if self._config.acquire_fs_lock:
+                file.unlock()
+            if file.problem:
+                self._settings.logger.warning("Failed to read %s to its end: %s", file.path, file.problem)
+            elif self._config.delete_after_read and not self._is_ending:
+                await asyncio.to_thread(self._delete, file)
 
     # files
+
+    def _delete(self, file: LogFile) -> None:
+        try:
+            Path(file.path).unlink(missing_ok=True)
+        except OSError as error:
+            self._settings.logger.warning("could not delete %s: %s", file.path, error.strerror)
 
     def _opened(self, paths: Iterable[str]) -> dict[Mark, LogFile]:
         found: dict[Mark, LogFile] = {}
@@ -126,7 +139,7 @@ class FileLog:
                 continue
             self._unreadable.discard(path)
             mark = self._mark_of(file)
-            if mark is None or mark in found or (self._config.acquire_fs_lock and not file.lock()):
+            if mark is None or mark in found:
                 file.close()
             else:
                 found[mark] = file
@@ -148,28 +161,34 @@ class FileLog:
             return None  # a copy
         elif not file.is_packed and mark.offset > file.size:
             mark.offset = {"read_whole_file": 0, "read_new": file.size}.get(self._config.on_truncate, mark.offset)
-        is_same = mark.path == file.path and mark.modified == file.modified and not mark.waiting
+        stamp = file.stat().st_mtime_ns, file.size
+        is_same = mark.path == file.path and mark.stamp == stamp and not mark.waiting
         mark.seen = self._poll
-        if self._config.skip_unmodified_files and is_same:
+        if is_same and (self._config.skip_unmodified_files or file.is_packed):
+            return None
+        if self._config.acquire_fs_lock and not file.lock():
             return None
         self._marks.extend(mark, fingerprint)
-        mark.path, mark.modified = file.path, file.modified
+        mark.path, mark.stamp = file.path, stamp
         return mark
 
     # records
 
-    async def _read(self, mark: Mark, file: LogFile) -> None:
+    async def _read(self, mark: Mark, file: LogFile, *, is_last: bool) -> None:
         attributes = await asyncio.to_thread(self._about, file)
         while not self._is_ending:
-            records = await asyncio.to_thread(file.records, mark, self._splitter, self._clock.monotonic())
+            records = await asyncio.to_thread(
+                file.records, mark, self._splitter, self._clock.monotonic(), is_last=is_last
+            )
             if not records:
                 return
             entries = [
                 self._entry(record, mark.records + number, {**attributes, **mark.attributes})
                 for number, record in enumerate(records, 1)
-                if not self._is_header(mark, record)
+                if not self._is_header(mark, record) and record.body
             ]
-            await self._sender.send(self._pipeline.run(entries, self._now()))
+            if not await self._sender.send(self._pipeline.run(entries, self._now())):
+                return  # the mark stays, for the next run
             mark.offset = records[-1].next
             mark.records += len(records)
             self._is_dirty = True
@@ -212,9 +231,17 @@ class FileLog:
             if config.include_file_path_resolved:
                 found["log.file.path_resolved"] = str(resolved)
         if config.include_file_owner_name:
-            found["log.file.owner.name"] = path.owner()
+            found["log.file.owner.name"] = _name(pwd.getpwuid, file.stat().st_uid)
         if config.include_file_owner_group_name:
-            found["log.file.owner.group.name"] = path.group()
+            found["log.file.owner.group.name"] = _name(grp.getgrgid, file.stat().st_gid)
         if config.include_file_permissions:
-            found["log.file.permissions"] = f"{path.stat().st_mode & 0o777:03o}"
-        return found
+            found["log.file.permissions"] = f"{file.stat().st_mode & 0o777:03o}"
+        return {key: os.fsencode(text).decode(errors="replace") for key, text in found.items()}
+
+
+def _name(look_up: Callable[[int], Sequence[Any]], number: int) -> str:
+    """Return the name of a user or group; its number where it has none, as is usual in containers."""
+    try:
+        return str(look_up(number)[0])
+    except KeyError:
+        return str(number)

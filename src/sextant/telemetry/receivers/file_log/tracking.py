@@ -26,7 +26,8 @@ class Mark:
     """How many bytes wait for the end of their record, since ``waiting_since``."""
     waiting_since: float = 0.0
     path: str = ""
-    modified: float = 0.0
+    stamp: tuple[int, int] = (0, 0)
+    """Time of change and size at the last look."""
 
 
 class Marks:

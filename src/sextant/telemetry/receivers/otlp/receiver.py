@@ -181,7 +181,7 @@ def _refusal(request: Request, status: int, code: Status, text: str, details: by
     kind = JSON if media_type(request) == JSON else PROTOBUF
     headers = [("content-type", kind)]
     delay = retry_delay(details) if details and status in (429, 503) else None
-    if delay is not None:
+    if delay:
         headers.append(("retry-after", str(int(delay))))
     if kind == JSON:
         return Response(status, headers, encode_status_json(code, text))

@@ -20,10 +20,10 @@ class LogSender:
         self.is_ending = False
         """Set before the last entries: they have one attempt each."""
 
-    async def send(self, entries: list[Entry]) -> None:
-        """Return when the entries were taken or given up."""
+    async def send(self, entries: list[Entry]) -> bool:
+        """Return when the entries were taken or given up; False if only the end kept them from another attempt."""
         if not entries:
-            return
+            return True
         retry, clock = self._retry, self._settings.clock
         payload = Payload.of(Signal.LOGS, log_records(entries)).shared()
         pauses = Backoff(retry.initial_interval, max(retry.max_interval, retry.initial_interval), retry.multiplier)
@@ -36,9 +36,11 @@ class LogSender:
                 is_late = retry.max_elapsed_time and clock.monotonic() + pause > deadline
                 if not retry.enabled or is_permanent(error) or is_late or self.is_ending:
                     self._counters.refused.add(len(entries))
-                    self._settings.logger.error("ConsumeLogs() failed, %d records are lost: %s", len(entries), error)  # noqa: TRY400 - it says what happened
-                    return
+                    self._settings.logger.error(  # noqa: TRY400 - it says what happened
+                        "ConsumeLogs() failed, %d records were not taken: %s", len(entries), error
+                    )
+                    return not (self.is_ending and retry.enabled) or is_permanent(error)
                 await clock.sleep(pause)
             else:
                 self._counters.accepted.add(len(entries))
-                return
+                return True

@@ -10,14 +10,14 @@ from sextant.telemetry.component import Config
 
 _CODECS: Final = {
     "utf-8": "utf-8",
-    "utf8": "utf-8",
     "utf-8-raw": "utf-8",
     "utf-16": "utf-16-le",
     "utf16": "utf-16-le",
     "utf-16le": "utf-16-le",
     "utf-16be": "utf-16-be",
-    "ascii": "ascii",
-    "us-ascii": "ascii",
+    "": "utf-8",
+    "ascii": "utf-8",
+    "us-ascii": "utf-8",
 }
 _WHITESPACE: Final = "\r\n\t "
 
@@ -68,7 +68,7 @@ class Splitter:
     def __init__(
         self, encoding: str, multiline: Multiline, *, keeps_leading: bool = False, keeps_trailing: bool = False
     ) -> None:
-        self.encoding = encoding.lower()
+        self.encoding = encoding.lower().replace("utf8", "utf-8")
         self._is_whole = self.encoding == "nop"
         self._codec = "utf-8" if self._is_whole else _codec(self.encoding)
         # a character that is none keeps its bytes, so that lengths stay right
@@ -79,6 +79,7 @@ class Splitter:
             raise ValueError("line_start_pattern and line_end_pattern should not be set when using nop encoding")
         self._newline = "\n".encode(self._codec)
         self._return = "\r".encode(self._codec)
+        self.byte_order_mark = b"" if self._is_whole else "\ufeff".encode(self._codec, "ignore")
         self._keeps = keeps_leading, keeps_trailing
 
     def split(self, data: bytes) -> Iterator[Piece]:

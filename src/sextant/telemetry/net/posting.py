@@ -1,0 +1,111 @@
+"""Requests to one URL, made as the keys of an HTTP client say."""
+
+import base64
+from collections.abc import Sequence
+from email.message import Message
+from http.cookiejar import CookieJar
+from io import BytesIO
+from typing import Any, Final
+from urllib.parse import unquote_to_bytes, urljoin, urlsplit
+from urllib.request import Request
+from urllib.response import addinfourl
+
+from sextant.foundation.component import Host
+from sextant.telemetry.component import Settings
+from sextant.telemetry.errors import RefusedError
+from sextant.telemetry.interfaces import ClientAuthenticator
+from sextant.telemetry.net.certificates import renewed_tls
+from sextant.telemetry.net.config import HTTPClientConfig
+from sextant.wire.http.client import HttpClient
+from sextant.wire.http.messages import ClientResponse, TransportError
+from sextant.wire.limits import ClientLimits
+
+Pairs = Sequence[tuple[str, str]]
+_REPLY_BYTES: Final = 1 << 20
+_MOST_REDIRECTS: Final = 10
+
+
+class Poster:
+    """Configured headers replace a request's own, and an authenticator's replace both. ``url`` has no password."""
+
+    def __init__(self, url: str, config: HTTPClientConfig, settings: Settings, host: Host) -> None:
+        parts = urlsplit(url)
+        user, _, place = parts.netloc.rpartition("@")
+        self.url = parts._replace(netloc=place, path=parts.path or "/", fragment="").geturl()
+        self._origin = f"{parts.scheme}://{place}"
+        self._headers = {"user-agent": "sextant-otelcol"}
+        if user:
+            credentials = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
+            self._headers["authorization"] = f"Basic {base64.b64encode(credentials).decode()}"
+        if config.keepalive is None or config.disable_keep_alives:
+            self._headers["connection"] = "close"
+        self._headers |= {name.lower(): str(value) for name, value in config.headers.items()}
+        self._cookies = None if config.cookies is None else CookieJar()
+        self._authentication: ClientAuthenticator | None = None
+        if config.auth is not None and config.auth.authenticator:
+            self._authentication = settings.extensions.get(config.auth.authenticator, ClientAuthenticator)  # type: ignore[type-abstract]
+        idle = (config.keepalive.idle_conn_timeout if config.keepalive else 0) or config.idle_conn_timeout or 90.0
+        connections = config.max_conns_per_host or ClientLimits().connections
+        self._client = HttpClient(
+            self._origin,
+            renewed_tls(config.tls, host) if parts.scheme == "https" else None,
+            limits=ClientLimits(response_bytes=_REPLY_BYTES, idle_seconds=idle, connections=connections),
+            clock=host.clock,
+            http2="auto" if config.force_attempt_http2 and not self._headers.keys() & {"host", "connection"} else False,
+            host=self._headers.get("host", ""),
+            proxy=config.proxy(self._origin),
+        )
+
+    async def close(self) -> None:
+        await self._client.close()
+
+    async def post(self, headers: Pairs, body: bytes) -> ClientResponse:
+        """Return the reply. Redirects that keep the body are followed, but not to another server.
+
+        Raises:
+            RefusedError: there is no reply.
+
+        """
+        headers = _overlaid(headers, list(self._headers.items()))
+        if self._authentication is not None:
+            headers = _overlaid(headers, await self._authentication.credentials())
+        url = self.url
+        for _ in range(_MOST_REDIRECTS):
+            reply = await self._once(url, headers, body)
+            if reply.status not in (307, 308) or "location" not in reply.headers:
+                return reply
+            url = urljoin(url, reply.headers.get("location"))
+            if not url.startswith(f"{self._origin}/"):
+                return reply
+        raise RefusedError(f"failed to make an HTTP request: stopped after {_MOST_REDIRECTS} redirects")
+
+    async def _once(self, url: str, headers: Pairs, body: bytes) -> ClientResponse:
+        if self._cookies is not None:
+            headers = [*headers, *_cookies_for(self._cookies, url)]
+        try:
+            reply = await self._client.request("POST", url.removeprefix(self._origin), headers=headers, body=body)
+        except TransportError as error:
+            raise RefusedError(f"failed to make an HTTP request: {error}") from error
+        if self._cookies is not None:
+            _keep_cookies(self._cookies, url, reply)
+        return reply
+
+
+def _overlaid(below: Pairs, above: Pairs) -> Pairs:
+    names = {name.lower() for name, _ in above}
+    return [*(pair for pair in below if pair[0] not in names), *above]
+
+
+def _cookies_for(jar: CookieJar, url: str) -> Pairs:
+    request = Request(url)  # noqa: S310 - never opened
+    jar.add_cookie_header(request)
+    return [("cookie", value) for _, value in request.header_items()]
+
+
+def _keep_cookies(jar: CookieJar, url: str, reply: ClientResponse) -> None:
+    fields = Message()
+    for name, value in reply.headers:
+        fields[name] = value
+    response: Any = addinfourl(BytesIO(), fields, url)
+    with response:
+        jar.extract_cookies(response, Request(url))  # noqa: S310 - never opened
