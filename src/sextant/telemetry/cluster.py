@@ -26,6 +26,7 @@ from sextant.client.resources import (
     PERSISTENTVOLUMES,
     PODS,
     REPLICASETS,
+    SERVICES,
     STATEFULSETS,
     ResourceType,
 )
@@ -46,6 +47,7 @@ __all__ = [
     "PERSISTENTVOLUMES",
     "PODS",
     "REPLICASETS",
+    "SERVICES",
     "STATEFULSETS",
     "APIResource",
     "CacheSyncTimeoutError",

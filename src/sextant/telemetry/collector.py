@@ -6,6 +6,7 @@ from typing import Any
 
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.errors import one_sentence
+from sextant.telemetry.catalog import Catalog
 from sextant.telemetry.component import ComponentID, Settings
 from sextant.telemetry.config import CollectorConfig
 from sextant.telemetry.extending import ExtensionView, RunningExtension
@@ -31,7 +32,9 @@ class Collector:
         on_crash: Callable[[BaseException], None],
         instruments: Instruments,
         gates: Mapping[str, bool] | None = None,
+        catalog: Catalog | None = None,
     ) -> None:
+        self._find_factory = None if catalog is None else catalog.find
         self._clock = clock
         self._on_crash = on_crash
         self._instruments = instruments
@@ -163,6 +166,7 @@ class Collector:
             kept=self._kept,
             overview=self.overview,
             pipeline=pipeline,
+            find_factory=self._find_factory,
         )
 
 

@@ -205,6 +205,8 @@ class Settings:
     """Tells of the whole collector."""
     pipeline: str = ""
     """The pipeline of a processor, ``traces/archive``; other components may serve several."""
+    find_factory: "Callable[[str, ComponentID], TelemetryFactory] | None" = None
+    """By kind and id, for components that make others."""
 
 
 class Processor:

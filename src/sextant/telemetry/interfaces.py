@@ -1,6 +1,6 @@
 """What extensions offer to other components, which find them by ``settings.extensions.get(id, Interface)``."""
 
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
@@ -64,4 +64,17 @@ class Leadership(Protocol):
 
     async def while_leading(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run ``work`` while this collector leads: it is cancelled when another takes over, and begun again afterwards."""
+        ...
+
+
+Endpoint = Mapping[str, Any]
+"""Something to collect from, as the variables that rules may use; ``id``, ``type`` and ``endpoint`` are always among them."""
+
+
+@runtime_checkable
+class Observer(Protocol):
+    """Finds endpoints that come and go."""
+
+    def endpoints(self) -> AsyncIterator[Sequence[Endpoint]]:
+        """Yield all that there are, now and after changes."""
         ...

@@ -59,7 +59,7 @@ class TelemetryService:
         self._host = host
         measure_process(self.instruments, Uptime(host.clock.monotonic))
         config = await load_config(self._config.uris, self._catalog, self._gates.on)
-        self.collector = Collector(host.clock, self._on_crash, self.instruments, self._gates.on)
+        self.collector = Collector(host.clock, self._on_crash, self.instruments, self._gates.on, self._catalog)
         settings = self.collector.settings("service", ComponentID("telemetry"), frozenset((Signal.METRICS,)))
         self.measurements = MeasurementReaders(self.instruments, self._about, host, settings)
         try:

@@ -39,7 +39,6 @@ KNOWN_DIFFERENCES = re.compile(
     | ,\ (event_index|bucket_counts)\)       # it cannot put these into an attribute
     | ^aggregate_on_attributes\("count".*\)$  # it leaves a point that is alone at its value, not at 1
     | ^aggregate_on_attribute_value.*\)$      # it drops the points of summaries
-    | "uniform"                               # it rounds the shares of a bucket otherwise
     """,
     re.VERBOSE,
 )

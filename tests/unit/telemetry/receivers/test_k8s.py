@@ -2,18 +2,25 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from collectors import eventually
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
+from sextant.foundation.lifecycle import running as started
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.receivers.k8s_objects.receiver import NoObjectsError
+from sextant.telemetry.receivers.receiver_creator import hints
 from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.testing.collector import collector
 from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import configured, items, receiver, resources
+from sextant.wire.http.messages import Request, Response
+from sextant.wire.http.server import HttpServer, TCPListener
 
 POD: dict[str, Any] = {
     "apiVersion": "v1",
@@ -175,3 +182,93 @@ def test_wrong_configurations() -> None:
     ):
         with pytest.raises(InvalidError, match=message):
             configured("telemetry.receiver", type_, config)
+
+
+async def test_events(cluster: Cluster) -> None:
+    sink, about = Sink(), {"kind": "Pod", "name": "shop", "namespace": "default"}
+    event = {"metadata": {"generateName": "shop-"}, "involvedObject": about, "type": "Warning", "message": "it ends"}
+    event |= {"reason": "BackOff", "lastTimestamp": "2024-01-01T00:00:00Z"}
+    access = f"auth_type: kubeConfig\nkube_config_path: {cluster.kubeconfig}"
+    async with started({"events": receiver("k8s_events", access, {Signal.LOGS: sink})}):
+        while not sink.payloads:
+            await cluster.client().call("POST", "/api/v1/namespaces/default/events", (), event)
+    (record,) = items(sink.payloads[0])
+    assert (record["body"], record["severity_text"], record["time_unix_nano"]) == (
+        "it ends",
+        "Warning",
+        1704067200 * 10**9,
+    )
+    assert record["attributes"]["k8s.event.reason"] == "BackOff"
+    assert resources(sink.payloads[0])[0]["k8s.object.name"] == "shop"
+
+
+DISCOVERING = """
+receivers::receiver_creator:
+  watch_observers: [k8s_observer]
+  discovery: {enabled: true, default_annotations: {io.opentelemetry.discovery.logs/enabled: "true"}}
+  receivers:
+    prometheus_simple:
+      rule: type == "port" && name == "metrics"
+      config: {collection_interval: 1s, job_name: 'of-`pod.labels["app"] ?? pod.name`'}
+      resource_attributes: {k8s.pod.uid: ""}
+exporters: {sink/logs: , sink/metrics: }
+service:
+  extensions: [k8s_observer]
+  pipelines:
+    logs: {receivers: [receiver_creator], exporters: [sink/logs]}
+    metrics: {receivers: [receiver_creator], exporters: [sink/metrics]}
+"""
+HINTS = {
+    "logs.main/config": "start_at: beginning\ninclude: [/nowhere/*]",
+    "metrics/enabled": "true",
+    "metrics/scraper": "prometheus_simple",
+    "metrics/config": "{collection_interval: 1s, job_name: hinted}",
+    "metrics.1/config": "endpoint: 127.0.0.2:1",
+    "metrics.2/scraper": "zipkin",
+    "metrics.3/config": "use_service_account: true",
+}
+
+
+async def annotated_pod(cluster: Cluster, port: int) -> str:
+    """Make a running pod on loopback and return its uid."""
+    ports = [{"name": "metrics", "containerPort": port}, *({"containerPort": number} for number in (1, 2, 3))]
+    annotations = {f"io.opentelemetry.discovery.{key}": value for key, value in HINTS.items()}
+    spec = {"containers": [{"name": "main", "image": "web:1", "ports": ports}]}
+    client, path = cluster.client(), "/api/v1/namespaces/default/pods"
+    pod = await client.call("POST", path, (), {"metadata": {"name": "web", "annotations": annotations}, "spec": spec})
+    state = {"name": "main", "containerID": "containerd://c1", "state": {"running": {}}}
+    status = {"phase": "Running", "podIP": "127.0.0.1", "containerStatuses": [state]}
+    await client.call("PUT", f"{path}/web/status", (), {**pod, "status": status})
+    return str(pod["metadata"]["uid"])
+
+
+async def test_receivers_come_and_go_with_pods(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def target(_: Request) -> Response:
+        return Response(200, [("content-type", "text/plain")], b"orders 3\n")
+
+    def scraped() -> dict[str, Any]:
+        return {one["service.name"]: one for given in run.sinks["sink/metrics"].payloads for one in resources(given)}
+
+    def is_reading() -> bool:
+        return any("log files" in task.get_name() for task in asyncio.all_tasks())
+
+    monkeypatch.setattr(hints, "POD_LOGS", str(tmp_path))
+    server = HttpServer(target, [TCPListener("127.0.0.1", 0)])
+    access = f"auth_type: kubeConfig, kube_config_path: {cluster.kubeconfig}"
+    observer = f"extensions::k8s_observer: {{{access}, observe_nodes: true, observe_services: true}}"
+    async with started({"target": server}), collector(DISCOVERING, observer) as run:
+        uid = await annotated_pod(cluster, int(server.addresses[0][1]))
+        log = tmp_path / f"default_web_{uid}/main/0.log"
+        log.parent.mkdir(parents=True)
+        log.write_text("2024-01-01T00:00:00.000000001Z stdout F hello\n")
+        await eventually(lambda: len(scraped()) == 2 and bool(run.sinks["sink/logs"].payloads))
+        assert is_reading()
+        await cluster.client().call("DELETE", "/api/v1/namespaces/default/pods/web", ())
+        await eventually(lambda: not is_reading())
+    (logged,) = run.sinks["sink/logs"].payloads
+    assert (items(logged)[0]["body"], resources(logged)[0]["container.id"]) == ("hello", "c1")
+    assert {job: one.get("k8s.pod.uid") for job, one in scraped().items()} == {"hinted": uid, "of-web": None}
+    for refusal in ("is not the pod's own", "zipkin is no scraper", "may not set use_service_account"):
+        assert refusal in caplog.text

@@ -216,11 +216,16 @@ def _spread(source: Any, how: str, bounds: list[float], environment: Environment
         if how in {"upper", "midpoint"}:
             counts[bisect_left(bounds, high if how == "upper" else (low + high) / 2)] += count
             continue
-        remainder = int.from_bytes(environment.random(4), "big") / (1 << 32) if how == "random" else 0.5
+        # shares are fractions of 2**64; those of "uniform" are rounded up
+        remainder = int.from_bytes(environment.random(8), "big") if how == "random" else 2**64 - 1
         given = 0
         for place in range(bisect_left(bounds, low), len(counts)):
             end = min(high, bounds[place]) if place < len(bounds) else high
-            share = count if end >= high else min(count, int(count * (end - low) / (high - low) + remainder))
+            share = (
+                count
+                if end >= high
+                else min(count, (count * int((end - low) / (high - low) * 2**64) + remainder) >> 64)
+            )
             counts[place] += max(0, share - given)
             given = max(given, share)
             if end >= high:

@@ -1,7 +1,7 @@
 """The receiver ``k8s_objects``."""
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -29,7 +29,14 @@ class NoObjectsError(SextantError):
 class K8sObjects:
     """Asks for objects, or watches them, each resource in tasks of its own."""
 
-    def __init__(self, config: K8sObjectsConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
+    def __init__(
+        self,
+        config: K8sObjectsConfig,
+        settings: Settings,
+        next_: Mapping[Signal, Consumer],
+        convert: Callable[[Iterable[Mapping[str, Any]], str, int, str], Any] = records,
+    ) -> None:
+        self._convert = convert
         self._config = config
         self._settings = settings
         self._next = next_[Signal.LOGS]
@@ -90,7 +97,7 @@ class K8sObjects:
         while True:
             try:
                 async for page in client.list_pages(resource, namespace, selection=selection):
-                    await self._send(records(page.get("items") or (), resource.plural, self._now()))
+                    await self._send(self._convert(page.get("items") or (), resource.plural, self._now(), ""))
             except (StatusError, TransportError, TimeoutError) as error:
                 self._settings.logger.error("error in pulling object %s: %s", resource, one_sentence(error))  # noqa: TRY400
             await clock.sleep(self._config.interval_of(one))
@@ -101,7 +108,7 @@ class K8sObjects:
 
         async def changed(change: str, found: Mapping[str, Any]) -> None:
             if change not in one.exclude_watch_type:
-                await self._send(records([found], resource.plural, self._now(), change))
+                await self._send(self._convert([found], resource.plural, self._now(), change))
             self._versions[key] = found["metadata"]["resourceVersion"]
             await self._save()
 

@@ -1,0 +1,92 @@
+"""Follows objects of a cluster and tells of their endpoints."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+
+import msgspec
+
+from sextant.foundation.component import Host
+from sextant.foundation.jsonio import JSONObject
+from sextant.telemetry.cluster import (
+    NODES,
+    PODS,
+    SERVICES,
+    ClusterAccess,
+    EventHandler,
+    InformerFactory,
+    RestClient,
+    Selection,
+    last_state,
+)
+from sextant.telemetry.component import Settings
+from sextant.telemetry.extensions.k8s_observer.endpoints import of_node, of_pod, of_service
+from sextant.telemetry.interfaces import Endpoint
+
+
+class ObserverConfig(ClusterAccess, frozen=True):
+    """What is observed."""
+
+    node: str = ""
+    namespaces: list[str] = msgspec.field(default_factory=list)
+    observe_pods: bool = True
+    observe_nodes: bool = False
+    observe_services: bool = False
+    observe_ingresses: bool = False
+
+    def __post_init__(self) -> None:
+        if self.observe_ingresses:
+            raise ValueError("'observe_ingresses' is not supported")
+        if not (self.observe_pods or self.observe_nodes or self.observe_services):
+            raise ValueError("one of observe_pods, observe_nodes and observe_services must be true")
+
+
+class KubernetesObserver:
+    """An ``Observer``; changes that come while a reader is busy are told as one."""
+
+    def __init__(self, config: ObserverConfig, settings: Settings) -> None:
+        self._config = config
+        self._clock = settings.clock
+        self._client: RestClient | None = None
+        self._by_uid: dict[str, list[Endpoint]] = {}
+        self._changed = asyncio.Event()
+
+    async def start(self, host: Host) -> None:
+        config = self._config
+        self._client = config.client(self._clock)
+        factory = InformerFactory(self._client)
+        for namespace in config.namespaces or [""]:
+            if config.observe_pods:
+                factory.informer(PODS, namespace, self._on_node("spec.nodeName")).add_handler(self._handler(of_pod))
+            if config.observe_services:
+                factory.informer(SERVICES, namespace).add_handler(self._handler(of_service))
+        if config.observe_nodes:
+            factory.informer(NODES, "", self._on_node("metadata.name")).add_handler(self._handler(of_node))
+        host.spawn(factory.run(), name="objects")
+
+    async def stop(self) -> None:
+        if self._client is not None:
+            await self._client.close()
+
+    async def endpoints(self) -> AsyncIterator[Sequence[Endpoint]]:
+        while True:
+            changed = self._changed
+            yield [one for found in self._by_uid.values() for one in found]
+            await changed.wait()
+
+    def _on_node(self, field: str) -> Selection:
+        return Selection(fields=f"{field}={self._config.node}" if self._config.node else "")
+
+    def _handler(self, describe: Callable[[JSONObject], Iterable[Endpoint]]) -> EventHandler:
+        return EventHandler(
+            lambda new, _: self._replace(new, new, describe(new)),
+            lambda old, new: self._replace(old, new, describe(new)),
+            lambda gone: self._replace(last_state(gone), last_state(gone), ()),
+        )
+
+    def _replace(self, old: JSONObject, new: JSONObject, endpoints: Iterable[Endpoint]) -> None:
+        before, after = self._by_uid.pop(old["metadata"]["uid"], []), list(endpoints)
+        if after:
+            self._by_uid[new["metadata"]["uid"]] = after
+        if after != before:
+            self._changed.set()
+            self._changed = asyncio.Event()

@@ -1,0 +1,1 @@
+"""Scrapes one target, as the receiver `prometheus` does."""

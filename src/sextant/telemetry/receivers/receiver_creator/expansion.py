@@ -1,0 +1,32 @@
+"""Configurations with expressions between backticks. Pure."""
+
+import re
+from typing import Any, Final
+
+from sextant.telemetry.expr.language import compile_expression
+from sextant.telemetry.interfaces import Endpoint
+from sextant.telemetry.ottl.values import to_text
+
+_BACKTICK: Final = re.compile(r"(?<!\\)`")
+
+
+def expanded(value: Any, endpoint: Endpoint) -> Any:
+    """Fill in expressions at every depth; one that is a whole text keeps its type.
+
+    Raises:
+        ValueError: one is wrong, or not closed.
+
+    """
+    if isinstance(value, dict):
+        return {key: expanded(inner, endpoint) for key, inner in value.items()}
+    if isinstance(value, list):
+        return [expanded(inner, endpoint) for inner in value]
+    if not isinstance(value, str):
+        return value
+    parts: list[Any] = [part.replace("\\`", "`") for part in _BACKTICK.split(value)]
+    if not len(parts) % 2:
+        raise ValueError(f"expression was unbalanced in {value!r}")
+    parts[1::2] = [compile_expression(text)(endpoint) for text in parts[1::2]]
+    if parts[::2] == ["", ""]:
+        return parts[1]
+    return "".join(to_text(part) for part in parts if part is not None)
