@@ -28,6 +28,7 @@ receivers::otlp::protocols:
     max_request_body_size: 1e4
     response_headers: [{name: x-front, value: here}]
 processors::attributes::actions: [{key: sender, from_context: client.address, action: insert}]
+processors::filter::error_mode: IGNORE
 exporters::otlphttp:
   endpoint: http://user:p%40ss@127.0.0.1:BACK
   encoding: json

@@ -169,6 +169,8 @@ class _Decoder:
         choices = {choice: choice for choice in get_args(kind)} or {choice.value: choice for choice in kind}
         if raw in choices:
             return choices[raw]
+        if isinstance(raw, str) and raw.lower() in choices:
+            return choices[raw.lower()]
         self.problems.append(f"{_quoted(path)} unsupported value {_go(raw)} (valid values: {list(choices)})")
         return default
 

@@ -39,9 +39,10 @@ async def test_a_batch_is_sent_for_its_size_or_its_age_or_at_the_end() -> None:
     assert sizes(sink) == [6, 1, 1]
 
 
-async def test_large_batches_are_parted_and_nothing_waits_without_timeout() -> None:
+@pytest.mark.parametrize("timeout", [0, 10])
+async def test_large_batches_are_parted_and_nothing_waits_without_a_size(timeout: int) -> None:
     sink, clock = Sink(), VirtualClock()
-    config = BatchConfig(timeout=Duration(0), send_batch_size=0, send_batch_max_size=3)
+    config = BatchConfig(timeout=Duration(timeout), send_batch_size=0, send_batch_max_size=3)
     async with batching(config, sink, clock) as batcher:
         await batcher.consume(spans(*"abcdefg"))
         await clock.advance(0)

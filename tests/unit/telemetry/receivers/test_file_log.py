@@ -14,6 +14,7 @@ from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import RefusedError, Signal
 from sextant.telemetry.confmap.decoding import InvalidError
+from sextant.telemetry.pdata.checking import received
 from sextant.telemetry.receivers.file_log.matching import expanded, path_pattern
 from sextant.telemetry.receivers.file_log.receiver import FileLog
 from sextant.telemetry.receivers.stanza.splitting import Multiline, Splitter
@@ -81,7 +82,7 @@ async def test_files_grow(tmp_path: Path) -> None:
     assert await bench.look(0.3) == []
     assert await bench.look(0.6) == ["four"]
     append(log, "\nfive\n")
-    assert await bench.look() == ["", "five"]
+    assert await bench.look() == ["five"]
 
 
 async def test_the_end_is_where_reading_starts_by_default(tmp_path: Path) -> None:
@@ -358,3 +359,29 @@ async def test_archived_files_are_known_when_they_return(tmp_path: Path) -> None
         await bench.look()
     append(away.rename(log), "two\n")
     assert await bench.look() == ["two"]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        r'{"text": "half \ud83d", "\ud83d": 1}',
+        r'{"level": "\ud83d"}',
+        '{"time": "9999-01-01"}',
+        '{"time": 1e999, "level": 1e999}',
+        '{"number": 1' + "0" * 400 + "}",
+        '{"deep": ' + "[" * 600 + "]" * 600 + "}",
+        '{"deep": ' + "[" * 60 + "]" * 60 + "}",
+    ],
+    ids=lambda line: line[:20],
+)
+async def test_an_odd_line_takes_no_other_with_it(tmp_path: Path, line: str) -> None:
+    config = """start_at: beginning\noperators:
+      - {type: json_parser, parse_ints: true}
+      - {type: time_parser, parse_from: attributes.time, layout: "%Y-%m-%d"}
+      - {type: severity_parser, parse_from: attributes.level}
+    """
+    (tmp_path / "a.log").write_text(f"before\n{line}\nafter\n")
+    bench = Bench(tmp_path, config)
+    await bench.files.poll()
+    (sent,) = bench.sink.payloads
+    assert [one["body"] for one in items(received(Signal.LOGS, sent.data))] == ["before", line, "after"]

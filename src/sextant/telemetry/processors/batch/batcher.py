@@ -76,7 +76,7 @@ class Batcher(Processor):
         if lane.sending is not None:
             return
         size = self._config.send_batch_size
-        if not self._config.timeout or (size and lane.count >= size):
+        if not self._config.timeout or lane.count >= size:
             self._by_size.add()
             self._begin(lane, self._host)
         elif not lane.is_timed:
@@ -115,7 +115,7 @@ class Batcher(Processor):
             lane.sending = None
             if done is not None:
                 done.set()
-        if lane.payloads and (not self._config.timeout or lane.count >= self._config.send_batch_size > 0):
+        if lane.payloads and (not self._config.timeout or lane.count >= self._config.send_batch_size):
             self._begin(lane, host)
         elif lane.payloads and not lane.is_timed:
             lane.is_timed = True

@@ -6,6 +6,7 @@ from typing import Any, Final
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
 from sextant.telemetry.ottl.values import set_value
+from sextant.telemetry.receivers.fitting import fitting
 
 _SCOPE: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/k8sobjectsreceiver"
 
@@ -29,5 +30,5 @@ def records(objects: Iterable[Mapping[str, Any]], resource: str, now: int, chang
             attributes |= {"event.domain": "k8s", "event.name": metadata["name"]}
         for key, value in attributes.items():
             record.attributes.add(key=key).value.string_value = value
-        set_value(record.body, {"type": change, "object": one} if change else dict(one))
+        set_value(record.body, fitting({"type": change, "object": one} if change else dict(one)))
     return message

@@ -117,7 +117,7 @@ class ReceiverCreator:
             await asyncio.Event().wait()
 
     def _wanted(self, endpoint: Endpoint) -> Iterator[_Wanted]:
-        for ask in (self._by_annotations, *(partial(self._by_rule, name) for name in self._rules)):
+        for ask in [partial(self._by_annotations), *(partial(self._by_rule, name) for name in self._rules)]:
             try:
                 yield from ask(endpoint)
             except Exception as error:  # noqa: BLE001 - whatever one pod says, the others are served

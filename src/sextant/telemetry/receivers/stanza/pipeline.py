@@ -60,6 +60,7 @@ class LogPipeline:
     """
 
     def __init__(self, operators: Sequence[Any], logger: logging.Logger) -> None:
+        self._logger = logger
         self._end = _Collector()
         self._operators = [_built(index, raw, logger) for index, raw in enumerate(operators)]
         names = Counter(operator.name for operator in self._operators)
@@ -94,7 +95,11 @@ class LogPipeline:
         """Return what comes out; some operators keep entries for later."""
         first = self._operators[0] if self._operators else self._end
         for entry in entries:
-            first.process(entry, now)
+            try:
+                first.process(entry, now)
+            except Exception:
+                # whoever writes a line of a log must not be able to end the collector
+                self._logger.exception("Failed to process entry: it is dropped")
         return self._taken()
 
     def flush(self, now: int, *, is_end: bool = False) -> list[Entry]:

@@ -1,19 +1,30 @@
 """Entries as OTLP's log records."""
 
 from collections.abc import Iterable
+from dataclasses import fields
 from typing import Any
 
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
+from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.values import Map, set_map, set_value
 from sextant.telemetry.pdata.identity import identity
+from sextant.telemetry.receivers.fitting import fitting
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.severity import TEXTS
 
 
 def log_records(entries: Iterable[Entry]) -> LogsData:
     """Return a message with the entries; equal resources and scopes are there once."""
+    given = list(entries)
+    try:
+        return _message(given)
+    except (ValueError, EvalError):
+        return _message(Entry(*(fitting(getattr(one, part.name)) for part in fields(Entry))) for one in given)
+
+
+def _message(entries: Iterable[Entry]) -> LogsData:
     message = LogsData()
     resources: dict[bytes, Any] = {}
     scopes: dict[tuple[bytes, str], Any] = {}
@@ -33,7 +44,7 @@ def log_records(entries: Iterable[Entry]) -> LogsData:
 
 
 def _write(entry: Entry, record: Any) -> None:
-    record.time_unix_nano = max(0, entry.time)
+    record.time_unix_nano = entry.time if isinstance(entry.time, int) and 0 <= entry.time < 2**64 else 0
     record.observed_time_unix_nano = entry.observed
     record.severity_number = entry.severity
     record.severity_text = entry.severity_text or TEXTS.get(entry.severity, "")

@@ -120,7 +120,7 @@ class Operator:
         try:
             if self._condition is None or self._condition(entry.environment()):
                 entry = self.change(entry, now)
-        except (OperatorError, ExprError) as error:
+        except (OperatorError, ValueError, ArithmeticError, RecursionError) as error:
             self.fail(entry, now, error)
         else:
             self.send(entry, now)

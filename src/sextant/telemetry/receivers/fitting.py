@@ -1,0 +1,27 @@
+"""Values that others wrote, made such that OTLP can carry them. Pure."""
+
+import json
+from typing import Any, Final
+
+from sextant.telemetry.ottl.values import MAX_DEPTH
+
+_INT64: Final = range(-(2**63), 2**63)
+
+
+def fitting(value: Any, depth: int = 1) -> Any:
+    """Replace halves of surrogate pairs; what is too large or nested too deep becomes text."""
+    match value:
+        case str() if not value.isascii():
+            return value.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
+        case int() if int(value) not in _INT64:
+            return str(value)
+        case dict() | list() if depth >= MAX_DEPTH:
+            try:
+                return json.dumps(value, default=str)
+            except RecursionError:
+                return "(nested too deep)"
+        case dict():
+            return {fitting(str(key)): fitting(inner, depth + 1) for key, inner in value.items()}
+        case list():
+            return [fitting(inner, depth + 1) for inner in value]
+    return value
