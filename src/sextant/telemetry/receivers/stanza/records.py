@@ -1,8 +1,8 @@
 """Entries as OTLP's log records."""
 
 from collections.abc import Iterable
-from dataclasses import fields
-from typing import Any
+from dataclasses import replace
+from typing import Any, Final
 
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
@@ -14,6 +14,8 @@ from sextant.telemetry.receivers.fitting import fitting
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.severity import TEXTS
 
+_WRITTEN_BY_OTHERS: Final = ("body", "attributes", "resource", "severity_text", "scope")
+
 
 def log_records(entries: Iterable[Entry]) -> LogsData:
     """Return a message with the entries; equal resources and scopes are there once."""
@@ -21,7 +23,9 @@ def log_records(entries: Iterable[Entry]) -> LogsData:
     try:
         return _message(given)
     except (ValueError, EvalError):
-        return _message(Entry(*(fitting(getattr(one, part.name)) for part in fields(Entry))) for one in given)
+        return _message(
+            replace(one, **{name: fitting(getattr(one, name)) for name in _WRITTEN_BY_OTHERS}) for one in given
+        )
 
 
 def _message(entries: Iterable[Entry]) -> LogsData:
@@ -44,7 +48,7 @@ def _message(entries: Iterable[Entry]) -> LogsData:
 
 
 def _write(entry: Entry, record: Any) -> None:
-    record.time_unix_nano = entry.time if isinstance(entry.time, int) and 0 <= entry.time < 2**64 else 0
+    record.time_unix_nano = entry.time if 0 <= entry.time < 2**64 else 0
     record.observed_time_unix_nano = entry.observed
     record.severity_number = entry.severity
     record.severity_text = entry.severity_text or TEXTS.get(entry.severity, "")
