@@ -64,7 +64,7 @@ class Images(dict[str, bytes]):
         config = {
             "os": "linux",
             "architecture": host_platform().architecture,
-            "config": {"Cmd": ["sh"], "Labels": {"name": name}, **process},
+            "config": {"Cmd": ["sh"], "Env": ["PATH=/bin"], "Labels": {"name": name}, **process},
             "rootfs": {"type": "layers", "diff_ids": [diff for diff, _ in stack]},
         }
         parts = {"config": self._blob(OCI_CONFIG, orjson.dumps(config)), "layers": [blob for _, blob in stack]}

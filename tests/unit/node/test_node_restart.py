@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from sextant.client import resources as r
+from sextant.client.resources import NODES
 
 World = Any
 
@@ -212,3 +213,14 @@ async def test_without_the_api_server_containers_are_restarted_all_the_same(worl
         return [one["restartCount"] for one in (await world.status("web"))["containerStatuses"]] == [1]
 
     await world.until(is_told)
+
+
+async def test_a_node_that_was_given_up_reports_again(world):
+    async def is_ready():
+        return world.condition((await world.client.get(NODES, "node-1"))["status"], "Ready") == "True"
+
+    await world.start()
+    await world.pass_time(15)
+    unknown = {"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}}
+    await world.client.patch(NODES, "node-1", unknown, subresource="status")
+    await world.until(is_ready, 200)

@@ -72,8 +72,14 @@ class NodeHeartbeat:
         """Write the status if it says something new, or if the last time was long ago."""
         status = await self._status(await self.look())
         is_old = self._clock.monotonic() - self._written_at >= STATUS_SECONDS
-        if is_old or signature(status) != self._written:
+        if is_old or signature(status) != self._written or await self._is_given_up():
             await self._write(status)
+
+    async def _is_given_up(self) -> bool:
+        """Whether the control plane has declared the node's state unknown, as it does of one that was cut off."""
+        await self._registration.refresh()
+        conditions = (self._registration.node.get("status") or {}).get("conditions") or ()
+        return any((one["type"], one["status"]) == ("Ready", "Unknown") for one in conditions)
 
     async def look(self) -> Health:
         """Ask the runtime how it is."""
