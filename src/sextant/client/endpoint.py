@@ -14,7 +14,11 @@ from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Transport
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.proxies import proxy_for
+from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
+
+_LIMITS = ClientLimits(idle_connections=128)
+"""The store answers a whole batch of writes at once; each connection that is not kept then costs the next batch a handshake."""
 
 
 class ApiEndpoint(Protocol):
@@ -61,7 +65,7 @@ def connect(config: ClientConfig, *, user_agent: str = "sextant", clock: Clock |
     used_clock = clock or SystemClock()
     proxy = config.proxy_url or proxy_for(Origin.parse(config.server), os.environ)
     return RestClient(
-        HttpClient(config.server.rstrip("/"), tls, clock=used_clock, proxy=proxy),
+        HttpClient(config.server.rstrip("/"), tls, limits=_LIMITS, clock=used_clock, proxy=proxy),
         user_agent=user_agent,
         token_source=config.current_token if has_token else None,
         clock=used_clock,

@@ -134,6 +134,11 @@ class SchedulingQueue:
         """The pods of a PodGroup that have no node yet."""
         return self._groups.get(group, {}).values()
 
+    def group_of(self, uid: str) -> str:
+        """The PodGroup among whose ``members`` the pod is, if any."""
+        queued = self._known.get(uid)
+        return queued.pod.group if queued and uid in self._groups.get(queued.pod.group, ()) else ""
+
     def add(self, pod: PodInfo, now: float) -> None:
         """A new pod, or a new state of a known one."""
         known = self._known.get(pod.uid)

@@ -54,6 +54,12 @@ def test_cpu_used_while_starting_does_not_count_and_requests_are_needed():
         workload.by_utilization({"a": Reading(900, since=5)}, 50, "memory")
 
 
+def test_with_any_pod_level_request_the_pods_total_counts():
+    spec = {"containers": [*SPEC["containers"], {"name": "bare"}], "resources": {"requests": {"memory": "1Gi"}}}
+    workload = Workload(1, 1, [running_pod("a") | {"spec": spec}], Tolerance(), 1000)
+    assert workload.by_utilization({"a": Reading(900)}, 50, "cpu")[0] == 2
+
+
 def test_windows_and_policies():
     history, plain = History("", 80, 0), {"maxReplicas": 100}
     assert history.stabilized(plain, 80, 10, 299) == (80, "ScaleDownStabilized")

@@ -14,8 +14,18 @@ import pytest
 from tests.unit.scheduler.clusters import OPTIONS, bound, pod, told, until
 from tests.unit.scheduler.generated import NAMESPACES as TEAMS
 from tests.unit.scheduler.generated import STRATEGIES, Maker
+from tests.unit.scheduler.test_scheduler_volumes import BINDING, add_claim, add_class, add_volume
 
-from sextant.client.resources import NAMESPACES, PODS, PRIORITYCLASSES, SERVICES
+from sextant.client.resources import (
+    CSINODES,
+    NAMESPACES,
+    PERSISTENTVOLUMECLAIMS,
+    PERSISTENTVOLUMES,
+    PODS,
+    PRIORITYCLASSES,
+    SERVICES,
+)
+from sextant.client.rest import WriteOptions
 from sextant.foundation import yamlio
 from sextant.foundation.clock import SystemClock
 from sextant.scheduler.config.file import API_VERSION, FILE_KIND, read_configuration
@@ -23,7 +33,9 @@ from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.scheduler.cycle import availability
 from sextant.scheduler.explain.picture import picture_of
 from sextant.scheduler.explain.verdicts import explain
+from sextant.scheduler.plugins.topology_spread import ZONE
 from sextant.scheduler.podinfo import PodInfo
+from sextant.scheduler.volumes.storage import NO_PROVISIONER, is_bound
 from sextant.testing.cluster import Cluster
 from sextant.testing.scheduling.documents import node_document, register_node
 
@@ -38,8 +50,9 @@ pytestmark = [
 
 
 @asynccontextmanager
-async def beside_the_original(nodes, directory, strategy):
-    async with Cluster(replace(OPTIONS, scheduler=False, listen=True)) as cluster:
+async def beside_the_original(nodes, directory, strategy, prepare=None):
+    controllers = (*OPTIONS.controllers, *BINDING)
+    async with Cluster(replace(OPTIONS, controllers=controllers, scheduler=False, listen=True)) as cluster:
         client, path = cluster.client(), directory / "scheduler.yaml"
         for name, marks in TEAMS.items():
             await client.create(NAMESPACES, {"metadata": {"name": name, "labels": marks}})
@@ -48,6 +61,8 @@ async def beside_the_original(nodes, directory, strategy):
             )
         for node in nodes:
             await register_node(client, node)
+        if prepare:
+            await prepare(client)
         file = {
             "apiVersion": API_VERSION,
             "kind": FILE_KIND,
@@ -133,3 +148,45 @@ async def test_the_original_preempts_our_victims(tmp_path):
                 one.name for _, slot in columns.indexed_slots() for one in slot.pods.values()
             }
     assert preemptions > 20
+
+
+async def add_storage(client):
+    """On nodes a to d: attach limits, free local volumes, and claims c0 to c9, of which four are bound in zones."""
+    await add_class(client, NO_PROVISIONER)
+    for count, node in enumerate("abc", 1):
+        driver = {"name": "disk.example.com", "nodeID": node, "allocatable": {"count": count}}
+        await client.create(CSINODES, {"metadata": {"name": node}, "spec": {"drivers": [driver]}})
+    for size, node in enumerate("abccd", 1):
+        await add_volume(client, f"free{size}", node)
+        await client.patch(PERSISTENTVOLUMES, f"free{size}", {"spec": {"capacity": {"storage": f"{size}Gi"}}})
+    for number, zone in enumerate(("a__b", "a", "a", "c__d")):
+        mode = "ReadWriteOnce" if number else "ReadWriteOncePod"
+        await add_volume(client, f"v{number}", mode=mode, labels={ZONE: zone})
+        await add_claim(client, f"c{number}", mode, volumeName=f"v{number}")
+    for number in range(4, 10):
+        await add_claim(client, f"c{number}")
+    await until(client, lambda found: sum(map(is_bound, found.values())) == 4, PERSISTENTVOLUMECLAIMS)
+    await until(
+        client, lambda found: all(one["status"]["phase"] != "Pending" for one in found.values()), PERSISTENTVOLUMES
+    )
+
+
+async def test_the_original_judges_volumes_as_we_do(tmp_path):
+    nodes = [node_document(name, labels={ZONE: name}) for name in "abcd"]
+    async with beside_the_original(nodes, tmp_path, {"type": "LeastAllocated"}, add_storage) as (client, _):
+        for number, claims in enumerate(
+            ("1", "2", "1", "0", "0", "4", "56", "45", "3", "13", "78", "7", "8", "9", "x")
+        ):
+            volumes = [{"name": f"c{one}", "persistentVolumeClaim": {"claimName": f"c{one}"}} for one in claims]
+            document = pod(f"p{number}", "100m", volumes=volumes)
+            trial = await client.create(PODS, document, options=WriteOptions(dry_run=True))
+            async with picture_of(client) as picture:
+                verdicts = (await explain(trial, picture.placer)).verdicts
+                _, decision = await picture.placer.place(PodInfo.of(trial))
+            found = await decided(client, await client.create(PODS, document))
+            if decision.node:
+                best = [one.node for one in verdicts if (one.refused_by, one.total) == ("", verdicts[0].total)]
+                assert found["spec"].get("nodeName") in best, (claims, told(found))
+            else:
+                assert told(found).startswith(decision.message), claims
+                await client.delete(PODS, f"p{number}", "default")

@@ -1,5 +1,6 @@
 """The scheduler on a real API server, with nodes that are only documents."""
 
+import asyncio
 from functools import partial
 from typing import Any
 
@@ -7,11 +8,17 @@ import pytest
 from tests.unit.scheduler.clusters import OPTIONS, add_node, bound, pod, refusal, scheduling, told, until
 
 from sextant.apimachinery.status import StatusError
-from sextant.client.resources import PODGROUPS, PODS
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import ClientConfig
+from sextant.client.resources import NODES, PODGROUPS, PODS
 from sextant.client.rest import DeleteOptions
 from sextant.foundation.instruments import PROCESS
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.lifecycle import running
+from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.testing.cluster import Cluster
+from sextant.wire.http.messages import Response
+from sextant.wire.http.server import HttpServer, TCPListener
 
 
 async def test_replicas_that_dislike_each_other_get_a_node_each() -> None:
@@ -117,3 +124,66 @@ async def test_a_gang_stays_in_one_domain_and_leaves_together() -> None:
         assert sorted(await bound(client, "x", "y")) == ["b", "c"]
         await client.create(PODS, pod("vip", priorityClassName="high", nodeSelector={"rack": "2"}))
         await until(client, lambda found: set(found) == {"vip"})
+
+
+async def nominated(client, name: str) -> str:
+    pods = await until(client, lambda found: found[name]["status"].get("nominatedNodeName"))
+    return pods[name]["status"]["nominatedNodeName"]
+
+
+@pytest.mark.parametrize("loss", ["node", "room"])
+async def test_a_preemptor_that_loses_its_place_preempts_elsewhere(loss: str) -> None:
+    async with scheduling("a", "b") as client:
+        for node in "ab":
+            await client.create(PODS, pod(node, "4", nodeName=node, terminationGracePeriodSeconds=600))
+        await client.create(PODS, pod("vip", "4", priorityClassName="high"))
+        first = await nominated(client, "vip")
+        await refusal(client, "vip", "terminating pod on the nominated node")
+        if loss == "node":
+            await client.delete(NODES, first)
+        else:
+            await client.create(PODS, pod("equal", "4", nodeName=first, priorityClassName="high"))
+            await client.delete(PODS, first, "default", options=DeleteOptions(grace_seconds=0))
+        await until(client, lambda found: found["vip"]["status"].get("nominatedNodeName") not in (None, first))
+
+
+async def test_a_gang_is_tried_again_when_the_member_in_its_way_goes() -> None:
+    async with scheduling("a") as client:
+        for name, cpu in ("x4", "y2", "z2"):
+            await client.create(PODS, pod(name, cpu, schedulingGroup={"podGroupName": "g"}))
+        await client.create(PODGROUPS, group(2))
+        await refusal(client, "z", "1 pod(s) fit")
+        await client.delete(PODS, "x", "default")
+        assert await bound(client, "y", "z") == ["a", "a"]
+
+
+async def test_a_gang_that_falls_below_its_minimum_gives_up_the_room_made_for_it() -> None:
+    async with scheduling("a", "b") as client:
+        await client.create(PODGROUPS, group(2))
+        for node in "ab":
+            await client.create(PODS, pod(node, "4", nodeName=node, terminationGracePeriodSeconds=600))
+        for name in "xy":
+            await client.create(PODS, member(name, priorityClassName="high"))
+        kept = await nominated(client, "x")
+        await client.delete(PODS, "y", "default")
+        await client.delete(PODS, kept, "default", options=DeleteOptions(grace_seconds=0))
+        await client.create(PODS, pod("single", "4"))
+        assert await bound(client, "single") == [kept]
+
+
+async def test_a_batch_of_bindings_uses_the_connections_of_the_last() -> None:
+    size = SchedulerConfig().concurrent_binds
+    batch, peers = asyncio.Barrier(size), set()
+
+    async def commit(request):
+        peers.add(request.peer)
+        await batch.wait()
+        return Response(body=b"{}")
+
+    server = HttpServer(commit, [TCPListener()])
+    async with running({"api": server}):
+        client = connect(ClientConfig(server=f"http://127.0.0.1:{server.addresses[0][1]}"))
+        for _ in range(2):
+            await asyncio.gather(*(client.post_subresource(PODS, "p", "binding", {}, "default") for _ in range(size)))
+        await client.close()
+    assert len(peers) == size

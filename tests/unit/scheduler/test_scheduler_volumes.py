@@ -91,7 +91,7 @@ async def test_a_pod_is_bound_after_its_volume_is_provisioned_where_there_is_roo
 
 
 async def test_zones_attach_limits_and_exclusive_claims():
-    async with scheduling() as client:
+    async with scheduling(controllers=BINDING) as client:
         driver = {"name": "disk.example.com", "nodeID": "b", "allocatable": {"count": 1}}
         await client.create(CSINODES, {"metadata": {"name": "b"}, "spec": {"drivers": [driver]}})
         for name in "ab":
@@ -108,3 +108,14 @@ async def test_zones_attach_limits_and_exclusive_claims():
         for name in ("second", "x"):
             await client.delete(PODS, name, "default")
         assert await bound(client, "y") == ["b"]
+
+
+async def test_a_claim_that_names_the_volume_of_another_is_not_bound():
+    async with scheduling("a", controllers=BINDING) as client:
+        await add_class(client)
+        await add_volume(client, "v", claimRef={"namespace": "default", "name": "owner"})
+        for name in ("other", "owner"):
+            await add_claim(client, name, volumeName="v")
+            await add_user(client, name)
+        assert await bound(client, "owner") == ["a"]
+        await refusal(client, "other", "unbound immediate")

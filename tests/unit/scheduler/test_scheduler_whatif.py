@@ -81,4 +81,13 @@ async def test_applying_counts_what_controllers_and_admission_would_make():
             },
         }
         assert await moves(workload("StatefulSet", "db", "1", volumeClaimTemplates=[claim]), late) == [("b", "")]
+        spec = {"storageClassName": "late", "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}}
+        volume = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "v"}}
+        volume["spec"] = spec | {"hostPath": {"path": "/v"}}
+        for named in ({}, {"volumeName": "v"}):
+            claim["spec"] |= named
+            database = workload(
+                "StatefulSet", "db", "1", {"nodeSelector": {HOSTNAME: "a"}}, volumeClaimTemplates=[claim]
+            )
+            assert await moves(database, late, volume) == [("a", "")]
         assert await until(client, bool) == before

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from sextant.api.podresources import pod_resources
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.apimachinery.quantity import Quantity
 from sextant.controllers.pods import is_ready, is_terminating, phase, ready_condition
@@ -144,8 +145,10 @@ def _mean(values: Mapping[str, int]) -> int:
 
 def _request(pod: JSONObject, resource: str, container: str) -> int:
     spec, name = pod["spec"], pod["metadata"]["name"]
-    if not container and resource in _requests(spec):
-        return milli(_requests(spec)[resource]) + milli(spec.get("overhead", {}).get(resource, 0))
+    if not container and _requests(spec):
+        if (total := pod_resources(spec, "requests").get(resource)) is None:
+            raise MetricError(f"missing pod-level request for {resource} in Pod {name}")
+        return total.milli_value()
     sidecars = (one for one in spec.get("initContainers", ()) if one.get("restartPolicy") == "Always")
     counted = [one for one in (*spec["containers"], *sidecars) if container in ("", one["name"])]
     if not counted:

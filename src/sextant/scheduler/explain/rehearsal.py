@@ -5,7 +5,7 @@ import uuid
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from sextant.apimachinery.meta import clone, controller_of, key_of
+from sextant.apimachinery.meta import annotations, clone, controller_of, key_of
 from sextant.client.cache.indexer import NAMESPACE_INDEX
 from sextant.client.resources import (
     CRONJOBS,
@@ -31,6 +31,7 @@ from sextant.scheduler.live.snapshot import Snapshot
 from sextant.scheduler.plugins.node_affinity import eligible
 from sextant.scheduler.plugins.taint_toleration import tolerated
 from sextant.scheduler.podinfo import PodInfo
+from sextant.scheduler.volumes.storage import BIND_COMPLETED
 
 MAX_REPLICAS = 150_000
 _WORKLOADS = {
@@ -96,7 +97,7 @@ class Rehearsal:
     async def _add(self, resource: ResourceType, document: JSONObject) -> None:
         store = self._snapshot.informers.informer(resource).store
         if store.get(key_of(self._located(resource, document))) is None:
-            store.put(await self._admitted(resource, document))
+            store.put(_settled(await self._admitted(resource, document)))
 
     async def _pods(self, workload: JSONObject) -> list[PodInfo]:
         kind, meta, spec = workload["kind"], workload["metadata"], workload.get("spec") or {}
@@ -174,6 +175,15 @@ class Rehearsal:
                 owner = {"kind": "Deployment", "name": owner["name"].removesuffix(f"-{revision}")}
             if (owner["kind"], owner["name"]) == (workload["kind"], meta["name"]):
                 self._snapshot.columns.remove_pod(pod["metadata"]["uid"])
+
+
+def _settled(document: JSONObject) -> JSONObject:
+    """A new volume or claim as the volume controller would leave it."""
+    if document["kind"] == PERSISTENTVOLUMES.kind:
+        document["status"] = {"phase": "Available"}
+    elif document["kind"] == PERSISTENTVOLUMECLAIMS.kind and document["spec"].get("volumeName"):
+        document["metadata"]["annotations"] = annotations(document) | {BIND_COMPLETED: "yes"}
+    return document
 
 
 def _among(resources: Mapping[str, ResourceType], document: JSONObject) -> ResourceType | None:

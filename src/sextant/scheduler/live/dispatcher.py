@@ -72,6 +72,10 @@ class Dispatcher:
     def happened(self, change: Change) -> None:
         self._queue.event(change.event, self._now(), partial(self._helps, change))
         self._wake.set()
+        if change.event in (Event.NODE, Event.POD_DELETED):
+            # no plug-in finds it helpful that a preemptor's room is lost, but it may preempt elsewhere now
+            for uid in self._nominations.by_node.get(change.node, ()):
+                self._queue.wake(uid, change.event)
         if change.pod is None:
             self._volumes.notify()
         elif change.event is Event.POD_PLACED and change.pod.node_name:
@@ -91,7 +95,9 @@ class Dispatcher:
         self._queue.add(pod, self._now())
 
     def settled(self, uid: str, node: str) -> None:
+        group = self._queue.group_of(uid)
         self._queue.remove(uid)
+        self.group_changed(group)  # it may have stood in the others' way, or have been woken for them
         self._gated.discard(uid)
         self._assumed.discard(uid)
         self._nominations.remove(uid, node)
@@ -170,6 +176,7 @@ class Dispatcher:
         key = queued.pod.group
         group = self._snapshot.group(key)
         if group is None or len(self._queue.members(key)) + placed_count(key, self._columns) < group.min_count:
+            self._give_up_room(key)
             awaited = f"minCount ({group.min_count}) pods of " if group else ""
             self._refused(queued, frozenset({GANGS}), f'waiting for {awaited}pod group "{key}" to appear', began)
             return
@@ -246,6 +253,15 @@ class Dispatcher:
             self._nominations.remove(pod.uid)
         for pod, victims in self.placer.gang_victims([one.pod for one in failed], group):
             self._preempt(pod, victims)
+
+    def _give_up_room(self, group: str) -> None:
+        """Members are woken, so that their status shows it."""
+        if not self._nominations.by_node:
+            return
+        for member in self._queue.members(group):
+            if self._nominations.node_of(member.pod.uid):
+                self._nominations.remove(member.pod.uid)
+                self._wake_pod(member.pod)
 
     def _preempt(self, pod: PodInfo, victims: Victims) -> None:
         """Keep the room for ``pod``; less important pods that waited for the same node have to look again."""

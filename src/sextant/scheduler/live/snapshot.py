@@ -243,8 +243,8 @@ class Snapshot:
             self._listener.happened(Change(Event.NAMESPACE))
 
     def _group(self, old: JSONObject | None, new: JSONObject | None) -> None:
-        if new and (not old or old["spec"] != new["spec"]):
-            self._listener.group_changed(key_of(new))
+        if not old or not new or old["spec"] != new["spec"]:
+            self._listener.group_changed(key_of(new or old or {}))
 
 
 def _handler(follower: Follower) -> EventHandler:

@@ -11,7 +11,7 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler.columns import Columns
 from sextant.scheduler.selectors import node_terms
-from sextant.scheduler.volumes.storage import SELECTED_NODE, Promise, Storage, claim_of, node_affinity_of
+from sextant.scheduler.volumes.storage import SELECTED_NODE, Promise, Storage, claim_of, is_bound, node_affinity_of
 
 BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
 
@@ -74,7 +74,7 @@ class VolumeBinder:
                 raise VolumeError(
                     f'binding volumes: pv "{key_of(volume)}" node affinity doesn\'t match node "{promise.node}"'
                 )
-            return True
+            return is_bound(claim)
         if promise.volume:
             volume = self._storage.volumes.get(promise.volume)
             if volume is None or claim_of(volume) != key_of(claim):

@@ -22,6 +22,7 @@ from sextant.scheduler.selectors import NodeTerm, label_selector, node_terms
 from sextant.scheduler.volumeneeds import CsiVolume, Offer, Place, UnboundClaim, VolumeNeeds
 
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
+BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 ZONE_LABELS = {
     "topology.kubernetes.io/zone": "topology.kubernetes.io/zone",
@@ -60,8 +61,8 @@ class Storage:
         """Return the pod with what its claims ask of its node."""
         try:
             claims = [self._usable(pod, name) for name in dict.fromkeys(pod.claims)]
-            volumes = [self._volume_of(one) for one in claims if one["spec"].get("volumeName")]
-            unbound = tuple(self._unbound(one) for one in claims if not one["spec"].get("volumeName"))
+            volumes = [self._volume_of(one) for one in claims if is_bound(one)]
+            unbound = tuple(self._unbound(one) for one in claims if not is_bound(one))
         except _NotNowError as why:
             return replace(pod, volumes=VolumeNeeds(refusal=str(why)))
         attached = self.attached(pod)
@@ -109,13 +110,13 @@ class Storage:
 
     def _volume_of(self, claim: JSONObject) -> JSONObject:
         name, wanted = claim["metadata"]["name"], claim["spec"]["volumeName"]
-        if volume := self.volumes.get(wanted):
+        if _phase(claim) != "Lost" and (volume := self.volumes.get(wanted)):
             return volume
         raise _NotNowError(f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume "{wanted}"')
 
     def _unbound(self, claim: JSONObject) -> UnboundClaim:
-        storage_class = self._classes.get(_class_of(claim))
-        if storage_class is None or storage_class.get("volumeBindingMode") != "WaitForFirstConsumer":
+        storage_class = self._classes.get(_class_of(claim)) or {}
+        if claim["spec"].get("volumeName") or storage_class.get("volumeBindingMode") != "WaitForFirstConsumer":
             raise _NotNowError("pod has unbound immediate PersistentVolumeClaims")
         key, size = key_of(claim), _wanted_size(claim)
         unbound = partial(UnboundClaim, claim["metadata"]["name"], _class_of(claim), size)
@@ -150,6 +151,11 @@ class Storage:
         )
 
 
+def is_bound(claim: JSONObject) -> bool:
+    """Anybody may name a volume; only the volume controller says that the claim has got it."""
+    return bool(claim["spec"].get("volumeName")) and BIND_COMPLETED in annotations(claim)
+
+
 def claim_of(volume: JSONObject) -> str:
     """The key of the claim that a volume is bound to or set aside for."""
     reference = volume["spec"].get("claimRef")
@@ -164,16 +170,24 @@ def suits(volume: JSONObject, claim: JSONObject) -> bool:
     """Whether a volume gives what the claim asks for, and is not left from an earlier claim."""
     has, wants = volume["spec"], claim["spec"]
     selector = wants.get("selector")
+    may_be_chosen = (
+        _phase(volume) == "Available"
+        and set(wants.get("accessModes") or ()) <= set(has.get("accessModes") or ())
+        and (selector is None or label_selector(selector).matches(volume["metadata"].get("labels") or {}))
+    )
     return (
-        "deletionTimestamp" not in volume["metadata"]
+        (may_be_chosen or claim_of(volume) == key_of(claim))
+        and "deletionTimestamp" not in volume["metadata"]
         and (has.get("claimRef") or {}).get("uid") in (None, "", claim["metadata"].get("uid"))
         and _class_of(volume) == _class_of(claim)
         and has.get("volumeMode", "Filesystem") == wants.get("volumeMode", "Filesystem")
         and (has.get("volumeAttributesClassName") or "") == (wants.get("volumeAttributesClassName") or "")
-        and set(wants.get("accessModes") or ()) <= set(has.get("accessModes") or ())
         and _size(volume) >= _wanted_size(claim)
-        and (selector is None or label_selector(selector).matches(volume["metadata"].get("labels") or {}))
     )
+
+
+def _phase(holder: JSONObject) -> str:
+    return (holder.get("status") or {}).get("phase") or ""
 
 
 def _class_of(holder: JSONObject) -> str:
