@@ -1,7 +1,9 @@
 """Kubewarden's policies on a real API server."""
 
+import asyncio
 import contextlib
 import json
+import struct
 
 import pytest
 
@@ -10,9 +12,11 @@ from sextant.client.controller.custom import definition_of
 from sextant.client.resources import CONFIGMAPS, PODS, SERVICEACCOUNTS
 from sextant.client.rest import WriteOptions
 from sextant.foundation.lifecycle import running
+from sextant.policies.capabilities import Capabilities
 from sextant.policies.factory import PoliciesConfig, PolicyServer
-from sextant.policies.kinds import AdmissionPolicy, ClusterAdmissionPolicy
+from sextant.policies.kinds import AdmissionPolicy, ClusterAdmissionPolicy, Readable
 from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.wasm.errors import WasmError
 from waits import becomes
 from wasmmodules import ENDLESS, GREEDY, call, data, made_by_others
 
@@ -117,6 +121,37 @@ async def test_a_policy_reads_only_the_kinds_that_it_was_granted(tmp_path):
         assert "not today" in await outcome(client)
         await enact(client, path)
         assert "failed calling webhook" in await outcome(client)
+
+
+async def test_what_is_absent_is_told_in_kubewardens_words(monkeypatch):
+    monkeypatch.setattr("sextant.policies.capabilities.READ_SECONDS", 60)
+    async with Cluster(OPTIONS) as cluster:
+        host = Capabilities(cluster.client(), [Readable("v1", "Namespace")])
+        with pytest.raises(WasmError, match="Cannot find v1/Namespace named 'gone' inside of namespace 'None'"):
+            await asyncio.to_thread(host, "kubewarden/kubernetes/get_resource", READ.replace(b"default", b"gone"))
+
+
+async def test_a_wasi_policy_gets_its_operation_and_the_hosts_answers(tmp_path):
+    """It refuses with its first argument, and with what it reads after a host call."""
+    head, tail = b'{"valid": true, "accepted": false, "message": "', b'"}'
+    pieces = struct.pack("<8I", 256, len(head), 512 + len("policy.wasm "), 8, 768, 12, 200, 2)
+    wasi = '(import "wasi_snapshot_preview1"'
+    (path := tmp_path / "program").write_text(f"""(module
+      {wasi} "args_get" (func $arguments (param i32 i32) (result i32)))
+      {wasi} "fd_read" (func $read (param i32 i32 i32 i32) (result i32)))
+      {wasi} "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
+      (import "host" "call" (func $host (param {"i32 " * 8}) (result i32)))
+      (memory (export "memory") 1) {data(0, b"kubewardenkubernetesget_resource" + READ)}
+      {data(128, pieces)} {data(200, tail)} {data(256, head)}
+      (func (export "_start")
+        (drop {call("arguments", 400, 512)})
+        (if (i32.eqz {call("host", 0, 10, 10, 10, 20, 12, 32, len(READ))}) (then unreachable))
+        (drop {call("read", 0, 144, 1, 400)})
+        (drop {call("write", 2, 128, 1, 400)})
+        (drop {call("write", 1, 128, 4, 400)})))""")
+    async with policed() as client:
+        await enact(client, path, timeoutEvalSeconds=9)
+        assert (await outcome(client)).endswith("denied the request: validatev1/Namespace")
 
 
 async def test_a_policy_against_everything_holds_while_the_server_is_down_and_lets_it_come_back(tmp_path):

@@ -7,7 +7,9 @@ from typing import Annotated
 
 import msgspec
 
+from sextant.apimachinery.status import StatusError
 from sextant.client.discovery import Discovery
+from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.jsonio import JSONObject
 from sextant.policies.kinds import Readable
@@ -59,7 +61,15 @@ class Capabilities:
         resource = (await self._discovery.resource_of(kind)).type
         namespace = asked.namespace or ""
         if is_single:
-            return await self._client.get(resource, asked.name, namespace)
+            try:
+                return await self._client.get(resource, asked.name, namespace)
+            except StatusError as error:
+                if not is_not_found(error):
+                    raise
+                # a module gets only text, so Kubewarden's words are how it tells absence from failure
+                place = f'Some("{namespace}")' if namespace else "None"
+                what = f"{asked.api_version}/{asked.kind} named '{asked.name}'"
+                raise WasmError(f"Cannot find {what} inside of namespace '{place}'") from error
         found = await self._client.list(
             resource, namespace, selection=Selection(asked.label_selector or "", asked.field_selector or "")
         )

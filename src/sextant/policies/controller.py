@@ -6,6 +6,7 @@ from sextant.client.controller import Context, Operator
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
+from sextant.policies import program, wapc
 from sextant.policies.capabilities import Capabilities
 from sextant.policies.evaluator import Evaluator
 from sextant.policies.kinds import (
@@ -16,7 +17,6 @@ from sextant.policies.kinds import (
     unique_name,
     webhook_configuration,
 )
-from sextant.policies.wapc import HOST
 from sextant.policies.webhook import Webhook
 from sextant.wasm.loading import load_module
 
@@ -55,7 +55,7 @@ class Policies:
             ctx.conditions.set("PolicyActive", False, "PolicyNotLoaded", str(error)[:4096])
             raise
         await ctx.delete(_CONFIGURATIONS[not is_mutating], name, "")
-        ctx.status.policy_status = "active"
+        ctx.status.policy_status, ctx.status.mode = "active", policy.spec.mode
         ctx.conditions.set("PolicyActive", True, "PolicyActive", "The policy webhook has been created")
 
     async def _evaluator(self, policy: Policy) -> Evaluator:
@@ -67,7 +67,7 @@ class Policies:
             module = present.module
         else:
             location = spec.module if "://" in spec.module else f"registry://{spec.module}"
-            module = await load_module(location, HOST, self._image_policy)
+            module = await load_module(location, {**wapc.HOST, **program.HOST}, self._image_policy)
         readable = spec.context_aware_resources if isinstance(spec, ClusterSpec) else []
         evaluator = Evaluator(name, spec, module, Capabilities(self._client, readable), self._client.clock)
         await evaluator.check_settings()

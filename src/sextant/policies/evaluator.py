@@ -11,6 +11,7 @@ import msgspec
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.policies.kinds import Spec
+from sextant.policies.program import ProgramGuest
 from sextant.policies.wapc import HostCall, WapcGuest
 from sextant.wasm.errors import WasmError
 from sextant.wasm.guest import Limits, Module
@@ -80,10 +81,16 @@ class Evaluator:
         patch = base64.b64encode(msgspec.json.encode(_patch(before, after))).decode()
         return {**response, "patchType": "JSONPatch", "patch": patch}
 
+    def _invoke(self, operation: str, payload: bytes) -> bytes:
+        if "__guest_call" in self.module.functions:
+            return WapcGuest(self.module, self._limits, self._host_call).invoke(operation, payload)
+        if "_start" in self.module.functions:
+            return bytes(ProgramGuest(self.module, self._limits, self._host_call, operation, payload).output)
+        raise WasmError("the module is no policy: it exports neither __guest_call nor _start")
+
     async def _ask(self, operation: str, question: object, answer: type[T]) -> T:
         def ask() -> T:
-            guest = WapcGuest(self.module, self._limits, self._host_call)
-            return msgspec.json.decode(guest.invoke(operation, msgspec.json.encode(question)), type=answer)
+            return msgspec.json.decode(self._invoke(operation, msgspec.json.encode(question)), type=answer)
 
         try:
             async with timeout(self._clock, self.spec.timeout_seconds):

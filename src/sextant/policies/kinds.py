@@ -47,6 +47,7 @@ class ClusterSpec(Spec, rename="camel"):
 
 class Status(Struct, rename="camel"):
     policy_status: str = ""
+    mode: str = ""
 
 
 @crd(group=GROUP, plural="admissionpolicies", short=["ap"], printer=_COLUMNS)
@@ -90,6 +91,6 @@ def webhook_configuration(policy: Policy, url: str, ca_bundle: str) -> JSONObjec
     return {
         "apiVersion": "admissionregistration.k8s.io/v1",
         "kind": f"{'Mutating' if spec.mutating else 'Validating'}WebhookConfiguration",
-        "metadata": {"name": name},
+        "metadata": {"name": name, "labels": {"kubewarden": "true", "app.kubernetes.io/part-of": "kubewarden"}},
         "webhooks": [webhook],
     }

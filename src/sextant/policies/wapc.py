@@ -1,11 +1,12 @@
 """waPC, the calling convention of Kubewarden's modules: named operations on bytes, in both directions."""
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from sextant.foundation.errors import SextantError
 from sextant.wasm.errors import WasmError
 from sextant.wasm.guest import Guest, HostFunctions, Limits, Module
+from sextant.wasm.memory import Memory
 
 HostCall = Callable[[str, bytes], bytes]
 """Takes ``BINDING/NAMESPACE/OPERATION`` and a payload. A ``SextantError`` is handed to the guest."""
@@ -41,14 +42,18 @@ class WapcGuest(Guest):
         self._error = self.memory.text(address, size)
 
     def call_host(self, *places: int) -> int:
-        """``places`` are address and size of binding, namespace, operation and payload."""
-        name = "/".join(self.memory.text(*places[at : at + 2]) for at in (0, 2, 4))
-        payload = self.memory.read(*places[6:])
-        try:
-            self.host_response, self.host_error = self._host_call(name, payload), b""
-        except SextantError as error:
-            self.host_response, self.host_error = b"", str(error).encode()
+        self.host_response, self.host_error = ask_host(self._host_call, self.memory, places)
         return int(not self.host_error)
+
+
+def ask_host(host_call: HostCall, memory: Memory, places: Sequence[int]) -> tuple[bytes, bytes]:
+    """Return response and error. ``places`` are address and size of binding, namespace, operation and payload."""
+    name = "/".join(memory.text(*places[at : at + 2]) for at in (0, 2, 4))
+    payload = memory.read(*places[6:])
+    try:
+        return host_call(name, payload), b""
+    except SextantError as error:
+        return b"", str(error).encode()
 
 
 HOST: HostFunctions = {

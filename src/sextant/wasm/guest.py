@@ -2,7 +2,7 @@
 
 import math
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
@@ -70,7 +70,7 @@ class Guest:
 
     memory: Memory
 
-    def __init__(self, module: Module, limits: Limits) -> None:
+    def __init__(self, module: Module, limits: Limits, arguments: Sequence[str] = ()) -> None:
         library = engine().library
         self.module = module
         self.limits = limits
@@ -78,7 +78,9 @@ class Guest:
         """The end of what it wrote to standard output and error in this turn."""
         self._store = library.Store(engine().native)
         self._store.set_limits(limits.memory_bytes, MAX_TABLE_ELEMENTS, instances=1, tables=4, memories=1)
-        self._store.set_wasi(library.WasiConfig())
+        system = library.WasiConfig()
+        system.argv = list(arguments)
+        self._store.set_wasi(system)
         with self._timed():
             self._exports = self._guarded("instantiate", module.linker.instantiate, module.native).exports(self._store)
         self.memory = Memory(self._exports["memory"], self._store, limits.output_bytes)
@@ -100,6 +102,14 @@ class Guest:
         if not isinstance(result, int):
             raise WasmError(f"{name} does not return a whole number")
         return result
+
+    def put_out(self, _file: int, data: bytes, /) -> None:
+        """It writes to standard output (1) or error (2)."""
+        self.printed = (self.printed + data)[-wasi.PRINTED_BYTES :]
+
+    def take_in(self, _size: int, /) -> bytes:
+        """It reads standard input, which is empty unless an interface fills it."""
+        return b""
 
     def _timed(self) -> AbstractContextManager[None]:
         self._store.set_epoch_deadline(math.ceil(self.limits.seconds / TICK_SECONDS) + 1)

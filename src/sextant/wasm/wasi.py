@@ -1,7 +1,7 @@
-"""The two calls of WASI preview 1 that a plug-in does not get from wasmtime: it may neither sleep nor print without bound."""
+"""The calls of WASI preview 1 that a plug-in does not get from wasmtime: it may neither sleep nor print without bound."""
 
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Protocol
 
 from sextant.wasm.engine import engine
@@ -17,16 +17,34 @@ _SUBSCRIPTION, _EVENT = struct.Struct("<QB39x"), struct.Struct("<Q2xB21x")
 
 class _Caller(Protocol):
     memory: Memory
-    printed: bytes
+
+    def put_out(self, file: int, data: bytes, /) -> None: ...
+
+    def take_in(self, size: int, /) -> bytes: ...
+
+
+def _buffers(memory: Memory, pieces: int, count: int) -> Iterator[tuple[int, int]]:
+    """Address and size of each piece that a read or a write names."""
+    return _PIECE.iter_unpack(memory.read(pieces, min(count, MAX_ENTRIES) * _PIECE.size))
 
 
 def _fd_write(guest: _Caller, file: int, pieces: int, count: int, written: int) -> int:
     if file not in (1, 2):
         return _BAD_FILE
-    listed = guest.memory.read(pieces, min(count, MAX_ENTRIES) * _PIECE.size)
-    data = b"".join(guest.memory.read(*piece) for piece in _PIECE.iter_unpack(listed))
-    guest.printed = (guest.printed + data)[-PRINTED_BYTES:]
+    data = b"".join(guest.memory.read(*piece) for piece in _buffers(guest.memory, pieces, count))
+    guest.put_out(file, data)
     guest.memory.write(written, _SIZE.pack(len(data)))
+    return 0
+
+
+def _fd_read(guest: _Caller, file: int, pieces: int, count: int, read: int) -> int:
+    if file:
+        return _BAD_FILE
+    total = 0
+    for address, size in _buffers(guest.memory, pieces, count):
+        guest.memory.write(address, data := guest.take_in(size))
+        total += len(data)
+    guest.memory.write(read, _SIZE.pack(total))
     return 0
 
 
@@ -40,7 +58,11 @@ def _poll_oneoff(guest: _Caller, subscriptions: int, events: int, count: int, ha
     return 0
 
 
-REPLACED: dict[str, Callable[..., int | None]] = {"fd_write": _fd_write, "poll_oneoff": _poll_oneoff}
+REPLACED: dict[str, Callable[..., int | None]] = {
+    "fd_read": _fd_read,
+    "fd_write": _fd_write,
+    "poll_oneoff": _poll_oneoff,
+}
 
 
 def run_to_exit(main: Callable[[Any], object], store: Any) -> None:
