@@ -1,5 +1,7 @@
 """InferenceServices on a real API server."""
 
+import shutil
+import zipfile
 from collections import Counter
 
 import pytest
@@ -9,6 +11,7 @@ from sextant.client.controller.custom import definition_of
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from sextant.foundation.lifecycle import running
 from sextant.inference.errors import InferenceError
+from sextant.inference.kserve.archives import unpack
 from sextant.inference.kserve.kind import InferenceService
 from sextant.inference.kserve.storage import load_model
 from sextant.testing.cluster import Cluster, ClusterOptions
@@ -21,7 +24,11 @@ OPTIONS = ClusterOptions(controllers=(), scheduler=False, listen=True)
 
 
 async def settle(client, uri, ready="True", **more):
-    predictor = {"model": {"modelFormat": {"name": "onnx"}, "storageUri": uri}, **more}
+    predictor = {
+        "model": {"modelFormat": {"name": "onnx"}, "storageUri": uri, "runtimeVersion": "23.05-py3"},
+        "minReplicas": 1,
+        **more,
+    }
     wanted = {
         "apiVersion": SERVICES.api_version,
         "kind": SERVICES.kind,
@@ -81,3 +88,23 @@ async def test_a_claim_gives_its_own_files_only(tmp_path):
         for path in ("link.onnx", "../secret.onnx"):
             with pytest.raises(InferenceError, match="leads out of its volume"):
                 await load_model(f"pvc://c/{path}", client, "default", "")
+
+
+@pytest.mark.parametrize("form", ["folder", "zip", "gztar"])
+async def test_a_repository_of_one_model_is_a_model(tmp_path, form):
+    put(tmp_path / "models/m/1/model.onnx", b"outdated")
+    put(tmp_path / "models/m/2/model.onnx", times(2))
+    uri = (
+        (tmp_path / "models").as_uri()
+        if form == "folder"
+        else shutil.make_archive(str(tmp_path / "a"), form, tmp_path, "models")
+    )
+    assert list((await load_model(uri, None, "default", "")).inputs) == ["x"]
+
+
+@pytest.mark.parametrize(("name", "cause"), [("../m", "leads out"), ("m", "more than 9 bytes")])
+def test_an_archive_stays_within_its_folder_and_its_limit(tmp_path, name, cause):
+    with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
+        archive.writestr(name, bytes(10))
+    with pytest.raises(InferenceError, match=cause):
+        unpack((tmp_path / "a.zip").read_bytes(), tmp_path / "folder", 9)

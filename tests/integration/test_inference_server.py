@@ -136,3 +136,15 @@ async def test_tritonclient_over_both_protocols(models):
             os.environ["SEXTANT_TRITON_PYTHON"], program, server.url.removeprefix("http://")
         )
         assert await client.wait() == 0
+
+
+async def test_the_server_is_ready_when_all_its_models_are(tmp_path):
+    put(tmp_path / "m.onnx", b"no model")
+    async with serving(model_repository=str(tmp_path)) as server:
+
+        async def health():
+            return [(await server.http.request("GET", f"/v2/health/{one}")).status for one in ("live", "ready")]
+
+        assert await health() == [200, 400]
+        put(tmp_path / "m.onnx", times(2))
+        await becomes(health, [200, 200])

@@ -38,11 +38,7 @@ class Repository:
 
     def places(self) -> dict[str, Path]:
         """Return each model's file or folder."""
-        paths = sorted(self._directory.iterdir()) if self._directory else []
-        visible = [path for path in paths if not path.name.startswith((".", "__MACOSX", "lost+found"))]
-        return {path.stem: path for path in visible if _is_model(path)} | {
-            path.name: path for path in visible if path.is_dir()
-        }
+        return places_in(self._directory) if self._directory else {}
 
     async def sync(self) -> None:
         """Load what is new or changed and withdraw what is gone."""
@@ -93,6 +89,13 @@ class Repository:
                 name, {version: models[one] for version, one in stamps.items()}, self._canary.get(name, 100)
             )
             logger.info("model %s is ready, versions %s", name, ", ".join(stamps))
+
+
+def places_in(directory: Path) -> dict[str, Path]:
+    """Return the model files and the folders, by name."""
+    visible = sorted(path for path in directory.iterdir() if not path.name.startswith((".", "__MACOSX", "lost+found")))
+    files = {path.stem: path for path in visible if _is_model(path)}
+    return files | {path.name: path for path in visible if path.is_dir()}
 
 
 def model_files(place: Path) -> dict[str, Path]:

@@ -34,7 +34,7 @@ class InferenceServices:
     async def _reconcile(self, service: InferenceService, ctx: Context[InferenceService]) -> None:
         status: Status = ctx.status
         predictor, name = service.spec.predictor, model_name(service)
-        spec = predictor.model or predictor.onnx
+        spec = predictor.model or predictor.onnx or predictor.triton
         assert spec is not None, "the definition's rule asks for one"
         known = [one for one in (status.latest_rolled_out, status.latest_ready) if one]
         fresh = Revision(service.metadata["generation"], spec.storage_uri)

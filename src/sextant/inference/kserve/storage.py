@@ -2,21 +2,23 @@
 
 import asyncio
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from urllib.parse import unquote, urlsplit
 
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from sextant.client.rest import RestClient
 from sextant.images.locations import fetch_file
 from sextant.inference.errors import InferenceError
+from sextant.inference.kserve.archives import is_archive, unpack
 from sextant.inference.model import Model
-from sextant.inference.repository import model_files
+from sextant.inference.repository import model_files, places_in
 
 MAX_MODEL_BYTES = 2 << 30
 
 
 async def load_model(uri: str, client: RestClient, namespace: str, image_policy: str) -> Model:
     if image_policy or not uri.startswith(("pvc://", "file://")):
-        return await asyncio.to_thread(Model, await fetch_file(uri, MAX_MODEL_BYTES, image_policy))
+        return await asyncio.to_thread(_load_download, await fetch_file(uri, MAX_MODEL_BYTES, image_policy))
     scheme, claim, path, *_ = urlsplit(uri)
     root = await _claim_directory(client, namespace, claim) if scheme == "pvc" else Path("/")
     return await asyncio.to_thread(_load_below, root, unquote(path).lstrip("/"))
@@ -32,11 +34,26 @@ async def _claim_directory(client: RestClient, namespace: str, name: str) -> Pat
     return Path(local["path"])
 
 
+def _load_download(data: bytes) -> Model:
+    if not is_archive(data):
+        return Model(data)
+    with TemporaryDirectory(prefix="sextant-model-") as folder:
+        unpack(data, Path(folder), MAX_MODEL_BYTES)
+        return _load_below(Path(folder), "")
+
+
 def _load_below(root: Path, path: str) -> Model:
     def inside(place: Path) -> Path:
         if not place.resolve().is_relative_to(root.resolve()):
             raise InferenceError(f"{path} leads out of its volume")
         return place
 
-    inside(root / path / "config.pbtxt")
-    return Model(inside([*model_files(inside(root / path)).values()][-1]))
+    # KServe serves ONNX with Triton, so its users name the repository around the model's folder
+    place = inside(root / path)
+    while place.is_dir() and len(below := places_in(place)) == 1:
+        ((name, only),) = below.items()
+        if name.isdecimal() or not only.is_dir():
+            break
+        place = inside(only)
+    inside(place / "config.pbtxt")
+    return Model(inside([*model_files(place).values()][-1]))

@@ -41,6 +41,10 @@ class Calls:
         max_wait = timeout_microseconds / 1e6 or math.inf
         return await self.catalogue.infer(self.catalogue.choose(name, version), by_name, outputs, max_wait=max_wait)
 
+    def are_all_ready(self) -> bool:
+        """A model whose earlier versions stay in service is ready."""
+        return self.catalogue.problems.keys() <= self.catalogue.rollouts.keys()
+
     def is_ready(self, name: str, version: str) -> bool:
         try:
             return bool(self.catalogue.find(name, version))

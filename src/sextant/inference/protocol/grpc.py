@@ -23,7 +23,7 @@ _CONTENTS = {f"{sign.upper()}{bits}": sign for sign in ("int", "uint") for bits 
 def services(calls: Calls, max_request_bytes: int) -> Services:
     answers: dict[str, Callable[[Any], Any]] = {
         "ServerLive": lambda _: {"live": True},
-        "ServerReady": lambda _: {"ready": True},
+        "ServerReady": lambda _: {"ready": calls.are_all_ready()},
         "ServerMetadata": lambda _: SERVER,
         "ModelReady": lambda asked: {"ready": calls.is_ready(asked.name, asked.version)},
         "ModelMetadata": lambda asked: calls.metadata(asked.name, asked.version),

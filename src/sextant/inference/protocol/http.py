@@ -75,8 +75,11 @@ class HttpProtocol:
                 return json_reply({"error": "requests from other sites' pages are refused"}, 403)
             case "GET", "/v2":
                 return json_reply(SERVER)
-            case "GET", "/v2/health/live" | "/v2/health/ready":
-                return json_reply({path.rpartition("/")[2]: True})
+            case "GET", "/v2/health/live":
+                return json_reply({"live": True})
+            case "GET", "/v2/health/ready":
+                is_ready = self._calls.are_all_ready()
+                return json_reply({"ready": is_ready}, 200 if is_ready else 400)
             case "GET", "/v2/models/stats":
                 return json_reply(self._calls.statistics("", ""))
             case "POST", "/v2/repository/index":
