@@ -42,7 +42,8 @@ class TargetWriter:
         new = 0
         if batch.series is not self._series or self._writer.head is not self._head:
             new = self._enter(batch.series)
-        if batch.time <= self._last_time:
+        # The end of a target comes late, and must not cut into series that another one has gone on with.
+        if batch.time <= self._last_time or not batch.series:
             self._write_singly(batch, range(len(batch.series)), batch.vanished)
         else:
             if batch.times:

@@ -69,6 +69,8 @@ class Upkeep:
         self._watched: Head | None = None
         self._begun = 0.0
         self._settled = 0
+        self._turned_at = NEVER
+        """The newest time when the head began: samples that come late do not make it older."""
 
     def configure(self, options: Options) -> None:
         self._options = options
@@ -136,6 +138,7 @@ class Upkeep:
             if self._is_due() or (is_forced and not self._writer.head.is_empty):
                 self.turn()
                 await asyncio.to_thread(fsync_dir, self.logs)
+                await asyncio.to_thread(self._sync_closing)
             try:
                 await self._write_heads()
             finally:
@@ -160,6 +163,13 @@ class Upkeep:
             self.older = before
             raise
         self._closing.append(log)
+        self._turned_at = min(self._writer.newest, self._now())
+
+    def _sync_closing(self) -> None:
+        """Make the ends of older logs durable: their blocks may take long, or find no room."""
+        for log in self._closing:
+            if not log.is_broken:
+                log.sync()
 
     async def delete(self, delete: Callable[[], None]) -> None:
         """Call ``delete`` when all but the present head is in blocks, and nothing is being written."""
@@ -228,7 +238,7 @@ class Upkeep:
         log = self._writer.log
         return not head.is_empty and (
             head.size > self._options.head_bytes
-            or head.last_time - head.first_time >= max(span, MINUTE)
+            or head.last_time - max(head.first_time, self._turned_at) >= max(span, MINUTE)
             or (log is not None and log.is_broken)
             or self._has_churned()
         )

@@ -196,8 +196,12 @@ class Writer:
     # the rest
 
     def delete(self, refs: Refs, start: int, end: int) -> None:
-        self._write(records.deletion_record(refs, start, end))
-        self.head.delete(refs, start, end)
+        """Delete what is there: samples that a series gets later stay, however far ``end`` lies ahead."""
+        ends = np.minimum(self.head.newest(refs)[0], end)
+        for last in np.unique(ends[ends >= start]).tolist():
+            chosen = refs[ends == last]
+            self._write(records.deletion_record(chosen, start, last))
+            self.head.delete(chosen, start, last)
 
     def add_exemplars(self, series: Labels, exemplars: Sequence[Exemplar]) -> None:
         new = self.exemplars.new_ones(series, exemplars)

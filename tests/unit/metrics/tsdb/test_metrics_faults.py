@@ -13,6 +13,7 @@ from sextant.foundation.files import LockHeldError
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.tsdb import Options, upkeep
 from sextant.metrics.tsdb.core.errors import LimitError
+from sextant.metrics.tsdb.disk import blocks
 from sextant.metrics.tsdb.wal.log import TORN
 from sextant.scrape.batch import Batch
 from sextant.scrape.labels import labels_of
@@ -243,3 +244,79 @@ async def test_a_head_with_many_ended_series_is_written(open_storage, monkeypatc
             await storage._upkeep.run_once()
         assert storage.figures().series < 300
         assert len(samples(storage)) == 400
+
+
+@pytest.mark.parametrize("place", [0, 8, 13, 22])
+async def test_a_flipped_header_loses_nothing_of_a_log(open_storage, place):
+    before, path = await write_log(open_storage, rows=3)
+    data = bytearray(path.read_bytes())
+    data[place] ^= 4
+    path.write_bytes(data)
+    async with open_storage() as storage:
+        assert samples(storage) == before
+        assert "header" in storage.damages[0].reason
+
+
+async def test_a_block_without_its_description_is_named_and_kept(open_storage):
+    async with open_storage() as storage:
+        storage.target(()).write(row(0, layout("a")))
+        await storage.write_blocks()
+    (meta,) = storage.directory.glob("blocks/*/meta.json")
+    meta.unlink()
+    async with open_storage() as storage:
+        assert str(meta.parent) in str(storage.damages[0])
+        assert meta.with_name("samples").exists()
+
+
+async def test_a_head_that_does_not_fit_leaves_no_blocks_and_a_durable_log(storage, monkeypatch):
+    write = blocks.write_block
+
+    def only_the_first(directory, sources, start, *rest):
+        if start > START:
+            raise OSError(errno.ENOSPC, "full")
+        return write(directory, sources, start, *rest)
+
+    monkeypatch.setattr(blocks, "write_block", only_the_first)
+    target, log = storage.target(()), storage._writer.log
+    for number in (0, 9000):
+        target.write(row(number, layout("a")))
+    with pytest.raises(OSError, match="full"):
+        await storage.write_blocks()
+    async with storage._upkeep._busy:
+        assert not list(storage.directory.glob("blocks/*"))
+    assert log._synced == log.size
+
+
+async def test_a_deletion_without_an_end_spares_later_samples(open_storage):
+    series = layout("a")
+    async with open_storage() as storage:
+        target = storage.target(())
+        target.write(row(0, series))
+        await storage.delete([named("requests_total")], 0, 1 << 60)
+        target.write(row(1, series))
+    async with open_storage() as storage:
+        assert samples(storage) == {series[0]: [(START + 1000, 1.5)]}
+
+
+async def test_a_series_that_lags_does_not_make_a_block_each_time(storage):
+    prompt, late = layout("a", "b")
+    for time in range(START, START + 5000, 1000):
+        assert not storage.append([Sample(prompt, time, 1.0), Sample(late, time - 2_400_000, 1.0)])
+        await storage._upkeep.run_once()
+    assert storage._writer.head.sample_count == 8
+
+
+async def test_the_end_of_a_target_spares_series_that_another_goes_on_with(storage):
+    series, old = layout("a"), storage.target(())
+    old.write(row(0, series))
+    storage.target(()).write(row(2, series))
+    old.write(Batch(START + 1000, (), np.zeros(0), series))
+    assert samples(storage)[series[0]] == [(START, 0.0), (START + 2000, 3.0)]
+
+
+async def test_a_percentage_takes_the_place_of_the_retention_size(open_storage):
+    async with open_storage(Options(retention_size=1, retention_percentage=90.0)) as storage:
+        storage.target(()).write(row(0, layout("a")))
+        await storage.write_blocks()
+        await storage.write_blocks()
+        assert len(storage.blocks()) == 1

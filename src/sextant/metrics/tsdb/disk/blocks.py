@@ -45,10 +45,6 @@ class Blocks:
             if path.name.endswith(UNFINISHED):
                 remove_block(path)
             elif ULID.fullmatch(path.name):
-                if not (path / "meta.json").exists():
-                    # a deletion that was not finished
-                    remove_block(path)
-                    continue
                 try:
                     found.append(Block(path, self._report))
                 except (DamagedError, OSError, ValueError) as exc:
@@ -77,10 +73,16 @@ class Blocks:
         spans = self._options.block_ranges()
         span = next((span for span in spans if span >= duration), spans[-1])
         written = []
-        for start in head.spans(span):
-            directory = self.directory / new_ulid(now)
-            if write_block(directory, [head], start, start + span, Compaction(), self._go_on) is not None:
-                written.append(Block(directory, self._report))
+        try:
+            for start in head.spans(span):
+                directory = self.directory / new_ulid(now)
+                if write_block(directory, [head], start, start + span, Compaction(), self._go_on) is not None:
+                    written.append(Block(directory, self._report))
+        except (OSError, StoppedError):
+            # the next attempt writes all spans again
+            for block in written:
+                remove_block(block.directory)
+            raise
         self.all = (*written, *self.all)
 
     def compact(self, now: int, newest: int) -> bool:
@@ -139,11 +141,10 @@ class Blocks:
             remove_block(block.directory)
 
     def _most_bytes(self) -> int:
-        """Return how many bytes may be kept, 0 for any number."""
-        limits = [self._options.retention_size]
+        """Return how many bytes may be kept, 0 for any number. A percentage takes the place of the size."""
         if self._options.retention_percentage > 0:
-            limits.append(int(shutil.disk_usage(self.directory).total * self._options.retention_percentage / 100))
-        return min((limit for limit in limits if limit > 0), default=0)
+            return int(shutil.disk_usage(self.directory).total * self._options.retention_percentage / 100)
+        return self._options.retention_size
 
     def link(self, target: Path) -> None:
         """Put all blocks into the directory ``target`` too, without copying where the file system allows."""

@@ -125,7 +125,8 @@ def write_block(
 
 def remove_block(directory: Path) -> None:
     """Delete a block's directory; one that is half deleted is not taken for a block."""
-    (directory / "meta.json").unlink(missing_ok=True)
+    if not directory.name.endswith(UNFINISHED):
+        directory = directory.rename(directory.with_name(directory.name + UNFINISHED))
     for path in directory.iterdir():
         path.unlink()
     directory.rmdir()

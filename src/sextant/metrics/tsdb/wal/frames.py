@@ -73,6 +73,14 @@ def frame_at(data: memoryview, start: int, salt: int) -> Frame | None:
     return Frame(number, start, data[body : body + size])
 
 
+def rescued_salt(data: memoryview) -> int | None:
+    """Return the salt of a log whose header is damaged: the first frame has it too. None if the header is whole."""
+    if crc32(data[: HEADER.size - 4]) == HEADER.unpack_from(data)[-1]:
+        return None
+    salt = int.from_bytes(data[HEADER.size : HEADER.size + 4], "little")
+    return salt if frame_at(data, HEADER.size, salt) else None
+
+
 def frames(data: memoryview, salt: int) -> Iterator[Frame]:
     """Return all frames that are whole, whatever lies between them."""
     at = HEADER.size

@@ -9,7 +9,15 @@ from pathlib import Path
 from typing import Final
 
 from sextant.metrics.tsdb.core.errors import Damage
-from sextant.metrics.tsdb.wal.frames import HEADER, Frame, decode_header, encode_frame, encode_header, frames
+from sextant.metrics.tsdb.wal.frames import (
+    HEADER,
+    Frame,
+    decode_header,
+    encode_frame,
+    encode_header,
+    frames,
+    rescued_salt,
+)
 
 TORN: Final = "the last record is not whole"
 """What a crash may leave behind: the end of a log that nobody was told of."""
@@ -99,7 +107,9 @@ def read_log(path: Path, damages: list[Damage]) -> Iterator[Frame]:
         data = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
     view = memoryview(data)
     end, number = HEADER.size, 0
-    for frame in frames(view, decode_header(bytes(view[: HEADER.size]), path)):
+    if salt := rescued_salt(view):
+        damages.append(Damage(str(path), 0, HEADER.size, "the header's checksum is wrong"))
+    for frame in frames(view, salt or decode_header(bytes(view[: HEADER.size]), path)):
         if frame.start != end or frame.number != number:
             reason = f"{frame.number - number} records cannot be read"
             damages.append(Damage(str(path), end, frame.start - end, reason))
