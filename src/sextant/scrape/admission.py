@@ -42,6 +42,8 @@ class SampleAdmission:
             self._rename(conflicts, values)
         for name, value in self._labels:
             values.setdefault(name, value)
+        if "" in values.values():
+            values = {name: value for name, value in values.items() if value}
         if self._rules and not relabel.apply(self._rules, values):
             return None
         if not values:
@@ -60,7 +62,7 @@ class SampleAdmission:
     def _rename(self, conflicts: set[str], values: dict[str, str]) -> None:
         """Keep labels that the target has too under another name."""
         moved = {name: values.pop(name) for name in sorted(conflicts, key=len)}
-        taken = self._names | values.keys()
+        taken = self._names | {name for name, value in values.items() if value}
         for name, value in moved.items():
             new = _EXPORTED + name
             while new in taken:

@@ -2,12 +2,14 @@
 
 import asyncio
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Final
 
 from sextant.foundation.errors import one_sentence
 from sextant.scrape.http.client import Reply, WebClient, exchange, request_head, status_text
 from sextant.scrape.http.compression import unpacked
 from sextant.scrape.http.credentials import Pairs
+from sextant.scrape.http.dialing import Route
 from sextant.scrape.http.errors import BodyTooLargeError, RequestError
 from sextant.scrape.targets import Target
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
@@ -39,11 +41,15 @@ class Fetcher:
             ("accept-encoding", "gzip" if compresses else "identity"),
             ("x-prometheus-scrape-timeout-seconds", f"{float(target.timeout):g}"),
         ]
-        url = f"unix://{target.unix_socket}" if target.unix_socket else target.url
-        self._way = client.route(Origin.parse(url.partition("?")[0]))
         self._own: Pairs | None = None
         self._head = b""
         self._connection: ClientConnection | None = None
+
+    @cached_property
+    def _way(self) -> Route:
+        """Found with the first scrape, so that a malformed address fails its target and not the job."""
+        url = f"unix://{self._target.unix_socket}" if self._target.unix_socket else self._target.url
+        return self._client.route(Origin.parse(url.partition("?")[0]))
 
     async def fetch(self) -> Fetched:
         """Ask for an exposition.

@@ -29,6 +29,8 @@ AHEAD_MILLISECONDS: Final = 10 * 60 * 1000
 """A sample may be so far in the future."""
 SERIES_AT_ONCE: Final = 5000
 """A sink is told of more new series in parts."""
+CLOCK_STEP_SECONDS: Final = 0.5
+"""From this difference on the clock was set, or the machine has slept: the times of scrapes follow it."""
 TOLERANCE_SECONDS: Final = 0.002
 """A scrape that is late by less has the time at which it was due: regular times are stored in less space."""
 
@@ -123,6 +125,8 @@ class TargetLoop:
             late = max(self._clock.monotonic() - due, 0.0)  # timers may be a little early
             skipped = math.floor(late / interval)
             due, due_wall, late = due + skipped * interval, due_wall + skipped * interval, late - skipped * interval
+            if abs(self._clock.now() - late - due_wall) > CLOCK_STEP_SECONDS:
+                due_wall = self._clock.now() - late
             is_on_time = late <= min(interval / 100, TOLERANCE_SECONDS)
             last, begin = begin, self._clock.monotonic()
             if last:

@@ -12,6 +12,7 @@ from enum import StrEnum
 from typing import ClassVar, Final
 
 from sextant.foundation.regex import PatternError, Regex
+from sextant.scrape.casing import to_lower, to_upper
 from sextant.scrape.names import NameScheme
 from sextant.scrape.settings.declared import ALWAYS, HIDDEN, KNOWN, Settings, SettingsError, Unsigned
 from sextant.scrape.settings.quantities import quoted
@@ -57,6 +58,8 @@ class Pattern(str):
 
     __slots__ = ("regex",)
     regex: Regex
+    null_text: ClassVar[str] = ""
+    """``regex:`` without a value matches what is empty."""
 
     @classmethod
     def parse(cls, text: str) -> "Pattern":
@@ -179,9 +182,9 @@ def _apply(rule: Rule, labels: dict[str, str]) -> bool:
         case Action.DROP_EQUAL:
             return labels.get(rule.target_label, "") != value
         case Action.LOWERCASE:
-            _set(labels, rule.target_label, value.lower())
+            _set(labels, rule.target_label, to_lower(value))
         case Action.UPPERCASE:
-            _set(labels, rule.target_label, value.upper())
+            _set(labels, rule.target_label, to_upper(value))
         case Action.HASH_MOD:
             digest = hashlib.md5(value.encode("utf-8", "surrogateescape"), usedforsecurity=False).digest()
             _set(labels, rule.target_label, str(int.from_bytes(digest[8:], "big") % rule.modulus))

@@ -17,6 +17,7 @@ from sextant.scrape.discovery.dns_messages import Record
 from sextant.scrape.discovery.file import FileDiscoverer
 from sextant.scrape.discovery.groups import TargetGroup
 from sextant.scrape.discovery.http import HttpDiscoverer
+from sextant.scrape.discovery.listed import read_groups
 from sextant.scrape.discovery.settings import DnsDiscovery, FileDiscovery, HttpDiscovery
 from sextant.scrape.settings.decode import load
 from sextant.wire.http.messages import Request, Response
@@ -168,3 +169,9 @@ def test_what_is_not_carried_out_is_read_and_says_what_to_use() -> None:
     assert static_groups(job.discovery)[0].targets == ["a:1"]
     with pytest.raises(NotCarriedOutError, match=r"consul_sd_configs is read but not carried out.*http_sd_configs"):
         list(discoverers(job.discovery, registry))
+
+
+def test_labels_in_yaml_are_texts_as_written():
+    text = b"- {targets: [a], labels: {port: 9100, version: 1.10, live: yes}}"
+    (group,) = read_groups(text, is_yaml=True, source=str, labels={})
+    assert group.labels == {"port": "9100", "version": "1.10", "live": "yes"}

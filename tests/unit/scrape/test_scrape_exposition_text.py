@@ -10,7 +10,9 @@ from hypothesis import strategies as st
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as parse_openmetrics
 from prometheus_client.parser import text_string_to_metric_families as parse_text
 
+from sextant.scrape.admission import SampleAdmission
 from sextant.scrape.batch import Exemplar, Metadata
+from sextant.scrape.config import ScrapeConfig
 from sextant.scrape.exposition.classic import Grouping
 from sextant.scrape.exposition.columns import Columns, ExpositionError, SampleLimitError, read
 from sextant.scrape.exposition.dialects import OPENMETRICS, TEXT, Dialect
@@ -96,7 +98,7 @@ def test_a_series_that_stands_twice_counts_once() -> None:
     ("body", "words"),
     [
         ("metric\n", "expected value after metric"),
-        ("metric 1", "expected timestamp or new record, got end of file"),
+        ("metric 1 1700000000.5\n", "expected value and timestamp"),
         ("metric 1_000\n", 'got "1_000"'),
         ("metric 1\r\n", "expected value and timestamp"),
         ("metric null\n", 'got "null"'),
@@ -104,7 +106,7 @@ def test_a_series_that_stands_twice_counts_once() -> None:
         ("metric 1 2 3\n", 'got "1 2 3"'),
         ("metric 1e999\n", 'got "1e999"'),
         ('metric{a="1",a="2"} 1\n', 'label name "a" is not unique'),
-        ('metric{a="1" b="2"} 1\n', "expected comma or brace close"),
+        ("metric 1 99999999999999999999\n", "expected value and timestamp"),
         ("metric{a=1} 1\n", "expected equal"),
         ('{a="1"} 1\n', "metric name not set"),
         ('m{"other"} 1\n', "metric name already set"),
@@ -326,3 +328,14 @@ def test_blank_lines_are_no_samples_and_have_a_limit_of_their_own():
     assert read(reader, b"\n" * 50 + b"  # remark\na 1\n").values.tolist() == [1]
     with pytest.raises(SampleLimitError, match="more than 1500000 lines"):
         read(reader, b"\n" * 2_000_000)
+
+
+def test_the_last_newline_and_commas_may_be_missing():
+    found = read(TextReader(TEXT), b'm{a="1" b="2"} 3')
+    assert (list(found.series), found.values.tolist()) == ([(("__name__", "m"), ("a", "1"), ("b", "2"))], [3])
+
+
+@pytest.mark.parametrize(("honors", "rest"), [(True, ()), (False, (("instance", "gateway"),))])
+def test_an_empty_label_is_honoured_as_a_pushgateway_needs(honors, rest):
+    admit = SampleAdmission((("instance", "gateway"),), ScrapeConfig(job_name="push", honor_labels=honors))
+    assert list(read(TextReader(TEXT, admit), b'm{instance="",a=""} 1\n').series) == [(("__name__", "m"), *rest)]

@@ -379,3 +379,25 @@ async def test_a_timer_that_is_early_brings_no_further_scrape(serve) -> None:
         await until(lambda: len(sink.all()) > 6)
         times = np.array([batch.time for batch in sink.all()])
     assert np.diff(times) == pytest.approx(60_000, abs=1500)
+
+
+async def test_the_times_of_scrapes_follow_a_clock_that_is_set(serve) -> None:
+    class SetClock(VirtualClock):
+        ahead = 0.0
+
+        def now(self) -> float:
+            return super().now() + self.ahead
+
+    clock = SetClock()
+    async with scraping(job(await serve(Exposition("x 1\n"))), clock=clock) as (_, sink):
+        await until(sink.all)
+        clock.ahead, count = 1e7, len(sink.all())
+        await until(lambda: len(sink.all()) > count + 2)
+        assert sink.all()[-1].time - sink.all()[0].time > 1e10
+
+
+async def test_a_malformed_address_is_a_target_that_is_down() -> None:
+    async with scraping(job("http://127.0.0.1:port"), clock=VirtualClock()) as (_, sink):
+        await until(sink.all)
+        batch = sink.all()[0]
+    assert batch.values[[dict(labels)["__name__"] for labels in batch.series].index("up")] == 0

@@ -99,3 +99,12 @@ def test_a_rule_is_written_as_it_was_read() -> None:
     rule = load("{source_labels: [a, b], regex: '(.+)', target_label: c}", Rule)
     assert load(dump(rule), Rule) == rule
     assert "regex" not in dump(load("{target_label: c}", Rule))
+
+
+def test_a_regex_without_a_value_matches_what_is_empty():
+    assert relabelled("{source_labels: [a], regex: , action: drop}") == LABELS
+    assert relabelled("{source_labels: [absent], regex: , action: drop}") is None
+
+
+def test_case_changes_letter_by_letter():
+    assert relabelled("{source_labels: [a], target_label: a, action: uppercase}", {"a": "maß"}) == {"a": "MAß"}

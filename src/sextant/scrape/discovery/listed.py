@@ -1,12 +1,15 @@
 """Lists of target groups as files and servers give them: ``[{"targets": ["host:port"], "labels": {"name": "value"}}]``."""
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from dataclasses import dataclass, field
+from typing import Any, ClassVar
 
 import orjson
+import yaml
 
-from sextant.foundation import yamlio
 from sextant.scrape.discovery.groups import ADDRESS, TargetGroup
+from sextant.scrape.settings.declared import Settings, SettingsError
+from sextant.scrape.settings.decode import Unmarshaler
 
 
 class ListError(ValueError):
@@ -23,14 +26,32 @@ def read_groups(
 
     """
     try:
-        document = yamlio.load(text) if is_yaml else orjson.loads(text)
-    except (yamlio.YAMLError, orjson.JSONDecodeError) as error:
+        document = _from_yaml(text) if is_yaml else orjson.loads(text)
+    except (yaml.YAMLError, SettingsError, RecursionError, orjson.JSONDecodeError) as error:
         raise ListError(str(error)) from error
     if document is None:
         return []
     if not isinstance(document, list):
         raise ListError(f"want a list of target groups, got {type(document).__name__}")
     return [_group(item, place, source(place), labels) for place, item in enumerate(document)]
+
+
+@dataclass(slots=True, kw_only=True)
+class _Written(Settings):
+    go_type: ClassVar[str] = "targetgroup.Group"
+
+    targets: list[str] = field(default_factory=list)
+    labels: dict[str, str] = field(default_factory=dict)
+
+
+def _from_yaml(text: bytes) -> list[dict[str, object]] | None:
+    """Read values as they are written: ``port: 9100`` and ``version: 1.10`` are texts."""
+    node = next(yaml.compose_all(text, Loader=yaml.CSafeLoader), None)
+    reader = Unmarshaler({})
+    groups = None if node is None else reader.value(node, list[_Written], "nil target group item found")
+    if reader.problems:
+        raise ListError("; ".join(reader.problems))
+    return [{"targets": one.targets, "labels": one.labels} for one in groups] if isinstance(groups, list) else None
 
 
 def _group(item: Any, place: int, source: str, labels: dict[str, str]) -> TargetGroup:

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from sextant.foundation.errors import SextantError
 from sextant.scrape.batch import Exemplar, Metadata
 from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import Labels
+from sextant.scrape.labels import Labels, labels_of
 
 Floats = NDArray[np.float64]
 Integers = NDArray[np.int64]
@@ -53,10 +53,10 @@ class Admission(Protocol):
 
 
 class AdmitAll:
-    """Keeps every series as it is."""
+    """Keeps every series as it is, but for empty labels."""
 
     def __call__(self, labels: Labels) -> Labels | None:
-        return labels
+        return labels_of(labels)
 
 
 @dataclass(slots=True)

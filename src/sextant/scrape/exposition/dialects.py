@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-from sextant.scrape.exposition.columns import ExpositionError
+from sextant.scrape.exposition.columns import ExpositionError, Floats
 from sextant.scrape.exposition.series_text import family_name, shown
 
 _NAME: Final = rb"[a-zA-Z_:][a-zA-Z0-9_:]*+"
@@ -47,15 +47,19 @@ class Dialect:
 
         """
         if not self.end:
-            if body and not body.endswith(b"\n"):
-                raise ExpositionError(
-                    f"expected timestamp or new record, got end of file while parsing: {shown(_last_line(body))}"
-                )
-            return body
+            return body + b"\n" if body and not body.endswith(b"\n") else body
         text = body.removesuffix(b"\n")
         if not text.endswith(self.end) or text[-len(self.end) - 1 : -len(self.end)] not in (b"", b"\n"):
             raise ExpositionError("data does not end with # EOF")
         return text[: -len(self.end)]
+
+    def takes_times(self, times: Floats | None) -> bool:
+        """Whether all are times: milliseconds must be whole, as seconds in their place would silently be too old."""
+        if times is None:
+            return True
+        if not (abs(times) < 2.0**63 / self.milliseconds).all():
+            return False
+        return self.milliseconds != 1 or not (times % 1).any()
 
     def line_of_metadata(self, line: bytes) -> MetadataLine | None:
         """Read a line that is no sample; None if it says nothing.
@@ -82,10 +86,6 @@ class Dialect:
         if found.keyword == "UNIT" and found.text and not found.family.endswith(f"_{found.text}"):
             raise ExpositionError(f'unit "{found.text}" not a suffix of metric "{found.family}"')
         return found
-
-
-def _last_line(body: bytes) -> bytes:
-    return body[body.rfind(b"\n") + 1 :]
 
 
 TEXT: Final = Dialect(

@@ -275,7 +275,7 @@ def _labels_of_key(key: Key) -> Labels:
     if isinstance(bound, float):
         labels["quantile" if suffix == "quantile" else "le"] = format_float(bound)
     labels[NAME] = f"{name}{'' if suffix == 'quantile' else suffix}"
-    return labels_of(labels)
+    return tuple(sorted(labels.items()))
 
 
 def _milliseconds(time: Any) -> int:

@@ -5,13 +5,13 @@ from itertools import pairwise
 from typing import Final
 
 from sextant.scrape.exposition.columns import ExpositionError
-from sextant.scrape.labels import NAME, Labels
+from sextant.scrape.labels import NAME, Labels, labels_of
 
 Pairs = list[tuple[str, str]]
 
 _ITEM: Final = re.compile(
     r'[ \t]*(?:(?P<bare>[a-zA-Z_][a-zA-Z0-9_]*)|"(?P<quoted>(?:[^"\\]|\\.)*+)")[ \t]*'
-    r'(?:(?P<equal>=)[ \t]*"(?P<value>(?:[^"\\]|\\.)*+)"[ \t]*)?(?P<comma>,?)',
+    r'(?:(?P<equal>=)[ \t]*"(?P<value>(?:[^"\\]|\\.)*+)"[ \t]*)?,?',
     re.DOTALL,
 )
 _ESCAPE: Final = re.compile(r'\\([\\"n])')
@@ -30,7 +30,7 @@ def family_name(text: str) -> str:
 
 
 def parse_series(text: bytes) -> Labels:
-    """Return the labels of a series, sorted, without empty values.
+    """Return the labels of a series, sorted. Empty values stay: with ``honor_labels`` they keep a label of the target out.
 
     Raises:
         ExpositionError: this is no series, or a label stands in it twice.
@@ -43,14 +43,14 @@ def parse_series(text: bytes) -> Labels:
     pairs = _pairs(inner[:-1], text, may_name=not name)
     if name:
         pairs.append((NAME, name))
-    elif not any(key == NAME for key, _ in pairs):
+    elif not any(key == NAME and value for key, value in pairs):
         raise ExpositionError(f"metric name not set while parsing: {shown(text)}")
     return _checked(pairs, text)
 
 
 def parse_labels(text: bytes) -> Labels:
     """Return what stands within braces; see ``parse_series``."""
-    return _checked(_pairs(_decoded(text)[1:-1], text, may_name=False), text)
+    return labels_of(_checked(_pairs(_decoded(text)[1:-1], text, may_name=False), text))
 
 
 def shown(text: bytes) -> str:
@@ -78,8 +78,8 @@ def _pairs(inner: str, text: bytes, *, may_name: bool) -> Pairs:
 
 def _careful_pairs(inner: str, text: bytes, *, may_name: bool) -> Pairs:
     pairs: Pairs = []
-    at = 0
-    while inner[at:].strip(" \t"):
+    at, end = 0, len(inner.rstrip(" \t"))
+    while at < end:
         item = _ITEM.match(inner, at)
         if item is None:
             raise ExpositionError(f"expected label name while parsing: {shown(text)}")
@@ -94,8 +94,6 @@ def _careful_pairs(inner: str, text: bytes, *, may_name: bool) -> Pairs:
         else:
             pairs.append((NAME, unescape(item["quoted"])))
             may_name = False
-        if not item["comma"] and inner[at:].strip(" \t"):
-            raise ExpositionError(f"expected comma or brace close while parsing: {shown(text)}")
     return pairs
 
 
@@ -106,4 +104,4 @@ def _checked(pairs: Pairs, text: bytes) -> Labels:
         twice = next(name for name, following in pairwise(names) if name == following)
         raise ExpositionError(f'label name "{twice}" is not unique: invalid sample while parsing: {shown(text)}')
     pairs.sort()
-    return tuple(pairs) if "" not in values.values() else tuple(pair for pair in pairs if pair[1])
+    return tuple(pairs)

@@ -205,7 +205,7 @@ class TextReader:
             samples.add_exemplars(found)
             exemplars.update(zip(texts.values(), found.values(), strict=True))
         numbers = read_numbers(text, text.count(b"\n"))
-        if numbers is None or (numbers.times is not None and not np.isfinite(numbers.times).all()):
+        if numbers is None or not self._dialect.takes_times(numbers.times):
             raise self._malformed(piece)
         samples.add(numbers, self._dialect.milliseconds)
 
@@ -216,12 +216,11 @@ class TextReader:
             rest = b"" if head is None else line[len(head) :]
             if (
                 head is not None
-                and _numbers_of(rest.partition(b" # ")[0] if self._dialect.has_exemplars else rest) is None
+                and self._numbers_of(rest.partition(b" # ")[0] if self._dialect.has_exemplars else rest) is None
             ):
                 return ExpositionError(f"expected value and timestamp, got {shown(rest)} while parsing: {shown(line)}")
         return ExpositionError("expected value after metric")
 
-
-def _numbers_of(rest: bytes) -> Numbers | None:
-    numbers = read_numbers(rest + b"\n", 1)
-    return None if numbers is None or (numbers.times is not None and not np.isfinite(numbers.times).all()) else numbers
+    def _numbers_of(self, rest: bytes) -> Numbers | None:
+        numbers = read_numbers(rest + b"\n", 1)
+        return numbers if numbers is not None and self._dialect.takes_times(numbers.times) else None

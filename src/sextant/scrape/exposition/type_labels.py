@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from sextant.scrape.batch import Metadata
-from sextant.scrape.labels import NAME, Labels, labels_of
+from sextant.scrape.labels import NAME, Labels
 
 
 def with_type_labels(labels: Labels, families: Mapping[str, Metadata]) -> Labels:
@@ -16,4 +16,4 @@ def with_type_labels(labels: Labels, families: Mapping[str, Metadata]) -> Labels
         values["__type__"] = family.type
     if family is not None and family.unit:
         values["__unit__"] = family.unit
-    return labels_of(values)
+    return tuple(sorted(values.items()))

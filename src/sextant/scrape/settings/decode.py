@@ -2,6 +2,7 @@
 
 import base64
 import binascii
+import logging
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -207,13 +208,16 @@ def load(text: str | bytes, kind: type[S], kinds: Kinds | None = None, *, is_str
 
     """
     try:
-        node = yaml.compose(text, Loader=yaml.CSafeLoader)
+        documents = yaml.compose_all(text, Loader=yaml.CSafeLoader)
+        node, second = next(documents, None), next(documents, None)
     except yaml.MarkedYAMLError as exc:
         mark = exc.problem_mark or exc.context_mark
         line = mark.line + 1 if mark else 0
         raise SettingsError(f"yaml: line {line}: {exc.problem or exc.context or 'malformed text'}") from exc
     except (yaml.YAMLError, UnicodeDecodeError, RecursionError) as exc:
         raise SettingsError(f"yaml: {' '.join(str(exc).split())}") from exc
+    if second is not None and not _is_null(second):
+        logging.getLogger(__name__).warning("line %d: only the first YAML document is read", _line(second))
     reader = Unmarshaler(kinds or {})
     found: S = reader.section(yaml.MappingNode(f"{_PREFIX}map", []) if node is None or _is_null(node) else node, kind)
     if problems := [one for one in reader.problems if is_strict or _UNKNOWN_FIELD not in one]:
@@ -253,6 +257,8 @@ def _nothing(kind: Any) -> Any:
         return 0
     if isinstance(kind, type) and issubclass(kind, StrEnum) and "" in kind._value2member_map_:
         return kind("")
+    if hasattr(kind, "null_text"):
+        return kind.parse(kind.null_text)
     return _UNSET
 
 
