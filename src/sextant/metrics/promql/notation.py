@@ -8,7 +8,7 @@ from typing import Final
 
 from sextant.metrics.model.samples import STALE
 from sextant.metrics.promql.histograms.arithmetic import IncompatibleHistogramsError, added, subtracted
-from sextant.metrics.promql.histograms.buckets import without_empty
+from sextant.metrics.promql.histograms.buckets import is_custom, without_empty
 from sextant.metrics.promql.syntax.errors import ParseError
 from sextant.metrics.promql.syntax.lexer import IDENTIFIER, METRICS, STRING, Lexer
 from sextant.metrics.promql.syntax.text import format_general, parse_duration, quote, unquote
@@ -237,7 +237,7 @@ def _histogram(fields: Mapping[str, str]) -> Histogram:
 
 
 _START: Final = re.compile(
-    r"(?:(?P<gap>_)|(?P<first>[+-]?\d+[a-z]*?)(?:(?P<sign>[+-])(?P<change>\d+[a-z]*?)(?=x))?)(?:x(?P<times>\d+))?"
+    r"(?:(?P<gap>_)|(?P<first>[+-]?\d+[a-z]*?)(?:(?P<sign>[+-])(?P<change>[+-]?\d+[a-z]*?)(?=x))?)(?:x(?P<times>\d+))?"
 )
 
 
@@ -260,7 +260,7 @@ def parse_start_times(text: str) -> list[int | None]:
             found += [None] * (times if match["times"] else 1)
             continue
         distance = _signed_duration(match["first"])
-        step = _signed_duration((match["sign"] or "") + match["change"]) if match["change"] else 0
+        step = _signed_duration(match["change"] or "0") * (-1 if match["sign"] == "-" else 1)
         found += [distance + step * index for index in range(times + 1)]
     return found
 
@@ -286,7 +286,7 @@ def _fields(histogram: Histogram) -> Iterator[str]:
         "schema": histogram.schema,
         "count": histogram.count,
         "sum": histogram.sum,
-        "z_bucket": histogram.zero_count,
+        "z_bucket": 0 if is_custom(histogram) else histogram.zero_count,
         "z_bucket_w": histogram.zero_threshold,
     }
     yield from (f"{key}:{format_general(number)}" for key, number in numbers.items() if number)

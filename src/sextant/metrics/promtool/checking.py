@@ -19,6 +19,7 @@ from sextant.metrics.rules.checking import FAILURE, LINT_FAILURE, SUCCESS, Check
 from sextant.scrape.config import ScrapeConfig
 from sextant.scrape.discovery.finder import Finder
 from sextant.scrape.discovery.groups import TargetGroup
+from sextant.scrape.discovery.listed import ListError, read_groups
 from sextant.scrape.settings.declared import SettingsError
 from sextant.scrape.targets import TargetError, discovered_labels, make_target
 
@@ -45,6 +46,8 @@ def check_config(
             jobs = config.scrape_configs if is_syntax_only else all_scrape_configs(config, registry)
             if not is_syntax_only:
                 _check_files(jobs)
+                for job in jobs:
+                    _check_target_files(job, output)
         except (SettingsError, OSError, SextantError) as error:
             errors.write(f"  FAILED: {error}\n")
             output.write("\n")
@@ -53,12 +56,15 @@ def check_config(
         if rules:
             output.write(f"  SUCCESS: {len(rules)} rule files found\n")
         output.write(f" SUCCESS: {name} is valid prometheus config file syntax\n\n")
-        long = [job.job_name for job in jobs if finds_long_intervals and job.scrape_interval >= lookback]
-        errors.writelines(f"  FAILED:\nlint error long scrape interval found. Job: {job}\n" for job in long)
+        long = [job for job in jobs if finds_long_intervals and job.scrape_interval >= lookback]
+        for job in long:
+            words = "too long scrape interval found, data point will be marked as stale"
+            errors.write(f"  FAILED: {words} - job: {job.job_name}, interval: {job.scrape_interval}\n")
         if long and options.is_lint_fatal:
             code = code or LINT_FAILURE
         if rules:
-            code = max(code, check_rules(rules, options, output, output, errors)) if code != FAILURE else FAILURE
+            codes = code, check_rules(rules, options, output, output, errors)
+            code = FAILURE if FAILURE in codes else max(codes)
     return code
 
 
@@ -73,12 +79,28 @@ def _existing_rules(config: Config) -> Iterator[str]:
 def _check_files(jobs: Sequence[ScrapeConfig]) -> None:
     for job in jobs:
         tls, authorization = job.http.tls_config, job.http.authorization
-        kinds = {"client cert file": tls.cert_file, "client key file": tls.key_file, "ca file": tls.ca_file}
+        kinds = {"client cert file": tls.cert_file, "client key file": tls.key_file}
         if authorization is not None:
             kinds["authorization credentials or bearer token file"] = authorization.credentials_file
         for kind, name in kinds.items():
             if name and not Path(name).exists():
                 raise SextantError(f'error checking {kind} "{name}": stat {name}: no such file or directory')
+
+
+def _check_target_files(job: ScrapeConfig, output: TextIO) -> None:
+    for pattern in (name for section in job.discovery.by_key.get("file_sd_configs", ()) for name in section.files):
+        paths = sorted(map(Path, glob(pattern)))  # noqa: PTH207 - may be absolute
+        if not paths:
+            output.write(f'  WARNING: file "{pattern}" for file_sd in scrape job "{job.job_name}" does not exist\n')
+        for path in paths:
+            try:
+                for group in read_groups(
+                    path.read_bytes(), is_yaml=path.suffix.lower() != ".json", source=str, labels={}
+                ):
+                    for target in group.targets:
+                        make_target(job, discovered_labels(job, group, target))
+            except (ListError, TargetError) as error:
+                raise SextantError(f'checking SD file "{path}": {error}') from error
 
 
 def check_metrics(source: BinaryIO, output: TextIO, errors: TextIO, *, is_extended: bool, has_lint: bool) -> int:

@@ -294,6 +294,8 @@ def _test_rules(line: Line) -> int:
         dialect=_dialect(line),
         removes_names_late="promql-delayed-name-removal" in line.words("enable-feature"),
         is_strict=not line.is_on("ignore-unknown-fields"),
+        shows_diff=line.is_on("diff"),
+        dumps_samples=line.is_on("debug"),
     )
     if not line.text("junit"):
         return run_tests(line.arguments, options, sys.stdout, sys.stderr)

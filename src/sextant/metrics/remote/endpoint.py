@@ -14,6 +14,7 @@ from sextant.scrape.http.client import WebClient
 from sextant.scrape.http.errors import RequestError, StatusError
 from sextant.scrape.http.user_agent import USER_AGENT
 
+_WRITTEN: Final = tuple(f"x-prometheus-remote-write-{kind}-written" for kind in ("samples", "histograms", "exemplars"))
 LONGEST_WAIT: Final = 600.0
 """A receiver may ask for a pause of so many seconds."""
 
@@ -31,6 +32,10 @@ class WriteStatistics:
     latest_sent: int = 0
     """The newest time that has arrived, in milliseconds."""
     last_error: str = ""
+
+
+class UnconfirmedError(RequestError):
+    """A receiver answered with success and wrote nothing."""
 
 
 class UnsupportedSignatureError(SextantError):
@@ -116,8 +121,10 @@ class Endpoint:
             "POST", url.reveal(), headers=self._headers, body=body, timeout_seconds=self.settings.remote_timeout
         )
         reply.check(str(url))
+        if self._is_second and all(reply.headers.get(name) in ("", "0") for name in _WRITTEN):
+            raise UnconfirmedError(f"{url} confirms no sample of remote write 2.0: it may know 1.0 only")
 
     def _is_worth_another(self, error: RequestError) -> bool:
         if not isinstance(error, StatusError):
-            return True
+            return not isinstance(error, UnconfirmedError)
         return error.status >= 500 or (error.status == 429 and self.settings.queue_config.retry_on_http_429)

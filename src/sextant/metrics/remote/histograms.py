@@ -28,17 +28,19 @@ def to_message(histogram: Histogram, time: int, message: Any) -> None:
     message.reset_hint = int(histogram.reset_hint)
     message.timestamp = time
     message.custom_values.extend(histogram.custom_values)
-    for buckets, spans, counts in (
-        (histogram.positive, message.positive_spans, message.positive_counts),
-        (histogram.negative, message.negative_spans, message.negative_counts),
-    ):
-        end = 0
-        for index in sorted(buckets):
-            if not spans or index != end:
-                spans.add(offset=index - end, length=0)
-            spans[-1].length += 1
-            end = index + 1
-            counts.append(buckets[index])
+    fill_spans(histogram.positive, message.positive_spans, message.positive_counts)
+    fill_spans(histogram.negative, message.negative_spans, message.negative_counts)
+
+
+def fill_spans(buckets: Mapping[int, float], spans: Any, counts: Any) -> None:
+    """Write the buckets of one side to the two repeated fields of a message."""
+    end = 0
+    for index in sorted(buckets):
+        if not spans or index != end:
+            spans.add(offset=index - end, length=0)
+        spans[-1].length += 1
+        end = index + 1
+        counts.append(buckets[index])
 
 
 def value_of(message: Any) -> Histogram | float:

@@ -215,8 +215,8 @@ class RemoteWriter:
                 break
         held, self._held, self._missed_since = self._held or [], None, None
         for source, batch in held:
-            if start is None or batch.time >= start:
-                self.hear_batch(source, batch)
+            # also those older than ``start``: a scrape has the time at which it began
+            self.hear_batch(source, batch)
 
     async def _send_past(self, past: Queryable, start: int, end: int) -> None:
         found = await asyncio.to_thread(lambda: list(history.batches(past, start, end)))

@@ -112,12 +112,13 @@ class _Places:
     """Where groups and rules stand in the text."""
 
     def __init__(self, text: str | bytes) -> None:
-        root = yaml.compose(text, Loader=yaml.CSafeLoader)
+        root = next(yaml.compose_all(text, Loader=yaml.CSafeLoader), None)
         self._groups = _items(_entries(root).get("groups"))
 
     def rule(self, group: int, rule: int) -> dict[str, Place]:
         """Return where the values of a rule stand, by key."""
-        node = _items(_entries(self._groups[group]).get("rules"))[rule]
+        rules = _items(_entries(self._groups[group]).get("rules")) if group < len(self._groups) else []
+        node = rules[rule] if rule < len(rules) else None  # what is merged in by ``<<`` has no place
         return {key: _place(value) for key, value in _entries(node).items()}
 
 

@@ -1,5 +1,6 @@
 """Groups of rules that are evaluated together, and their samples written."""
 
+import logging
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -62,6 +63,10 @@ class Group:
             return rule.ask(query, time, self.query_offset)
         except (RuleError, QueryError, ParseError, OSError) as error:
             return error
+        except Exception as error:
+            # one rule must not end the evaluation of its group
+            logging.getLogger(__name__).exception("rule %s cannot be evaluated", rule.name)
+            return RuleError(f"unexpected error: {error}")
 
     def settle(self, rule: Rule, found: Any, time: float, outlet: Outlet) -> str:
         """Write what ``ask`` found and tell of alerts; return what went wrong, if it is worth a line in the log."""

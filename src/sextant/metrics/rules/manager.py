@@ -128,7 +128,7 @@ class RuleManager:
             evaluations += 1
             if evaluations == 2:
                 self._restore(group)
-            missed = max((clock.now() - slot) // group.interval, 0.0)
+            missed = max((clock.now() - slot) // group.interval - 1, 0.0)
             self._missed.inc(";".join(group.key), by=missed)
             if missed:
                 missing = {"group": group.name, "missed": int(missed)}

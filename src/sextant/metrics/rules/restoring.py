@@ -6,7 +6,6 @@ import numpy as np
 
 from sextant.metrics.model.samples import is_absent, is_stale
 from sextant.metrics.model.storage import Queryable
-from sextant.metrics.promql.values.frames import without_reserved
 from sextant.metrics.rules.alerts import Alert
 from sextant.metrics.rules.evaluation import ALERTS_FOR_STATE, AlertingRule
 from sextant.scrape.labels import NAME, Labels, Matcher, MatchOp
@@ -49,7 +48,10 @@ def _last_samples(
             column = int(np.flatnonzero(is_there[row])[-1])
             if not is_stale(group.values[row, column : column + 1])[0]:
                 time = float(group.times[column]) / 1000
-                found[without_reserved(group.labels[row])] = time, float(group.values[row, column])
+                found[tuple(pair for pair in group.labels[row] if pair[0] != NAME)] = (
+                    time,
+                    float(group.values[row, column]),
+                )
     return found
 
 

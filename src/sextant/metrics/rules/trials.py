@@ -1,8 +1,10 @@
 """One group of tests of rules: time goes on step by step, rules are evaluated, and what they say is compared."""
 
+import json
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from difflib import ndiff
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -38,6 +40,7 @@ class Settings:
     is_fuzzy: bool = False
     is_strict: bool = True
     """Whether unknown fields in rule files are refused."""
+    shows_diff: bool = False
 
 
 class _Told(NamedTuple):
@@ -106,6 +109,17 @@ class Trial:
             for test in self._group.promql_expr_test:
                 problems += self._check_expr(test)
         return problems
+
+    def dump(self) -> Iterator[str]:
+        """Yield the lines that show all samples of the input and of the rules."""
+        span = math.floor(self._group.last_time) + 1
+        yield f"DEBUG: Dump of all data (input_series and rules) at {_go_duration(span)}:"
+        found = Engine().instant(f'{{__name__=~".+"}}[{span + 1}]', self.storage, round((self._start + span) * 1000))
+        for row, labels in enumerate(found.labels):
+            yield f"{labels_text(labels)} =>"
+            for column in found.present[row].nonzero()[0].tolist():
+                value = found.histograms.get(row, {}).get(column, float(found.values[row, column]))
+                yield f"{describe_values(value)} @[{found.times[column]}]"
 
     def _input(self) -> list[Sample]:
         """Return the samples of the input series, in order of time."""
@@ -177,6 +191,10 @@ class Trial:
             time = format_duration(test.eval_time.milliseconds)
             shown = [_alerts_text(alerts).replace("\n", f"\n{_INDENT}") for alerts in (expected, got)]
             head = f"{name}    alertname: {test.alertname}, time: {time}, "
+            if self._settings.shows_diff:
+                lines = ndiff(_alert_lines(expected), _alert_lines(got))
+                yield f"\n{_INDENT}".join([f"{head}\n        diff:", *(line for line in lines if line[0] != "?")])
+                return
             yield f"{head}\n        exp:{shown[0]}, \n        got:{shown[1]}"
 
     def _check_expr(self, test: ExprTest) -> Iterator[str]:
@@ -232,6 +250,11 @@ def _alerts_text(alerts: list[_Told]) -> str:
         return "[]"
     shown = [f"{place}:" + f"\n{alert}".replace("\n", "\n  ") for place, alert in enumerate(alerts)]
     return "[\n" + ",\n".join(shown) + "\n]"
+
+
+def _alert_lines(alerts: list[_Told]) -> list[str]:
+    plain = [{"Labels": dict(alert.labels), "Annotations": dict(alert.annotations)} for alert in alerts]
+    return json.dumps(plain, indent=2, ensure_ascii=False).splitlines()
 
 
 def _samples_text(samples: list[_Found]) -> str:

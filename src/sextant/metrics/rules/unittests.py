@@ -32,6 +32,8 @@ class RunOptions:
     """When the tests began, for the JUnit report."""
     is_strict: bool = True
     """Whether unknown fields in rule files are refused."""
+    shows_diff: bool = False
+    dumps_samples: bool = False
 
 
 class _AbortError(Exception):
@@ -97,9 +99,13 @@ def _run_groups(path: Path, options: RunOptions, suite: Suite, errors: TextIO) -
             options.removes_names_late,
             file.fuzzy_compare,
             options.is_strict,
+            options.shows_diff,
         )
-        found = Trial(group, settings).run()
-        suite.cases.append(Case(group.name or f"unnamed#{number}", found))
+        trial, name = Trial(group, settings), group.name or f"unnamed#{number}"
+        found = trial.run()
+        if options.dumps_samples:
+            errors.writelines(f"{line}\n" for line in (f"DEBUG: Starting test {name}", *trial.dump()))
+        suite.cases.append(Case(name, found))
         problems += found
     return problems
 

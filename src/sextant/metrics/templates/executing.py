@@ -1,12 +1,14 @@
 """Fills a template with values."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 from sextant.metrics.promql.syntax.errors import ParseError, QueryError
 from sextant.metrics.promql.syntax.text import quote
 from sextant.metrics.templates.errors import CallError, TemplateError
 from sextant.metrics.templates.functions import BUILTIN, PROMETHEUS, SHORT_CIRCUIT, Function, is_true
+from sextant.metrics.templates.methods import method_of
 from sextant.metrics.templates.printing import text_of, type_name
 from sextant.metrics.templates.syntax import (
     Action,
@@ -179,6 +181,10 @@ class Execution:
         if isinstance(first, FunctionName):
             return self._call(first, rest, dot, final, command)
         if rest or final is not _NOTHING:
+            if isinstance(first, Field | Variable | Chain) and first.names:
+                owner, name = self._operand(replace(first, names=first.names[:-1]), dot), first.names[-1]
+                if method := method_of(owner, name):
+                    return self._invoke(command, name, method, self._arguments(rest, dot, final))
             raise self._fail(first, f"can't give argument to non-function {first}")
         return self._operand(first, dot)
 
@@ -187,16 +193,22 @@ class Execution:
     ) -> Any:
         if function.name in SHORT_CIRCUIT:
             return self._short_circuit(function, operands, dot, final)
+        return self._invoke(node, function.name, self._functions[function.name], self._arguments(operands, dot, final))
+
+    def _arguments(self, operands: Sequence[Operand], dot: Any, final: Any) -> list[Any]:
         arguments = [self._operand(operand, dot) for operand in operands]
         if final is not _NOTHING:
             arguments.append(final)
+        return arguments
+
+    def _invoke(self, node: Command | Operand, name: str, function: Function, arguments: Sequence[Any]) -> Any:
         try:
-            return self._functions[function.name](*arguments)
-        except (CallError, ParseError, QueryError) as error:
-            raise self._fail(node, f"error calling {function.name}: {error}") from error
+            return function(*arguments)
+        except (CallError, ParseError, QueryError, ValueError, OverflowError) as error:
+            raise self._fail(node, f"error calling {name}: {error}") from error
         except (TypeError, AttributeError) as error:
             kinds = ", ".join(map(type_name, arguments)) or "none"
-            raise self._fail(node, f"wrong arguments for {function.name}: {kinds}") from error
+            raise self._fail(node, f"wrong arguments for {name}: {kinds}") from error
 
     def _short_circuit(self, function: FunctionName, operands: Sequence[Operand], dot: Any, final: Any) -> Any:
         value: Any = _NOTHING
@@ -233,6 +245,8 @@ class Execution:
                 value = value.get(name, "" if all(isinstance(item, str) for item in value.values()) else None)
             elif value is None:
                 raise self._fail(node, f"nil data; no entry for key {quote(name)}")
+            elif method := method_of(value, name):
+                value = self._invoke(node, name, method, ())
             elif name[:1].isupper() and hasattr(value, name):
                 value = getattr(value, name)
             else:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from fractions import Fraction
 from ipaddress import ip_address
 from typing import Any, Final
 from urllib.parse import quote_plus, urlsplit
@@ -15,13 +16,14 @@ from sextant.metrics.promql.syntax.patterns import go_fault
 from sextant.metrics.promql.syntax.text import format_general, parse_duration
 from sextant.metrics.templates.errors import CallError
 from sextant.metrics.templates.printing import go_float, sprintf, text_of, type_name
+from sextant.scrape.casing import to_lower, to_upper
 from sextant.scrape.histogram import Histogram
 
 Function = Callable[..., Any]
 _LARGE: Final = ("k", "M", "G", "T", "P", "E", "Z", "Y")
 _SMALL: Final = ("m", "u", "n", "p", "f", "a", "z", "y")
 _BINARY: Final = ("ki", "Mi", "Gi", "Ti", "Pi", "Ei", "Zi", "Yi")
-_WORD_START: Final = re.compile(r"(?<![^\W_])(?<!['\u2019])[^\W\d_]")
+_WORD: Final = re.compile(r"[^\W\d_](?:['\u2019.:]?\w)*")
 _LONGEST: Final = 9.2e9
 """Seconds whose nanoseconds fit into 64 bits."""
 
@@ -112,7 +114,7 @@ def to_time(given: Any) -> datetime:
     if abs(value) > _LONGEST:
         text = format_general(value)
         raise CallError(f"{text} cannot be represented as a nanoseconds timestamp since it overflows int64")
-    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=math.trunc(value * 1000))
+    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=int(Fraction(int(value * 1e9), 1_000_000)))
 
 
 def humanize_timestamp(given: Any) -> str:
@@ -190,11 +192,11 @@ PROMETHEUS: Final[dict[str, Function]] = {
     "stripPort": strip_port,
     "strvalue": lambda sample: sample.Labels.get("__value__", ""),
     "tableLink": lambda expr: f"/graph?g0.expr={quote_plus(expr)}&g0.tab=1",
-    "title": lambda text: _WORD_START.sub(lambda match: match[0].upper(), text),
+    "title": lambda text: _WORD.sub(lambda match: match[0][0].title() + match[0][1:], text),
     "toDuration": lambda value: timedelta(seconds=to_float(value)),
-    "toLower": str.lower,
+    "toLower": to_lower,
     "toTime": to_time,
-    "toUpper": str.upper,
+    "toUpper": to_upper,
     "urlQueryEscape": quote_plus,
     "value": lambda sample: sample.Value,
 }
@@ -241,17 +243,20 @@ def _index(value: Any, *keys: Any) -> Any:
         if isinstance(value, Mapping):
             value = value.get(key, "")
         elif isinstance(value, Sequence):
+            value = value.encode() if isinstance(value, str) else value
             if not isinstance(key, int):
                 raise CallError(f"cannot index slice/array with type {type_name(key)}")
             if not 0 <= key < len(value):
                 raise CallError(f"index out of range: {key}")
-            value = ord(value[key]) if isinstance(value, str) else value[key]
+            value = value[key]
         else:
             raise CallError(f"can't index item of type {type_name(value)}")
     return value
 
 
 def _slice(value: Any, *bounds: int) -> Any:
+    if isinstance(value, str):
+        return _slice(value.encode(), *bounds).decode(errors="replace")
     if not isinstance(value, Sequence):
         raise CallError(f"can't slice item of type {type_name(value)}")
     start, end = (*bounds, 0, len(value))[:2] if len(bounds) != 1 else (bounds[0], len(value))
@@ -277,8 +282,11 @@ def _print(*values: Any) -> str:
 
 
 def _javascript(text: str) -> str:
-    special = {"\\": "\\\\", "'": "\\'", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t"}
-    return "".join(special.get(char) or (f"\\u{ord(char):04X}" if char in "<>&=" else char) for char in text)
+    special = {"\\": "\\\\", "'": "\\'", '"': '\\"'}
+    return "".join(
+        special.get(char) or (f"\\u{ord(char):04X}" if char in "<>&=" or not char.isprintable() else char)
+        for char in text
+    )
 
 
 BUILTIN: Final[dict[str, Function]] = {

@@ -10,7 +10,10 @@ from sextant.metrics.promql.histograms.buckets import describe
 from sextant.metrics.promql.syntax.text import format_general, quote
 from sextant.scrape.histogram import Histogram
 
-_VERB: Final = re.compile(r"%(?P<flags>[-+# 0]*)(?P<width>\d+)?(?:\.(?P<precision>\d*))?(?P<verb>.|$)", re.DOTALL)
+_VERB: Final = re.compile(
+    r"%(?P<flags>[-+# 0]*)(?P<width>\d+)?(?:\.(?P<precision>\d*))?(?:\[(?P<index>[1-9]\d{0,3})\])?(?P<verb>.|$)",
+    re.DOTALL,
+)
 _ALERT_DATA: Final = (
     "struct { Labels map[string]string; ExternalLabels map[string]string; ExternalURL string; Value interface {} }"
 )
@@ -59,22 +62,27 @@ def _duration(seconds: float) -> str:
 
 def sprintf(pattern: str, values: Sequence[Any]) -> str:
     """Return what Go's ``fmt.Sprintf`` does, with its remarks on values that do not fit."""
-    used = 0
+    used, is_reordered = 0, False
 
     def fill(match: re.Match[str]) -> str:
-        nonlocal used
+        nonlocal used, is_reordered
         verb = match["verb"]
         if verb == "%":
             return "%"
         if not verb:
             return "%!(NOVERB)"
+        if match["index"]:
+            is_reordered = True
+            if int(match["index"]) > len(values):
+                return f"%!{verb}(BADINDEX)"
+            used = int(match["index"]) - 1
         if used >= len(values):
             return f"%!{verb}(MISSING)"
         used += 1
         return _formatted(match, verb, values[used - 1])
 
     text = _VERB.sub(fill, pattern)
-    if used < len(values):
+    if used < len(values) and not is_reordered:
         rest = ", ".join(f"{type_name(value)}={text_of(value)}" for value in values[used:])
         text += f"%!(EXTRA {rest})"
     return text
@@ -87,23 +95,25 @@ def _formatted(match: re.Match[str], verb: str, value: Any) -> str:
         return f"%!{verb}({type_name(value)}={text_of(value)})"
     if "+" in match["flags"] and isinstance(value, int | float) and not text.startswith(("-", "+")):
         text = f"+{text}"
+    elif " " in match["flags"] and isinstance(value, int | float) and not text.startswith(("-", "+")):
+        text = f" {text}"
     width = min(int(match["width"] or 0), _MAX_WIDTH)
     if "-" in match["flags"]:
         return text.ljust(width)
     is_filled = "0" in match["flags"] and isinstance(value, int | float)
-    return text.zfill(width) if is_filled else text.rjust(width)
+    return text.zfill(width) if is_filled else text.rjust(width, "0" if "0" in match["flags"] else " ")
 
 
 def _verb_text(verb: str, precision: int | None, value: Any, flags: str) -> str | None:
     is_number = isinstance(value, int | float) and not isinstance(value, bool)
     if verb == "v":
         return text_of(value) if precision is None or not isinstance(value, float) else go_float(value, "g", precision)
-    if verb in "feEgG" and isinstance(value, float):
+    if verb in "fFeEgG" and isinstance(value, float):
         return go_float(value, verb, precision)
     if verb == "U" and isinstance(value, int) and is_number:
         return f"U+{value:04X}"
     if verb in "dxXobc" and is_number and isinstance(value, int):
-        return chr(value) if verb == "c" else format(value, verb)
+        return chr(value) if verb == "c" else format(value, f"#{verb}" if "#" in flags and verb in "xXb" else verb)
     if verb in "sqxX" and not is_number and not isinstance(value, bool):
         text = text_of(value)[:precision]
         if verb == "q":

@@ -199,7 +199,7 @@ class Queries:
     def _engine_for(self, form: Form) -> Engine:
         """Return the engine; another one for a request with a ``lookback_delta`` of its own."""
         engine = self._engine()
-        if not form.text("lookback_delta"):
+        if not form.text("lookback_delta") or form.duration("lookback_delta") <= 0:
             return engine
         return Engine(replace(engine.options, lookback=form.duration("lookback_delta")), engine.dialect)
 

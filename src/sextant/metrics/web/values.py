@@ -9,7 +9,7 @@ import orjson
 
 from sextant.metrics.promql import Result, ValueType
 from sextant.metrics.promql.histograms.buckets import Bucket, is_custom, negative_buckets, positive_buckets
-from sextant.metrics.promql.syntax.text import format_sample
+from sextant.metrics.promql.syntax.text import format_float, format_sample
 from sextant.metrics.promql.values.frames import Floats
 from sextant.scrape.histogram import Histogram
 
@@ -52,11 +52,11 @@ def _add(buckets: list[list[Any]], bucket: Bucket, rule: int) -> None:
 def render(result: Result, limit: int = 0) -> tuple[bytes, bool]:
     """Return the ``data`` of an answer as JSON, and whether series were left out."""
     if result.type is ValueType.STRING:
-        text = orjson.dumps(result.text).decode()
+        text = orjson.dumps(_valid(result.text)).decode()
         return f'{{"resultType":"string","result":[{seconds(int(result.times[0]))},{text}]}}'.encode(), False
     times = [seconds(time) for time in result.times.tolist()]
     if result.type is ValueType.SCALAR:
-        value = value_text(float(result.values[0, 0]))
+        value = format_float(float(result.values[0, 0]))
         return f'{{"resultType":"scalar","result":[{times[0]},"{value}"]}}'.encode(), False
     count = len(result.labels)
     is_cut = 0 < limit < count
@@ -66,7 +66,15 @@ def render(result: Result, limit: int = 0) -> tuple[bytes, bool]:
 
 
 def _metric(result: Result, row: int) -> str:
-    return orjson.dumps(dict(result.labels[row])).decode()
+    try:
+        return orjson.dumps(dict(result.labels[row])).decode()
+    except orjson.JSONEncodeError:
+        return orjson.dumps({name: _valid(value) for name, value in result.labels[row]}).decode()
+
+
+def _valid(text: str) -> str:
+    """Replace the bytes that escapes of a query have put into a text, and that are no UTF-8."""
+    return text.encode(errors="surrogateescape").decode(errors="replace")
 
 
 def _vector(result: Result, rows: range, times: list[str]) -> Iterable[str]:

@@ -20,7 +20,7 @@ class _Classic:
 
     def native(self) -> Histogram:
         buckets = sorted(self.buckets.items())
-        count = self.count if self.count is not None else buckets[-1][1]
+        count = self.count if self.count is not None else buckets[-1][1] if buckets else 0.0
         if not buckets or not math.isinf(buckets[-1][0]):
             buckets.append((math.inf, count))
         counts = [number for _, number in buckets]

@@ -66,6 +66,8 @@ def run_script(text: str, engine: Engine | None = None) -> Outcome:
                 runner.evaluate(command)
             except _MismatchError as error:
                 outcome.failures.append(Failure(command.line, str(error)))
+            except Exception as error:  # noqa: BLE001 - a fault of the engine fails one evaluation, not those after it
+                outcome.failures.append(Failure(command.line, f"unexpected error: {error!r}"))
             else:
                 outcome.passed += 1
         elif isinstance(command, Clear):

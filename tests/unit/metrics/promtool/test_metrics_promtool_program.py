@@ -79,3 +79,13 @@ def test_metrics_are_linted_in_the_originals_words():
         'x_ms non-histogram metrics should not have "le" label',
     ]
     assert output.getvalue().splitlines()[1].split() == ["h", "3", "42.86%"]
+
+
+def test_files_of_targets_are_checked_with_their_configuration(promtool, tmp_path):
+    config = tmp_path / "prometheus.yml"
+    config.write_text("scrape_configs: [{job_name: a, file_sd_configs: [{files: [t.yml]}]}]")
+    code, out, _ = promtool("check", "config", str(config))
+    assert (code, 'for file_sd in scrape job "a" does not exist' in out) == (0, True)
+    (tmp_path / "t.yml").write_text("- target: [a]")
+    code, _, errors = promtool("check", "config", str(config))
+    assert (code, "line 1: field target not found" in errors) == (1, True)

@@ -208,3 +208,12 @@ async def test_stale_markers_are_found_by_their_bits() -> None:
         await until(lambda: receiver.storage.samples)
         (group,) = receiver.storage.select([Matcher("__name__", MatchOp.EQUAL, "x")], NOW, NOW)
         assert is_stale(group.values).all()
+
+
+async def test_a_success_without_counts_is_a_failure_of_the_second_version() -> None:
+    async with writing(f"protobuf_message: {V2}, {QUICK}") as (storage, receiver, writers, _):
+        receiver.refusals = [Response(204)]
+        storage.append([Sample(series("x"), NOW, 1.0)])
+        statistics = writers.writers[0].endpoint.statistics
+        await until(lambda: statistics.dropped == 1)
+        assert "confirms no sample" in statistics.last_error

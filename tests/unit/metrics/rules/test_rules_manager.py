@@ -128,3 +128,12 @@ async def test_stop_is_safe_before_start_and_twice():
         await manager.stop()
         await manager.stop()
         assert asyncio.all_tasks() == {asyncio.current_task()}
+
+
+async def test_a_fault_in_one_rule_leaves_its_group_running(tmp_path, monkeypatch):
+    storage = MemoryStorage()
+    loaded = groups(tmp_path / "r.yml", "{record: a, expr: up}", "{record: b, expr: '1'}")
+    monkeypatch.setattr(storage, "select", lambda *_: 1 / 0)
+    async with running(storage, loaded) as run:
+        await run.step(2)
+        assert [rule.status.health for rule in loaded[0].rules] == ["err", "ok"]

@@ -5,6 +5,7 @@ import io
 import pytest
 
 from sextant.metrics.rules import checking, unittests
+from sextant.metrics.rules.files import parse_rules
 
 RULES = """groups:
   - name: example
@@ -141,3 +142,19 @@ def test_rules_that_stand_twice_are_a_lint_error():
     assert expected in output
     assert check(text=text, options=checking.CheckOptions(is_lint_fatal=True))[0] == 3
     assert check(text=text, options=checking.CheckOptions(finds_duplicates=False))[1].endswith("2 rules found\n\n")
+
+
+def test_differences_and_samples_are_shown_when_asked_for(tmp_path):
+    (tmp_path / "rules.yml").write_text(RULES)
+    (tmp_path / "tests.yml").write_text(TESTS % ("ticket", 0))
+    told, options = io.StringIO(), unittests.RunOptions(shows_diff=True, dumps_samples=True)
+    assert unittests.run_tests([str(tmp_path / "tests.yml")], options, told, told) == 1
+    text = " ".join(told.getvalue().split())
+    assert '- "severity": "ticket" + "severity": "page"' in text
+    assert '{__name__="job:up:sum", job="a"} => 0 @[0] 0 @[60000]' in text
+
+
+@pytest.mark.parametrize("text", [RULES + "---\n", RULES.replace("- name", "- &g\n    name") + "  - {<<: *g, name: b}"])
+def test_rule_files_may_end_in_a_separator_and_merge_groups(text):
+    found = parse_rules(text)
+    assert (found.problems, len(found.file.groups[-1].rules)) == ((), 2)

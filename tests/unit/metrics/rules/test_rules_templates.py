@@ -37,6 +37,13 @@ def filled(text):
         ("{{ $x := 1 }}{{ if true }}{{ $x = 2 }}{{ end }}{{ $x }}", "2"),
         ('{{ match "a.*" "bab" }} {{ reReplaceAll "(.*):.*" "$1" "x:1" }} {{ title "foo bar" }}', "true x Foo Bar"),
         ('{{ args 1 "b" }} {{ parseDuration "1h" }} {{ now }} {{ pathPrefix }}', "map[arg0:1 arg1:b] 3600 60 /x"),
+        ('{{ (toTime 1700000000.25).Format "2006-01-02T15:04:05.000Z07:00" }}', "2023-11-14T22:13:20.249Z"),
+        ('{{ (toTime 1700000000).Format "Mon Jan _2 06 3:4pm MST -0700" }}', "Tue Nov 14 23 10:13pm UTC +0000"),
+        ('{{ ("1h" | parseDuration | toDuration | (toTime 0).Add).UnixMilli }}', "3600000"),
+        ("{{ $t := toTime 90 }}{{ ($t.Sub (toTime 0)).Minutes }} {{ $t.UTC.Weekday }}", "1.5 Thursday"),
+        ("{{ title `foo_bar a.b 1st x-y it's 'q'` }}", "Foo_bar A.b 1St X-Y It's 'Q'"),
+        ('{{ printf "%[2]s %[1]s" "a" "b" }} {{ printf "%#x % d %05s" 255 1 "a" }}', "b a 0xff  1 0000a"),
+        ('{{ slice "äbc" 2 }} {{ index "ä" 0 }}', "bc 195"),
         ('{{ graphLink "up > 1" }}', "/graph?g0.expr=up+%3E+1&g0.tab=0"),
     ],
 )
@@ -90,3 +97,7 @@ def test_work_and_output_are_bounded(monkeypatch):
         expand("t", '{{ range query "a" }}{{ range query "b" }}{{ 1 }}{{ end }}{{ end }}', None, many)
     with pytest.raises(TemplateError, match="output is longer"):
         expand("t", '{{ range query "a" }}{{ printf "%9999d" 1 }}{{ end }}', None, many)
+
+
+def test_a_number_out_of_range_spoils_only_its_text():
+    assert "error calling toDuration" in filled('{{ toDuration "NaN" }}')

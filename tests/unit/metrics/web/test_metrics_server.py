@@ -140,3 +140,10 @@ def test_flags_are_read_as_the_original_reads_them():
 def test_flags_that_are_not_understood(words, text):
     with pytest.raises(FlagError, match=text.replace("'", ".")):
         parse(words)
+
+
+async def test_odd_queries_are_answered_or_refused(client):
+    for query in ("up @ 1e18", "1e999", "0x" + "f" * 300, f"up[{'(' * 900}1{')' * 900}]"):
+        assert (await client.get("/api/v1/query", query=query))[0] == 400
+    assert (await client.data("query", query=r'"\xff"'))["result"][1] == "\ufffd"
+    assert (await client.data("query", query="up", lookback_delta=0))["result"]

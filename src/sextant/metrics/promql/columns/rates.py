@@ -10,8 +10,7 @@ _FEW_RESETS = 16
 
 
 def rate(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
-    values, present = _extrapolated(windows, is_counter=True)
-    return values / (windows.length / 1000), present
+    return _extrapolated(windows, is_counter=True, seconds=windows.length / 1000)
 
 
 def increase(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
@@ -41,7 +40,7 @@ def _lost_in_resets(windows: ColumnWindows) -> Floats | float:
     return lost
 
 
-def _extrapolated(windows: ColumnWindows, *, is_counter: bool) -> tuple[Floats, Bools]:
+def _extrapolated(windows: ColumnWindows, *, is_counter: bool, seconds: float = 1.0) -> tuple[Floats, Bools]:
     """Return the change in each window, taken to its borders if samples are near them."""
     begin = windows.at(windows.block.values, windows.first)
     change = windows.at(windows.block.values, windows.last) - begin
@@ -60,7 +59,7 @@ def _extrapolated(windows: ColumnWindows, *, is_counter: bool) -> tuple[Floats, 
             to_zero = sampled * (begin / change)
             is_nearer = (change > 0) & (begin >= 0) & (to_zero < to_start)
             to_start = np.where(is_nearer, to_zero, to_start)
-        factor = (sampled + to_start + to_end) / sampled
+        factor = (sampled + to_start + to_end) / sampled / seconds
         return change * factor, windows.has(2)
 
 

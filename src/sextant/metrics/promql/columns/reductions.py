@@ -1,11 +1,15 @@
 """Reduces the floats of each group of series to one, at every step at once."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from typing import Final
 
 import numpy as np
 
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints
-from sextant.metrics.promql.windows.overtime import float_mean
+from sextant.metrics.promql.windows.overtime import float_mean, float_sum
+
+FEW_SAMPLES: Final = 512
+"""So many of one instant are taken one by one, in Prometheus' order of operations: tests of rules compare to the last bit."""
 
 
 class Groups:
@@ -39,8 +43,30 @@ class Groups:
             yield groups, self.order[self.starts[groups] + position]
 
 
+def _is_small(values: Floats) -> bool:
+    return values.shape[1] == 1 and values.size <= FEW_SAMPLES
+
+
+def _one_by_one(groups: Groups, values: Floats, present: Bools, reduce: Callable[[list[float]], float]) -> Floats:
+    members: list[list[float]] = [[] for _ in range(groups.count)]
+    for group, value in zip(groups.ids[present[:, 0]].tolist(), values[present].tolist(), strict=True):
+        members[group].append(value)
+    return np.array([reduce(found) if found else 0.0 for found in members]).reshape(-1, 1)
+
+
+def _running_variance(values: list[float]) -> float:
+    mean = squares = 0.0
+    for count, value in enumerate(values, 1):
+        distance = value - mean
+        mean += distance / count
+        squares += distance * (value - mean)
+    return squares / len(values)
+
+
 def sums(groups: Groups, values: Floats, present: Bools) -> Floats:
     """Return the sum of each group, as exact as adding with compensation is."""
+    if _is_small(values):
+        return _one_by_one(groups, values, present, float_sum)
     if not present.all():
         values = np.where(present, values, 0.0)
     with np.errstate(all="ignore"):
@@ -63,6 +89,8 @@ def compensated_columns(increment: Floats, total: Floats, rest: Floats) -> tuple
 
 
 def means(groups: Groups, values: Floats, present: Bools, counts: Ints) -> Floats:
+    if _is_small(values):
+        return _one_by_one(groups, values, present, float_mean)
     with np.errstate(all="ignore"):
         result = sums(groups, values, present) / counts
     overflown = np.isinf(result)
@@ -91,6 +119,8 @@ def extremes(groups: Groups, values: Floats, present: Bools, *, is_max: bool) ->
 
 def variances(groups: Groups, values: Floats, present: Bools, counts: Ints) -> Floats:
     """Return the variance of each group; that of equal values is exactly zero."""
+    if _is_small(values):
+        return _one_by_one(groups, values, present, _running_variance)
     with np.errstate(all="ignore"):
         distances = values - extremes(groups, values, present, is_max=False)[groups.ids]
         averages = sums(groups, distances, present) / counts

@@ -10,7 +10,7 @@ import numpy as np
 from sextant.metrics.promql.evaluation.matching import metric_name
 from sextant.metrics.promql.histograms.quantiles import NanEffect, Quantile, histogram_fraction, histogram_quantile
 from sextant.metrics.promql.syntax.ast import Span
-from sextant.metrics.promql.syntax.text import format_float, quote
+from sextant.metrics.promql.syntax.text import format_general, quote
 from sextant.metrics.promql.values.annotations import Annotations, Monotonicity, invalid_quantile, with_metric
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, drops_of, merged, stacked, without_reserved
 from sextant.scrape.histogram import Histogram
@@ -278,5 +278,5 @@ def _ranks(value: Floats, bounds: Floats, counts: Floats, present: Bools) -> Flo
 
 def quantile_label(q: float) -> str:
     """Return a quantile as labels have it: always with a point or an exponent."""
-    text = format_float(q)
+    text = format_general(q)
     return f"{text}.0" if text.lstrip("-").isdecimal() else text

@@ -86,8 +86,8 @@ def rounded(frame: Frame, nearest: Floats) -> Frame:
 def as_scalar(frame: Frame) -> Floats:
     """Return the only float of each step, or NaN."""
     present = frame.floats_only().present
-    total = np.where(present, frame.values, 0.0).sum(axis=0)
-    return np.where(present.sum(axis=0) == 1, total, np.nan)
+    only = np.where(present, frame.values, -np.inf).max(axis=0, initial=-np.inf)
+    return np.where(present.sum(axis=0) == 1, only, np.nan)
 
 
 def sorted_by_value(frame: Frame, *, is_descending: bool) -> Frame:

@@ -145,9 +145,10 @@ class VectorOperation:
         """Make series one that follow each other in time and give the same labels to the result."""
         if len(np.unique(ids)) == len(ids):
             return one, ids
-        included = keeping(self._matching.include)
+        included, key = keeping(self._matching.include), match_key(self._matching)
         stand_ins = [
-            (("", str(group)), *included(labels)) for group, labels in zip(ids.tolist(), one.labels, strict=True)
+            (("", str(group)), *sorted({*included(labels), *key(labels)}))
+            for group, labels in zip(ids.tolist(), one.labels, strict=True)
         ]
         frame = merged(Frame(stand_ins, one.values, one.present, one.histograms))
         new_ids = np.fromiter((int(labels[0][1]) for labels in frame.labels), np.int64, len(frame.labels))

@@ -18,6 +18,7 @@ from sextant.metrics.promql.histograms.arithmetic import (
 from sextant.metrics.promql.histograms.buckets import without_empty
 from sextant.metrics.promql.histograms.trimming import trimmed
 from sextant.metrics.promql.syntax.ast import COMPARISONS
+from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.syntax.text import quote
 from sextant.metrics.promql.values.annotations import reconciled_bounds, reset_conflict
 from sextant.metrics.promql.values.frames import Bools, Floats, Objects
@@ -83,6 +84,8 @@ def lesser(left: Floats, right: Floats) -> Floats:
 
 
 def of_scalars(op: str, left: Floats, right: Floats) -> Floats:
+    if op in TRIMS:
+        raise QueryError(f"operator {quote(op)} not allowed for Scalar operations")
     with np.errstate(all="ignore"):
         result: Floats = (_ARITHMETIC.get(op) or _COMPARISONS[op])(left, right).astype(np.float64)
     return result

@@ -156,7 +156,9 @@ def _seconds(operand: DurationOperand, times: Times) -> float:
     if right == 0:
         name = "division" if operand.op == "/" else "modulo"
         raise QueryError(f"{operand.span[0]}:{operand.span[1]}: {name} by zero")
-    return left / right if operand.op == "/" else math.fmod(left, right)
+    if operand.op == "/":
+        return left / right
+    return math.fmod(left, right) if math.isfinite(left) else math.nan
 
 
 def _power(base: float, exponent: float) -> float:

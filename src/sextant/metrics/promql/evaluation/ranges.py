@@ -8,6 +8,7 @@ import numpy as np
 
 from sextant.metrics.promql.columns.natives import Table
 from sextant.metrics.promql.columns.overtime import COLUMN_FUNCTIONS
+from sextant.metrics.promql.columns.reductions import FEW_SAMPLES
 from sextant.metrics.promql.columns.windows import ColumnWindows
 from sextant.metrics.promql.evaluation.classic import check_quantile
 from sextant.metrics.promql.evaluation.selection import series_of, window_of
@@ -73,7 +74,8 @@ def apply(name: str, samples: Samples, windows: Range, notes: Annotations) -> Fr
     frames: list[Frame] = []
     for block in samples.blocks:
         windows.check()
-        if windows.extension or name not in COLUMN_FUNCTIONS:
+        is_small = len(windows.moments) == 1 and block.values.size <= FEW_SAMPLES
+        if windows.extension or name not in COLUMN_FUNCTIONS or is_small:
             slow += series_of(block)
             continue
         is_finite = np.asarray(np.isfinite(block.values).all(axis=1))

@@ -24,12 +24,17 @@ class Combined(NamedTuple):
     """The custom bounds differed; the result has those that both have."""
 
 
+def _zero_count(histogram: Histogram) -> float:
+    """Custom buckets have none for zero; what a division by zero leaves there goes with the next operation."""
+    return 0.0 if is_custom(histogram) else histogram.zero_count
+
+
 def scaled(histogram: Histogram, factor: float) -> Histogram:
     return replace(
         histogram,
         count=histogram.count * factor,
         sum=histogram.sum * factor,
-        zero_count=0.0 if is_custom(histogram) else histogram.zero_count * factor,
+        zero_count=_zero_count(histogram) * factor,
         positive={index: count * factor for index, count in histogram.positive.items()},
         negative={index: count * factor for index, count in histogram.negative.items()},
         reset_hint=ResetHint.GAUGE if factor < 0 else histogram.reset_hint,
@@ -40,24 +45,19 @@ def divided(histogram: Histogram, divisor: float) -> Histogram:
     """Return the quotient; one by zero has no buckets any more."""
     if divisor == 0:
         zero_count, count, total = (
-            _over_zero(number) for number in (histogram.zero_count, histogram.count, histogram.sum)
+            number * math.copysign(math.inf, divisor)
+            for number in (_zero_count(histogram), histogram.count, histogram.sum)
         )
-        if is_custom(histogram):
-            zero_count = 0.0
         return replace(histogram, zero_count=zero_count, count=count, sum=total, positive={}, negative={})
     return replace(
         histogram,
         count=histogram.count / divisor,
         sum=histogram.sum / divisor,
-        zero_count=0.0 if is_custom(histogram) else histogram.zero_count / divisor,
+        zero_count=_zero_count(histogram) / divisor,
         positive={index: count / divisor for index, count in histogram.positive.items()},
         negative={index: count / divisor for index, count in histogram.negative.items()},
         reset_hint=ResetHint.GAUGE if divisor < 0 else histogram.reset_hint,
     )
-
-
-def _over_zero(number: float) -> float:
-    return math.nan if number == 0 or math.isnan(number) else math.copysign(math.inf, number)
 
 
 def added(left: Histogram, right: Histogram) -> Combined:
@@ -75,7 +75,7 @@ def _combined(left: Histogram, right: Histogram, sign: float) -> Combined:
         a,
         count=a.count + sign * b.count,
         sum=a.sum + sign * b.sum,
-        zero_count=a.zero_count + sign * b.zero_count,
+        zero_count=_zero_count(a) + sign * _zero_count(b),
         positive=_merged(a.positive, b.positive, sign),
         negative=_merged(a.negative, b.negative, sign),
         reset_hint=hint,
@@ -119,7 +119,18 @@ def aligned(left: Histogram, right: Histogram) -> tuple[Histogram, Histogram, bo
         else:
             right = with_wider_zero(right, left.zero_threshold)
     schema = min(left.schema, right.schema)
-    return with_schema(left, schema), with_schema(right, schema), False
+    return with_schema(left, schema), _outside_zero(with_schema(right, schema)), False
+
+
+def _outside_zero(histogram: Histogram) -> Histogram:
+    """Return the histogram without buckets that lie wholly in the one for zero."""
+    sides, schema, width = (histogram.positive, histogram.negative), histogram.schema, histogram.zero_threshold
+    if all(exponential_bound(min(side), schema) > width for side in sides if side):
+        return histogram
+    positive, negative = (
+        {index: count for index, count in side.items() if exponential_bound(index, schema) > width} for side in sides
+    )
+    return replace(histogram, positive=positive, negative=negative)
 
 
 def with_bounds(histogram: Histogram, bounds: tuple[float, ...]) -> Histogram:
@@ -195,7 +206,7 @@ def is_reset(current: Histogram, previous: Histogram) -> bool:
         previous = with_wider_zero(previous, current.zero_threshold)
         if previous.zero_threshold != current.zero_threshold or current.zero_count < previous.zero_count:
             return True
-        previous = with_schema(previous, current.schema)
+        previous = _outside_zero(with_schema(previous, current.schema))
     return _has_less(current.positive, previous.positive) or _has_less(current.negative, previous.negative)
 
 
@@ -210,9 +221,13 @@ def is_same(left: Histogram, right: Histogram) -> bool:
         left.schema == right.schema
         and struct.pack("4d", *numbers[0]) == struct.pack("4d", *numbers[1])
         and left.custom_values == right.custom_values
-        and dict(left.positive) == dict(right.positive)
-        and dict(left.negative) == dict(right.negative)
+        and _bits(left.positive) == _bits(right.positive)
+        and _bits(left.negative) == _bits(right.negative)
     )
+
+
+def _bits(buckets: Mapping[int, float]) -> dict[int, bytes]:
+    return {index: struct.pack("d", count) for index, count in buckets.items()}
 
 
 def has_overflow(histogram: Histogram) -> bool:

@@ -6,6 +6,7 @@ from dataclasses import replace
 from enum import Enum
 from typing import NamedTuple
 
+from sextant.metrics.promql.histograms.arithmetic import compensated
 from sextant.metrics.promql.histograms.buckets import Bucket, all_buckets, is_custom
 from sextant.scrape.histogram import Histogram
 
@@ -70,8 +71,12 @@ def _quantile_in(
         return Quantile(bucket.lower + (bucket.upper - bucket.lower) * part, effect)
     low, high = math.log2(abs(bucket.lower)), math.log2(abs(bucket.upper))
     if bucket.lower > 0:
-        return Quantile(2 ** (low + (high - low) * part), effect)
-    return Quantile(-(2 ** (high + (low - high) * (1 - part))), effect)
+        return Quantile(_power_of_two(low + (high - low) * part), effect)
+    return Quantile(-_power_of_two(high + (low - high) * (1 - part)), effect)
+
+
+def _power_of_two(exponent: float) -> float:
+    return math.inf if exponent >= 1024 else math.pow(2, exponent)
 
 
 def one_sided_zero(histogram: Histogram, bucket: Bucket) -> Bucket:
@@ -134,12 +139,12 @@ def variance(histogram: Histogram) -> float:
     if histogram.count == 0:
         return math.nan
     average = histogram.sum / histogram.count
-    deviations = (
-        bucket.count * (_middle(histogram, bucket) - average) ** 2 for bucket in all_buckets(histogram) if bucket.count
-    )
-    parts = list(deviations)
-    total = math.fsum(parts) if all(map(math.isfinite, parts)) else sum(parts)
-    return total / histogram.count
+    total = rest = 0.0
+    for bucket in all_buckets(histogram):
+        if bucket.count:
+            distance = _middle(histogram, bucket) - average
+            total, rest = compensated(bucket.count * distance * distance, total, rest)
+    return (total + rest) / histogram.count
 
 
 def _middle(histogram: Histogram, bucket: Bucket) -> float:

@@ -8,6 +8,7 @@ from sextant.metrics.promql.syntax.ast import Duration, DurationExpr, DurationOp
 from sextant.metrics.promql.syntax.text import MAX_DURATION, parse_duration, quote
 from sextant.metrics.promql.syntax.tokens import TokenReader
 
+MOST_PARTS: Final = 100
 _PRECEDENCE: Final = {"+": 1, "-": 1, "*": 2, "/": 2, "%": 2, "^": 3}
 _WORDS: Final = ("step", "range", "min_of", "max_of")
 _EXPECTED: Final = "number, duration, step(), or range()"
@@ -18,6 +19,7 @@ class DurationParser:
 
     def __init__(self, reader: TokenReader) -> None:
         self._reader = reader
+        self._parts = 0
 
     def literal(self) -> NumberLiteral:
         """Parse a number or a duration, which counts as its seconds."""
@@ -29,12 +31,14 @@ class DurationParser:
                 self._reader.fail(token.span, str(error))
         try:
             return NumberLiteral(_number(token.text), token.span)
-        except ValueError:
-            reason = f"strconv.ParseFloat: parsing {quote(token.text)}: invalid syntax"
+        except (ValueError, OverflowError) as error:
+            fault = "value out of range" if isinstance(error, OverflowError) else "invalid syntax"
+            reason = f"strconv.ParseFloat: parsing {quote(token.text)}: {fault}"
             self._reader.fail(token.span, f"error parsing number: {reason}")
 
     def positive(self, context: str, *, or_end: bool = False) -> DurationOperand:
         """Parse what gives the length of a range or a step."""
+        self._parts = 0
         expected = _EXPECTED.replace("or range()", 'range(), or "]"') if or_end else _EXPECTED
         with self._reader.inside(context, expected):
             found = self._arithmetic(0)
@@ -45,6 +49,7 @@ class DurationParser:
     def offset(self) -> DurationOperand:
         """Parse what follows ``offset``: arithmetic only in or behind parentheses, so that sums of vectors stay sums."""
         reader = self._reader
+        self._parts = 0
         first = reader.peek.kind
         if first not in (lexer.NUMBER, lexer.DURATION, "+", "-", "(", *_WORDS):
             reader.unexpected(context="offset", expected=_EXPECTED)
@@ -60,6 +65,9 @@ class DurationParser:
         return _signed(sign.kind, sign.start, self._atom())
 
     def _arithmetic(self, floor: int) -> DurationOperand:
+        self._parts += 1
+        if self._parts > MOST_PARTS:
+            self._reader.fail(self._reader.peek.span, f"duration has more than {MOST_PARTS} parts")
         sign = self._reader.accept("+", "-")
         return self._operations(_signed(sign.kind, sign.start, self._arithmetic(2)) if sign else self._atom(), floor)
 
@@ -117,6 +125,8 @@ def _number(text: str) -> float:
         return float(int(digits, 16))
     if len(digits) > 1 and digits.isdecimal() and digits[0] == "0" and not set(digits) & {"8", "9"}:
         return float(int(digits, 8))
+    if math.isinf(float(digits)) and not digits.isalpha():
+        raise OverflowError(text)
     return float(digits)
 
 

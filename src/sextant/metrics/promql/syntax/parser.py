@@ -366,7 +366,7 @@ class _Parser(TokenReader):
             if self.peek.kind not in (lexer.NUMBER, lexer.DURATION):
                 self.unexpected(context="@", expected="timestamp")
             value = self._durations.literal().value * (-1 if sign and sign.kind == "-" else 1)
-            if not abs(value) < 2**63:
+            if not abs(value) * 1000 < 2**62:
                 self.fail(expr.span, f"timestamp out of bounds for @ modifier: {value:f}")
             at = round(value * 1000)
         shift = self._shift_of(expr, "@ modifier")

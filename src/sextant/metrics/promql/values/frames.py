@@ -130,7 +130,7 @@ def drops_of(frame: Frame) -> Bools:
 
 
 def without_reserved(labels: Labels) -> Labels:
-    if labels and labels[0][0] == NAME and not (len(labels) > 1 and labels[1][0] in RESERVED):
+    if labels and labels[0][0] == NAME and not (len(labels) > 1 and labels[1][0].startswith("__")):
         return labels[1:]
     return tuple(pair for pair in labels if pair[0] not in RESERVED)
 

@@ -1,0 +1,81 @@
+"""What a template may ask of times, durations and native histograms, by Go's names. Times are in UTC."""
+
+import re
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from typing import Any, Final
+
+from sextant.metrics.templates.printing import text_of
+from sextant.scrape.histogram import Histogram
+
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_FIELDS: Final = {
+    "January": "%B", "Jan": "%b", "Monday": "%A", "Mon": "%a", "MST": "UTC", "2006": "%Y", "_2006": "_%Y", "002": "%j",
+    "01": "%m", "02": "%d", "03": "%I", "04": "%M", "05": "%S", "06": "%y", "15": "%H", "_2": "%e",
+    "1": "%-m", "2": "%-d", "3": "%-I", "4": "%-M", "5": "%-S", "PM": "%p", "pm": "%P",
+}  # fmt: skip
+"""The parts of Go's reference time; a longer one stands before those that it begins with."""
+_PART: Final = re.compile(r"[Z-]07(?::?00){0,2}|[.,](?:0+|9+)(?!\d)|" + "|".join(_FIELDS))
+
+
+def format_time(time: datetime, layout: str) -> str:
+    """Return a time in the form that ``layout`` gives to 2 January 2006, 15:04:05."""
+
+    def fill(match: re.Match[str]) -> str:
+        part = match[0]
+        if part in ("Jan", "Mon") and layout[match.end() : match.end() + 1].islower():
+            return part
+        if part in _FIELDS:
+            return time.strftime(_FIELDS[part])
+        if part[0] in "Z-":
+            return "Z" if part[0] == "Z" else f"+00{part[3:]}"
+        fraction = f"{part[0]}{time.microsecond:06}000"[: len(part)]
+        return fraction if part[1] == "0" else fraction.rstrip("0").rstrip(".,")
+
+    return _PART.sub(fill, layout)
+
+
+_METHODS: Final[dict[type, dict[str, Callable[..., Any]]]] = {
+    datetime: {
+        "Add": lambda time, duration: time + duration,
+        "After": lambda time, other: time > other,
+        "Before": lambda time, other: time < other,
+        "Day": lambda time: time.day,
+        "Equal": lambda time, other: time == other,
+        "Format": format_time,
+        "Hour": lambda time: time.hour,
+        "Minute": lambda time: time.minute,
+        "Month": lambda time: f"{time:%B}",
+        "Second": lambda time: time.second,
+        "String": text_of,
+        "Sub": lambda time, other: time - other,
+        "UTC": lambda time: time,
+        "Unix": lambda time: (time - _EPOCH) // timedelta(seconds=1),
+        "UnixMilli": lambda time: (time - _EPOCH) // timedelta(milliseconds=1),
+        "UnixNano": lambda time: (time - _EPOCH) // timedelta(microseconds=1) * 1000,
+        "Weekday": lambda time: f"{time:%A}",
+        "Year": lambda time: time.year,
+        "YearDay": lambda time: time.timetuple().tm_yday,
+    },
+    timedelta: {
+        "Abs": abs,
+        "Hours": lambda duration: duration / timedelta(hours=1),
+        "Milliseconds": lambda duration: int(duration / timedelta(milliseconds=1)),
+        "Minutes": lambda duration: duration / timedelta(minutes=1),
+        "Seconds": timedelta.total_seconds,
+        "String": text_of,
+    },
+    Histogram: {
+        "Count": lambda histogram: histogram.count,
+        "Schema": lambda histogram: histogram.schema,
+        "String": text_of,
+        "Sum": lambda histogram: histogram.sum,
+        "ZeroCount": lambda histogram: histogram.zero_count,
+    },
+}
+
+
+def method_of(value: object, name: str) -> Callable[..., Any] | None:
+    method = _METHODS.get(type(value), {}).get(name)
+    return None if method is None else partial(method, value)

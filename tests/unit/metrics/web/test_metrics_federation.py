@@ -1,0 +1,51 @@
+"""What a scraper reads of ``/federate`` is what was stored."""
+
+from sextant.foundation.clock import SystemClock, VirtualClock
+from sextant.foundation.lifecycle import running
+from sextant.metrics.memory import MemoryStorage
+from sextant.metrics.model.storage import Sample
+from sextant.metrics.web.federation import Federation
+from sextant.scrape.config import ScrapeConfig
+from sextant.scrape.exposition.columns import read
+from sextant.scrape.exposition.protobuf import ProtobufReader
+from sextant.scrape.histogram import CUSTOM_BUCKETS, Histogram
+from sextant.scrape.http.client import WebClient
+from sextant.wire.http.server import HttpServer, TCPListener
+
+PROTOBUF = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited"
+VALUES = {
+    "custom": Histogram(CUSTOM_BUCKETS, 3.0, 9.0, positive={0: 1.0, 1: 2.0}, custom_values=(0.5,)),
+    "native": Histogram(1, 3.0, 9.0, positive={-2: 1.0, 4: 2.0}),
+    "plain": 7.0,
+}
+
+
+async def federated(accept):
+    storage = MemoryStorage()
+    storage.append([Sample((("__name__", name),), 1000, value) for name, value in VALUES.items()])
+    server = HttpServer(Federation(storage, dict, 300_000, VirtualClock(2.0)), [TCPListener("127.0.0.1", 0)])
+    client = WebClient(ScrapeConfig().http, SystemClock(), "test")
+    async with running({"server": server}):
+        url = f"http://127.0.0.1:{server.addresses[0][1]}/?" + "&".join(f"match[]={name}" for name in VALUES)
+        reply = await client.request("GET", url, headers=[("accept", accept)], timeout_seconds=30)
+        await client.close()
+    return reply.body
+
+
+async def test_native_histograms_travel_as_protobuf():
+    found = read(ProtobufReader(native_histograms=True), await federated(f"text/plain;q=0.2,{PROTOBUF};q=0.6"))
+    assert list(found.histograms.values()) == [VALUES["native"]]
+    assert found.values[found.series.index((("__name__", "custom_bucket"), ("le", "0.5")))] == 1
+    assert (found.values[-1], set(found.times.values())) == (7, {1000})
+
+
+async def test_custom_buckets_travel_as_text_too():
+    assert (await federated(f"{PROTOBUF};q=0.2,text/plain")).decode().splitlines() == [
+        "# TYPE custom histogram",
+        'custom_bucket{instance="",le="0.5"} 1 1000',
+        'custom_bucket{instance="",le="+Inf"} 3 1000',
+        'custom_sum{instance=""} 9 1000',
+        'custom_count{instance=""} 3 1000',
+        "# TYPE plain untyped",
+        'plain{instance=""} 7 1000',
+    ]
