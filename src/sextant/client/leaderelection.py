@@ -18,6 +18,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.resources import LEASES
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
+from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.tasks import TaskSet
 from sextant.wire.http.messages import TransportError
@@ -159,7 +160,7 @@ class LeaderElector:
         while True:
             await self._clock.sleep(self._settings.retry_seconds)
             try:
-                async with asyncio.timeout(self._settings.renew_deadline_seconds):
+                async with timeout(self._clock, self._settings.renew_deadline_seconds):
                     is_held = await self._try()
             except TimeoutError:
                 is_held = False

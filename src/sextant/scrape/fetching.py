@@ -1,10 +1,10 @@
 """One target's expositions over a connection that is kept: a scrape is one prepared request and its reply."""
 
-import asyncio
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
+from sextant.foundation.clock import timeout
 from sextant.foundation.errors import one_sentence
 from sextant.scrape.http.client import Reply, WebClient, exchange, request_head, status_text
 from sextant.scrape.http.compression import unpacked
@@ -59,7 +59,7 @@ class Fetcher:
 
         """
         try:
-            async with asyncio.timeout(self._target.timeout):
+            async with timeout(self._client.clock, self._target.timeout):
                 reply = await self._ask()
                 if reply.status != 200:
                     raise RequestError(f"server returned HTTP status {status_text(reply.status)}")

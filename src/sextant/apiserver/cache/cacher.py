@@ -17,7 +17,7 @@ from sextant.apiserver.persistence.backend import Backend
 from sextant.apiserver.persistence.encoded import Stored
 from sextant.apiserver.persistence.keyrange import latest_revision, stored_of
 from sextant.apiserver.persistence.keys import namespace_prefix
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.store.engine import (
     CompactedError,
     Event,
@@ -205,7 +205,7 @@ class WatchCache:
         waiter = (revision, future)
         self._waiters.append(waiter)
         try:
-            async with asyncio.timeout(timeout_seconds):
+            async with timeout(self._clock, timeout_seconds):
                 await future
         except TimeoutError as exc:
             raise status.too_large_resource_version(revision, self.revision) from exc

@@ -9,6 +9,7 @@ from sextant.client.cache.reflector import ReflectorSettings
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.backoff import Backoff
+from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError
 from sextant.foundation.tasks import TaskSet, guard
 
@@ -79,7 +80,7 @@ class InformerFactory:
         """
         informers = list(self._informers.values())
         try:
-            async with asyncio.timeout(timeout_seconds):
+            async with timeout(self.client.clock, timeout_seconds):
                 for informer in informers:
                     await informer.wait_synced()
         except TimeoutError as exc:

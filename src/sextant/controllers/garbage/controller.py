@@ -16,6 +16,7 @@ from sextant.controllers.context import ControllerContext
 from sextant.controllers.garbage.graph import FOREGROUND, ORPHAN, Attention, Graph, Node, is_foreign
 from sextant.controllers.garbage.monitors import Monitors, wanted_resources
 from sextant.controllers.garbage.verdicts import OwnerState, judge
+from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.wire.http.messages import TransportError
 
@@ -65,7 +66,7 @@ class GarbageCollector:
                 # What is observed already goes on being observed.
                 self._logger.warning("discovery failed: %s", one_sentence(exc))
             try:
-                async with asyncio.timeout(RESYNC_SECONDS):
+                async with timeout(self._clock, RESYNC_SECONDS):
                     await self._kinds_changed.wait()
             except TimeoutError:
                 continue

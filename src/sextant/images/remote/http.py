@@ -1,11 +1,10 @@
 """HTTP to registries, their token servers and their storage: by the proxy of the environment, connections kept."""
 
-import asyncio
 import os
 import ssl
 from collections.abc import Sequence
 
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.images.remote.hosts import RegistryHost
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
 from sextant.wire.http.messages import Headers, TransportError
@@ -60,7 +59,7 @@ class RegistryReply:
         if self._connection is None:
             return b""
         try:
-            async with asyncio.timeout(self._silence):
+            async with timeout(self._owner.clock, self._silence):
                 return await self._connection.piece()
         except BrokenConnectionError as problem:
             raise TransportError(f"{self._origin}: {problem}", sent=True) from problem
@@ -78,7 +77,7 @@ class RegistryHttp:
 
     def __init__(self, host: RegistryHost, clock: Clock, *, silence: float) -> None:
         self._host = Origin.parse(host.origin)
-        self._clock = clock
+        self.clock = clock
         self._silence = silence
         self._limits = ClientLimits(connect_seconds=host.dial_seconds)
         self._own, self._others = RegistryTLS(host), RegistryTLS(RegistryHost(host.host))
@@ -122,7 +121,7 @@ class RegistryHttp:
     ) -> RegistryReply:
         reply = RegistryReply(self, origin, connection, self._silence)
         try:
-            async with asyncio.timeout(self._silence):
+            async with timeout(self.clock, self._silence):
                 connection.send(method, head, body)
                 answer = await connection.head()
         except BaseException:
@@ -135,21 +134,21 @@ class RegistryHttp:
         idle = self._idle.get(way.origin, [])
         while idle:
             connection = idle.pop()
-            if connection.is_reusable and connection.idle_since + IDLE_SECONDS > self._clock.monotonic():
+            if connection.is_reusable and connection.idle_since + IDLE_SECONDS > self.clock.monotonic():
                 return connection, True
             connection.abort()
         return await self._connect(way), False
 
     async def _connect(self, way: Route) -> ClientConnection:
         is_own = (way.origin.host, way.origin.port) == (self._host.host, self._host.port)
-        async with asyncio.timeout(self._limits.connect_seconds):
+        async with timeout(self.clock, self._limits.connect_seconds):
             return await way.connect((self._own if is_own else self._others).context, "", self._limits)
 
     def give_back(self, origin: Origin, connection: ClientConnection) -> None:
         """Keep a connection whose reply was read to the end; end any other."""
         idle = self._idle.setdefault(origin, [])
         if connection.is_reusable and len(idle) < MAX_IDLE:
-            connection.idle_since = self._clock.monotonic()
+            connection.idle_since = self.clock.monotonic()
             idle.append(connection)
         else:
             connection.abort()

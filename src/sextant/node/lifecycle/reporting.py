@@ -14,7 +14,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.resources import PODS
 from sextant.client.response_status import is_conflict, is_not_found
 from sextant.client.rest import STRATEGIC_PATCH, RestClient
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.node.pod.actions import FINAL_PHASES
 from sextant.node.pod.resize import IN_PROGRESS, PENDING
 from sextant.wire.http.messages import TransportError
@@ -119,7 +119,7 @@ class StatusWriter:
             meta = entry.pod["metadata"]
             patch = status_patch(meta["uid"], entry.status)
             try:
-                async with asyncio.timeout(WRITE_SECONDS):
+                async with timeout(self._clock, WRITE_SECONDS):
                     await self._client.patch(
                         PODS, meta["name"], patch, meta["namespace"], subresource="status", content_type=STRATEGIC_PATCH
                     )

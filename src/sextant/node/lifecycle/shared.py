@@ -12,7 +12,7 @@ from sextant.client.events import EventRecorder
 from sextant.client.resources import PODS
 from sextant.client.response_status import is_conflict, is_not_found
 from sextant.client.rest import DeleteOptions, RestClient
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.images import ImageManager
@@ -154,7 +154,7 @@ class PodServices:
         meta = pod["metadata"]
         options = DeleteOptions(grace_seconds=0, uid=meta["uid"])
         try:
-            async with asyncio.timeout(DELETE_SECONDS):
+            async with timeout(self.clock, DELETE_SECONDS):
                 await self.client.delete(PODS, meta["name"], meta["namespace"], options=options)
         except StatusError as error:
             if not (is_not_found(error) or is_conflict(error)):

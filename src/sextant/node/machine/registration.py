@@ -4,7 +4,6 @@ Promises: the lease is renewed every ten seconds whatever else is slow; the stat
 five minutes. Upstream counterpart: kubelet's ``nodestatus`` and node lease controller.
 """
 
-import asyncio
 import logging
 import os
 import platform
@@ -21,7 +20,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.resources import LEASES, NODES
 from sextant.client.response_status import is_already_exists, is_not_found
 from sextant.client.rest import RestClient
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
 from sextant.node.net.tunnel import ADDRESS_ANNOTATION
 from sextant.node.pod.status import merge_conditions
@@ -242,7 +241,7 @@ class NodeRegistration:
         """Renew for ever; a server that does not answer costs one turn."""
         while True:
             try:
-                async with asyncio.timeout(RENEW_SECONDS):
+                async with timeout(self._clock, RENEW_SECONDS):
                     await self.renew_lease()
             except (StatusError, TransportError, TimeoutError) as error:
                 logger.warning("the node's lease was not renewed: %s", one_sentence(error))

@@ -4,7 +4,6 @@ Promises: a container of a running pod can be restarted without the API server. 
 and secret managers.
 """
 
-import asyncio
 import logging
 from collections import OrderedDict
 from collections.abc import Mapping
@@ -23,7 +22,7 @@ from sextant.client.resources import (
 )
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.node.volumes.certificates import PodCertificates
 from sextant.node.volumes.tokens import TokenCache
 from sextant.wire.http.messages import TransportError
@@ -60,7 +59,7 @@ class ObjectStore:
         """The object, or None where it does not exist."""
         key = (kind, namespace, name)
         try:
-            async with asyncio.timeout(GET_SECONDS):
+            async with timeout(self._client.clock, GET_SECONDS):
                 found = await self._client.get(_KINDS[kind], name, namespace)
         except (StatusError, TransportError, TimeoutError) as error:
             if isinstance(error, StatusError) and is_not_found(error):
@@ -80,7 +79,7 @@ class ObjectStore:
         return await self.tokens.token(pod, audience, seconds)
 
     async def trust_bundles(self) -> list[JSONObject]:
-        async with asyncio.timeout(GET_SECONDS):
+        async with timeout(self._client.clock, GET_SECONDS):
             return list((await self._client.list(TRUST_BUNDLES))["items"])
 
     async def certificate(

@@ -1,6 +1,5 @@
 """Service-account tokens of pods: requested bound to the pod, kept, and renewed at four fifths of their life."""
 
-import asyncio
 import logging
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -10,7 +9,7 @@ from sextant.apimachinery.meta import parse_rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import SERVICEACCOUNTS
 from sextant.client.rest import RestClient
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.wire.http.messages import TransportError
 
 JSONObject = dict[str, Any]
@@ -49,7 +48,7 @@ class TokenCache:
     ) -> _Token:
         """A fresh token; the old one while the API server gives none and it is still good."""
         try:
-            async with asyncio.timeout(REQUEST_SECONDS):
+            async with timeout(self._clock, REQUEST_SECONDS):
                 fresh = await self._request(pod, audience, seconds)
         except (StatusError, TransportError, TimeoutError) as error:
             if known is None or self._clock.now() >= known.expires_at:

@@ -1,12 +1,11 @@
 """A client for any URL with one set of settings: connections are kept, redirects followed, replies bounded."""
 
-import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urljoin, urlsplit
 
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.scrape.http.credentials import Credentials, Pairs
 from sextant.scrape.http.dialing import Route, TlsSource, connect, route
 from sextant.scrape.http.errors import BodyTooLargeError, RequestError, StatusError
@@ -85,7 +84,7 @@ class WebClient:
 
         """
         try:
-            async with asyncio.timeout(timeout_seconds):
+            async with timeout(self.clock, timeout_seconds):
                 return await self._follow(method, url, headers, body, largest_reply)
         except TimeoutError as error:
             raise RequestError(f"{method} {shown_url(url)}: context deadline exceeded") from error

@@ -5,7 +5,7 @@ import logging
 import random
 from collections.abc import Awaitable, Callable
 
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
 from sextant.telemetry.errors import RefusedError, ThrottledError, is_permanent
 from sextant.telemetry.pdata.payload import Payload
@@ -75,7 +75,7 @@ class Attempts:
 
     async def _attempt(self, payload: Payload) -> None:
         try:
-            async with asyncio.timeout(self._timeout):
+            async with timeout(self._clock, self._timeout):
                 await self._push(payload)
         except TimeoutError as error:
             raise RefusedError(str(error) or f"no answer within {self._timeout} s") from error

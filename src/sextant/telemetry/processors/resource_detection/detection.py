@@ -7,6 +7,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from sextant.foundation.backoff import Backoff
+from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError
 from sextant.telemetry.cluster import ClusterAccess, KubeconfigError, RestClient, StatusError
 from sextant.telemetry.component import Settings
@@ -67,7 +68,7 @@ class Detection:
         deadline = clock.monotonic() + seconds
         while True:
             try:
-                async with asyncio.timeout(seconds or None):
+                async with timeout(self._settings.clock, seconds or None):
                     return await self._ask(name)
             except (DetectionError, SextantError, OSError) as error:
                 self._settings.logger.warning("failed to detect resource by %s: %s", name, error)

@@ -1,8 +1,8 @@
 """Measures in intervals and passes on what was found."""
 
-import asyncio
 from collections.abc import Awaitable, Callable
 
+from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.tasks import TaskSet
@@ -47,7 +47,7 @@ class Controller:
     async def scrape(self) -> None:
         """Measure once; what goes wrong is told and tried again the next time."""
         try:
-            async with asyncio.timeout(self._interval.timeout or None):
+            async with timeout(self._settings.clock, self._interval.timeout or None):
                 payload = await self._scrape()
         except (SextantError, OSError, ValueError) as error:
             self._settings.logger.error("Error scraping metrics", extra={"error": one_sentence(error)})  # noqa: TRY400

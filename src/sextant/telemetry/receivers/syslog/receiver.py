@@ -5,6 +5,7 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Any, Final
 
+from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
@@ -83,7 +84,7 @@ class SyslogReceiver:
         framing = Framing(splitter, config.max_log_size, counts_octets=self._config.enable_octet_counting)
         attributes = _about("IP.TCP", ends) if config.add_attributes else {}
         while True:
-            async with asyncio.timeout(config.connection_idle_timeout or None):
+            async with timeout(self._settings.clock, config.connection_idle_timeout or None):
                 data = await reader.read(config.max_log_size)
             try:
                 messages = [framing.end()] if not data else list(framing.feed(data))
