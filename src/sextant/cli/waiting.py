@@ -55,6 +55,7 @@ class _Watch:
         self._clock = SystemClock()
         self._broken_since = 0.0
         self._told: set[str] = set()
+        self._restarts: dict[str, int] = {}
 
     async def check(self, since: float) -> None:
         """Return when the cluster is ready and kept running.
@@ -85,10 +86,12 @@ class _Watch:
     def _look_at_failures(self) -> None:
         """Tell the first failure of a part at once, and give up after some."""
         for state in load_states(self._layout.parts_file):
+            earlier = self._restarts[state.name] = min(state.restarts, self._restarts.get(state.name, state.restarts))
             if state.phase is not Phase.BACK_OFF:
                 continue
-            if state.failures >= HOPELESS_FAILURES:
-                raise NeverReadyError(f"{state.name} ended {state.failures} times")
+            # a part may answer before each of its ends, which clears its own count
+            if (failures := max(state.failures, state.restarts - earlier)) >= HOPELESS_FAILURES:
+                raise NeverReadyError(f"{state.name} ended {failures} times")
             if state.name not in self._told:
                 self._told.add(state.name)
                 self._progress.clear()

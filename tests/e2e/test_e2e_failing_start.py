@@ -1,0 +1,27 @@
+"""A start that cannot succeed says why, and does not wait for its time limit."""
+
+import pytest
+
+from clusters import Cluster
+from sextant.testing.ports import free_port
+
+CONFIGURATION = """
+apiVersion: kubescheduler.config.k8s.io/v1
+kind: KubeSchedulerConfiguration
+profiles: [{plugins: {score: {enabled: [{name: Nope}]}}}]
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(180)
+def test_a_control_plane_that_ends_after_its_api_has_answered(tmp_path):
+    cluster = Cluster(tmp_path)
+    cluster.data_dir.mkdir(mode=0o700)
+    (cluster.data_dir / "scheduler.yaml").write_text(CONFIGURATION)
+    try:
+        started = cluster.sextant(f"up --detach --only control-plane --port {free_port()}", timeout=120)
+    finally:
+        cluster.stop()
+    assert started.code == 1
+    assert "not ready: control-plane ended" in started.err
+    assert '"Nope" does not exist' in started.err
