@@ -174,7 +174,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
         for words in ("-P FORWARD DROP", "-N DOCKER-USER", "-I FORWARD -j DOCKER-USER"):
             cluster.inside("iptables", *words.split())
     try:
-        cluster.sextant("up", "--port", "6443", "--detach")
+        cluster.sextant("up", "--only", "node", "--port", "6443", "--detach")
         cluster.sextant("image", "load", str(image))
         cluster.kubectl("apply", "--filename=-", stdin=MANIFEST)
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=90s")
