@@ -65,6 +65,9 @@ class Proxy(asyncio.Protocol):
             + request(CLUSTER, node=self._node)
         )
 
+    def connection_lost(self, exc: Exception | None) -> None:
+        sys.exit(f"a proxy has lost its connection: {exc}")
+
     def data_received(self, data: bytes) -> None:
         data = self._frames + data
         while len(data) >= (end := 9 + int.from_bytes(data[:3])):

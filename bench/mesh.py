@@ -89,11 +89,14 @@ async def fan_out() -> list[Result]:
                     sum(len(one.exchange.subscriptions) for one in control.discovery.clients) < 4 * count
                     or not control.is_settled
                 ):
-                    await CLOCK.sleep(1)
+                    if proxies.returncode is not None:
+                        raise RuntimeError("the proxies have ended before all were served")
+                    await CLOCK.sleep(2)
             memory = (resident_kb() - empty) / count
             wall, cpu = sorted([await acknowledged(control, turn) for turn in (1, 2, 3)])[1]
         finally:
-            proxies.kill()
+            if proxies.returncode is None:
+                proxies.kill()
             await proxies.wait()
     return [
         Result(
