@@ -26,7 +26,12 @@ def module_facts(name: str) -> Iterator[str]:
         value = getattr(module, member)
         is_own = hasattr(module, "__all__") or getattr(value, "__module__", None) == module.__name__
         if not member.startswith("_") and (
-            is_own or re.search(rf"^(from .* as )?{member}\b", inspect.getsource(module), re.MULTILINE)
+            is_own
+            or re.search(
+                rf"^(from .* as |from sextant.foundation.jsonio import .*)?{member}\b",
+                inspect.getsource(module),
+                re.MULTILINE,
+            )
         ):
             yield from _facts(f"{name}.{member}", value)
 

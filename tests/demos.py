@@ -90,8 +90,8 @@ def normal(lines: list[str]) -> list[str]:
 
 def matches(expected: list[str], actual: list[str]) -> bool:
     """Whether the outputs are equal; ``...`` in what is expected stands for any lines."""
-    pattern = "\n".join("(?:.*\n)*?.*" if line == "..." else re.escape(line) for line in normal(expected))
-    return re.fullmatch(pattern, "\n".join(normal(actual))) is not None
+    pattern = "".join("(?:.*\n)*?" if line == "..." else re.escape(f"{line}\n") for line in normal(expected))
+    return re.fullmatch(pattern, "".join(f"{line}\n" for line in normal(actual))) is not None
 
 
 def missing_for(demo: Demo) -> str:

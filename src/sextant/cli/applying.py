@@ -3,13 +3,14 @@
 Our field manager owns exactly the fields that the manifest names; fields of other managers are never taken silently.
 """
 
+import re
 from dataclasses import dataclass
 from typing import Any
 
 import click
 import orjson
 
-from sextant.apimachinery.status import StatusError
+from sextant.apimachinery.status import StatusError, bad_request
 from sextant.cli import exit_codes
 from sextant.cli.manifests import Manifest, read_manifests
 from sextant.cli.printing.formats import printer_for
@@ -144,4 +145,7 @@ def _refused(error: StatusError, manifest: Manifest) -> None:
     if causes:
         click.echo(f"error: {error}\n{CONFLICT_HELP}", err=True)
         return
+    if unknown := re.findall(r"\s\.(\S+): field not declared in schema", str(error)):
+        # in the words of kubectl's own apply, which is not server-side
+        error = bad_request("strict decoding error: " + ", ".join(f'unknown field "{path}"' for path in unknown))
     report(error, f'error when applying "{manifest.source}"')

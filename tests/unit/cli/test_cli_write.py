@@ -76,7 +76,7 @@ def test_unknown_fields(kube, manifest):
     path = manifest("{apiVersion: v1, kind: ConfigMap, metadata: {name: odd}, dota: {a: b}}")
     result = kube("apply", "-f", path)
     assert result.code == 1
-    assert ".dota: field not declared in schema" in result.err
+    assert 'unknown field "dota"' in result.err
     result = kube("apply", "-f", path, "--validate=warn")
     assert (result.code, result.err) == (0, 'Warning: unknown field "dota"\n')
 

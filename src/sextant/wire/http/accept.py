@@ -65,6 +65,7 @@ class Acceptor:
     async def stop(self) -> None:
         """Accept no more, give up handshakes, close the socket; every connection taken before has been made or given up."""
         self._task.cancel()
+        await asyncio.wait([self._task])  # a handshake cancelled before it has begun would leave its socket open
         if self._tls is not None:
             # without a handshake it takes but a moment, and uvloop would close the connection without telling it
             for task in self._handshakes:
