@@ -219,7 +219,12 @@ service:
     metrics: {receivers: [receiver_creator], exporters: [sink/metrics]}
 """
 HINTS = {
-    "logs.main/config": "start_at: beginning\ninclude: [/nowhere/*]",
+    "logs.main/config": """
+start_at: beginning
+include: [/nowhere/*]
+attributes: {first: <EXPR(env("PASSWORD"))>}
+operators: [{type: container}, {type: add, field: attributes.second, value: EXPR("<" + env("PASSWORD") + ">")}]
+""",
     "metrics/enabled": "true",
     "metrics/scraper": "prometheus_simple",
     "metrics/config": "{collection_interval: 1s, job_name: hinted}",
@@ -254,6 +259,7 @@ async def test_receivers_come_and_go_with_pods(
     def is_reading() -> bool:
         return any("log files" in task.get_name() for task in asyncio.all_tasks())
 
+    monkeypatch.setenv("PASSWORD", "of the collector")
     monkeypatch.setattr(hints, "POD_LOGS", str(tmp_path))
     server = HttpServer(target, [TCPListener("127.0.0.1", 0)])
     access = f"auth_type: kubeConfig, kube_config_path: {cluster.kubeconfig}"
@@ -269,6 +275,7 @@ async def test_receivers_come_and_go_with_pods(
         await eventually(lambda: not is_reading())
     (logged,) = run.sinks["sink/logs"].payloads
     assert (items(logged)[0]["body"], resources(logged)[0]["container.id"]) == ("hello", "c1")
+    assert [items(logged)[0]["attributes"][key] for key in ("first", "second")] == ["<>", "<>"]
     assert {job: one.get("k8s.pod.uid") for job, one in scraped().items()} == {"hinted": uid, "of-web": None}
     for refusal in ("is not the pod's own", "zipkin is no scraper", "may not set use_service_account"):
         assert refusal in caplog.text

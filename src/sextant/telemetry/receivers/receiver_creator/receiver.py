@@ -28,6 +28,7 @@ from sextant.telemetry.ottl.values import Map, to_text
 from sextant.telemetry.receivers.receiver_creator.config import CreatorConfig
 from sextant.telemetry.receivers.receiver_creator.expansion import expanded
 from sextant.telemetry.receivers.receiver_creator.hints import hinted, is_scraper
+from sextant.telemetry.receivers.stanza.entry import MAY_READ_ENVIRONMENT
 
 _OF_POD: Final = {"k8s.pod.name": "`pod.name`", "k8s.pod.uid": "`pod.uid`", "k8s.namespace.name": "`pod.namespace`"}
 _ATTRIBUTES: Final = {
@@ -52,6 +53,7 @@ class _Wanted:
     factory: TelemetryFactory
     config: Any
     attributes: Mapping[str, str]
+    is_from_annotations: bool = False
 
 
 @dataclass(slots=True)
@@ -112,6 +114,7 @@ class ReceiverCreator:
             return
         next_ = {signal: _Describing(wanted.attributes, self._next[signal]) for signal in signals}
         settings = replace(self._settings, id=wanted.id, signals=signals)
+        MAY_READ_ENVIRONMENT.set(not wanted.is_from_annotations)
         receiver = wanted.factory.create(wanted.config, {"settings": settings, "next": next_})
         async with running({wanted.id.type: receiver}, clock=settings.clock):
             await asyncio.Event().wait()
@@ -134,7 +137,7 @@ class ReceiverCreator:
             type_, raw = found
             if endpoint["type"] == "port" and not is_scraper(self._factory(type_).config.__struct_fields__):
                 raise ValueError(f"{type_} is no scraper that an annotation may ask for")
-            yield self._described(type_, raw, {}, endpoint)
+            yield replace(self._described(type_, raw, {}, endpoint), is_from_annotations=True)
 
     def _described(self, name: str, raw: dict[str, Any], attributes: dict[str, str], endpoint: Endpoint) -> _Wanted:
         factory, kind = self._factory(name), endpoint["type"]

@@ -2,11 +2,14 @@
 
 import copy
 import os
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 NAMES: Final = ("$", "body", "attributes", "resource", "timestamp", "severity", "env")
 """The names that expressions of operators may use."""
+MAY_READ_ENVIRONMENT: Final = ContextVar("may_read_environment", default=True)
+"""Where a task sets this to false, ``env()`` finds no variable in it or in the tasks that it starts."""
 
 
 @dataclass(slots=True)
@@ -43,4 +46,4 @@ class Entry:
 
 
 def _variable(name: str) -> str:
-    return os.environ.get(name, "")
+    return os.environ.get(name, "") if MAY_READ_ENVIRONMENT.get() else ""
