@@ -7,18 +7,19 @@ import logging
 import posixpath
 import tomllib
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from sextant.foundation.durations import parse_seconds
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.reference import DEFAULT_HOST
 
 PULL, RESOLVE, PUSH = "pull", "resolve", "push"
 _CAPABILITIES = frozenset({PULL, RESOLVE, PUSH, "referrers"})
 _HUB = "registry-1.docker.io"
-_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0}
 
 logger = logging.getLogger("sextant.images.remote")
 
@@ -133,10 +134,9 @@ def _pairs(value: Any, directory: Path) -> list[tuple[Path, Path]]:
 
 
 def _seconds(text: str) -> float:
-    for unit, factor in _UNITS.items():
-        number = text.removesuffix(unit)
-        if number != text and number.replace(".", "", 1).isdigit():
-            return float(number) * factor
+    with suppress(ValueError):
+        if (seconds := parse_seconds(text)) >= 0:
+            return seconds
     raise InvalidArgumentError(f"dial_timeout: {text!r} is no duration such as 5s")
 
 

@@ -6,6 +6,8 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Final
 
+from sextant.foundation.durations import format_nanoseconds
+
 _UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB")
 _LEAST_WIDTH: Final = 13
 
@@ -43,15 +45,7 @@ def shown_bytes(count: int, *, is_readable: bool) -> str:
 
 def shown_duration(milliseconds: int) -> str:
     """Return a duration as Go does: ``1h59m45.5s``."""
-    if not milliseconds:
-        return "0s"
-    sign, left = ("-" if milliseconds < 0 else ""), abs(milliseconds)
-    if left < 1000:
-        return f"{sign}{left}ms"
-    minutes, rest = divmod(left, 60_000)
-    hours, minutes = divmod(minutes, 60)
-    seconds = f"{rest // 1000}.{rest % 1000:03}".rstrip("0").rstrip(".")
-    return sign + (f"{hours}h" if hours else "") + (f"{minutes}m" if hours or minutes else "") + f"{seconds}s"
+    return format_nanoseconds(milliseconds * 10**6)
 
 
 def shown_float(value: float) -> str:

@@ -8,6 +8,7 @@ from difflib import ndiff
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from sextant.foundation.durations import format_seconds
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import Dialect, Engine, Limits, Options, ParseError, QueryError
@@ -113,7 +114,7 @@ class Trial:
     def dump(self) -> Iterator[str]:
         """Yield the lines that show all samples of the input and of the rules."""
         span = math.floor(self._group.last_time) + 1
-        yield f"DEBUG: Dump of all data (input_series and rules) at {_go_duration(span)}:"
+        yield f"DEBUG: Dump of all data (input_series and rules) at {format_seconds(span)}:"
         found = Engine().instant(f'{{__name__=~".+"}}[{span + 1}]', self.storage, round((self._start + span) * 1000))
         for row, labels in enumerate(found.labels):
             yield f"{labels_text(labels)} =>"
@@ -233,16 +234,7 @@ def _rule_errors(groups: list[Group], time: float) -> Iterator[str]:
     for group in groups:
         for rule in group.rules:
             if rule.status.last_error:
-                yield f"    rule: {rule.name}, time: {_go_duration(time)}, err: {rule.status.last_error}"
-
-
-def _go_duration(seconds: float) -> str:
-    """Return whole seconds as Go prints a duration."""
-    hours, rest = divmod(round(seconds), 3600)
-    minutes, rest = divmod(rest, 60)
-    if hours:
-        return f"{hours}h{minutes}m{rest}s"
-    return f"{minutes}m{rest}s" if minutes else f"{rest}s"
+                yield f"    rule: {rule.name}, time: {format_seconds(round(time))}, err: {rule.status.last_error}"
 
 
 def _alerts_text(alerts: list[_Told]) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Final
 
+from sextant.foundation.durations import format_nanoseconds
 from sextant.metrics.promql.histograms.buckets import describe
 from sextant.metrics.promql.syntax.text import format_general, quote
 from sextant.scrape.histogram import Histogram
@@ -33,7 +34,7 @@ def text_of(value: Any) -> str:
     if isinstance(value, datetime):
         return _time(value)
     if isinstance(value, timedelta):
-        return _duration(value.total_seconds())
+        return format_nanoseconds(value // value.resolution * 1000)
     if isinstance(value, Mapping):
         return f"map[{' '.join(f'{text_of(key)}:{text_of(value[key])}' for key in sorted(value))}]"
     if isinstance(value, Sequence) and not isinstance(value, str):
@@ -44,20 +45,6 @@ def text_of(value: Any) -> str:
 def _time(value: datetime) -> str:
     fraction = f".{value.microsecond:06d}".rstrip("0") if value.microsecond else ""
     return f"{value:%Y-%m-%d %H:%M:%S}{fraction} +0000 UTC"
-
-
-def _duration(seconds: float) -> str:
-    """Return a duration as Go prints it: ``1h0m0s``, ``1.5s``, ``20ms``."""
-    if seconds == 0:
-        return "0s"
-    sign, seconds = "-" if seconds < 0 else "", abs(seconds)
-    if seconds < 1:
-        unit, factor = ("ms", 1e3) if seconds >= 1e-3 else ("µs", 1e6)
-        return f"{sign}{format_general(round(seconds * factor, 6))}{unit}"
-    minutes, rest = divmod(seconds, 60)
-    hours, minutes = divmod(int(minutes), 60)
-    head = f"{hours}h{minutes}m" if hours else f"{minutes}m" if minutes else ""
-    return f"{sign}{head}{format_general(round(rest, 9))}s"
 
 
 def sprintf(pattern: str, values: Sequence[Any]) -> str:

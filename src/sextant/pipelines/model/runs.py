@@ -3,8 +3,8 @@
 import hashlib
 import math
 
-from sextant.apimachinery.cel.values import NANOS, EvaluationError, parse_duration
 from sextant.apimachinery.meta import parse_rfc3339, rfc3339
+from sextant.foundation.durations import parse_seconds
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.pipelines.model.kinds import GROUP
@@ -48,12 +48,12 @@ def mark(run: JSONObject, succeeded: bool | None, reason: str, message: str, now
 def seconds_of(timeout: object) -> float:
     """Return a timeout in whole seconds, as the API's times have them; zero means none."""
     try:
-        nanos = parse_duration(str(timeout)).nanos
-    except EvaluationError as problem:
+        seconds = parse_seconds(str(timeout))
+    except ValueError as problem:
         raise RunError(f"timeout {timeout!r} is not a duration such as 1h30m") from problem
-    if nanos < 0:
+    if seconds < 0:
         raise RunError(f"timeout {timeout!r} should be >= 0")
-    return math.ceil(nanos / NANOS) or math.inf
+    return math.ceil(seconds) or math.inf
 
 
 def deadline(start: str, seconds: float) -> float:

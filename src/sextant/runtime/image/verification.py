@@ -5,7 +5,6 @@ Upstream counterpart: containerd's ``imageverifier``.
 """
 
 import asyncio
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,6 +13,7 @@ from typing import Protocol
 import orjson
 
 from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.durations import parse_seconds
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.programs import run_program
 from sextant.images.errors import VerificationError
@@ -23,8 +23,6 @@ from sextant.images.remote.repository import Fetcher
 
 VERIFY_SECONDS = 120.0
 _REASON_BYTES = 1 << 15
-_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
-_DURATION_PART = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 
 
 class ImageVerifier(Protocol):
@@ -85,6 +83,9 @@ class BindirVerifier:
                 raise VerificationError(f"verifier {program.name} rejected image (exit code {outcome.code}): {reason}")
 
     def _seconds(self) -> float:
-        if _DURATION_PART.sub("", self.per_verifier_timeout):
-            raise VerificationError(f"per_verifier_timeout {self.per_verifier_timeout!r} is not a duration such as 10s")
-        return sum(float(number) * _UNITS[unit] for number, unit in _DURATION_PART.findall(self.per_verifier_timeout))
+        try:
+            return parse_seconds(self.per_verifier_timeout)
+        except ValueError:
+            raise VerificationError(
+                f"per_verifier_timeout {self.per_verifier_timeout!r} is not a duration such as 10s"
+            ) from None

@@ -9,9 +9,9 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import Meta
 
-from sextant.apimachinery.cel.values import NANOS, EvaluationError, parse_duration
 from sextant.client.leaderelection import LeaseSettings
 from sextant.foundation.config import ConfigError, read_mapping
+from sextant.foundation.durations import parse_seconds
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.scheduler.config.arguments import Percent, Section
 from sextant.scheduler.podinfo import DEFAULT_NAME
@@ -38,14 +38,6 @@ Point = Literal[
     "podGroupPostFilter",
 ]
 Positive = Annotated[int, Meta(gt=0)]
-
-
-def seconds_of(duration: str) -> float:
-    """Read Go's form, such as ``1m30s``; raises ``ValueError``."""
-    try:
-        return parse_duration(duration).nanos / NANOS
-    except EvaluationError as error:
-        raise ValueError(str(error)) from None
 
 
 class NamedPlugin(Section, frozen=True):
@@ -106,7 +98,7 @@ class ExtenderConfig(Section, frozen=True):
     ignorable: bool = False
 
     def __post_init__(self) -> None:
-        seconds_of(self.http_timeout)
+        parse_seconds(self.http_timeout)
         if self.prioritize_verb and self.weight <= 0:
             raise ValueError(f"weight: Invalid value: {self.weight}: must have a positive weight applied to it")
 
@@ -126,9 +118,9 @@ class LeaderElection(Section, frozen=True):
 
     def lease(self, identity: str) -> LeaseSettings:
         times = (
-            math.ceil(seconds_of(self.lease_duration)),
-            seconds_of(self.renew_deadline),
-            seconds_of(self.retry_period),
+            math.ceil(parse_seconds(self.lease_duration)),
+            parse_seconds(self.renew_deadline),
+            parse_seconds(self.retry_period),
         )
         return LeaseSettings(self.resource_namespace, self.resource_name, identity, *times)
 

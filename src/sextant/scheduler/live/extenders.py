@@ -12,10 +12,11 @@ import numpy as np
 import orjson
 
 from sextant.foundation.clock import Clock
+from sextant.foundation.durations import parse_seconds
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.scheduler.columns import Columns, Mask, Numbers
-from sextant.scheduler.config.file import ExtenderConfig, seconds_of
+from sextant.scheduler.config.file import ExtenderConfig
 from sextant.scheduler.framework import MAX_NODE_SCORE, Plugin, Rejection
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.preemption import Victims
@@ -47,7 +48,7 @@ class Extender:
         tls = ClientTLS(**msgspec.structs.asdict(trust) | {"insecure": insecure}) if url.scheme == "https" else None
         self._http = HttpClient(f"{url.scheme}://{url.netloc}", tls, clock=clock)
         self._prefix = url.path.rstrip("/")
-        self._timeout = seconds_of(config.http_timeout) or DEFAULT_TIMEOUT_SECONDS
+        self._timeout = parse_seconds(config.http_timeout) or DEFAULT_TIMEOUT_SECONDS
 
     async def close(self) -> None:
         await self._http.close()

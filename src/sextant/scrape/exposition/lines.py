@@ -89,11 +89,6 @@ class Lines(Generic[E]):
         heads = self.heads[self.ends[start] : self.ends[end]]
         return Lines(heads, self.lengths[start:end], self.are_samples[start:end], self.entries[samples])
 
-    def sample_heads(self) -> Iterator[bytes]:
-        """Yield the head of each sample, in the order of ``entries``."""
-        for line in np.flatnonzero(self.are_samples).tolist():
-            yield self.heads[self.ends[line] : self.ends[line + 1]]
-
     def values_in(self, piece: Piece, start: int) -> Integers | None:
         """Return the places of the values in ``piece`` if its lines are those from ``start`` on, else None."""
         end = start + len(piece)

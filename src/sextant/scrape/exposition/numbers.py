@@ -15,7 +15,6 @@ from sextant.scrape.exposition.columns import Floats, Integers
 _NEWLINE: Final = 10
 _SPACE: Final = 32
 _PLAIN: Final = b"0123456789.+-eE\n"
-_LARGEST_TIME: Final = 2**63
 _COMMAS: Final = bytes.maketrans(b"\n ", b",,")
 _NAMED: Final = frozenset(name.encode() for word in ("inf", "infinity") for name in (word, f"+{word}", f"-{word}")) | {
     b"nan"

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 from typing import Final
 
+from sextant.foundation.durations import format_nanoseconds
 from sextant.telemetry.ottl.values import Duration, Time, Value, float_text, raw, rfc3339, to_json, type_name
 
 MAX_WIDTH: Final = 10_000
@@ -164,26 +165,6 @@ def _plain(value: Value) -> str:
         case Time():
             return rfc3339(value)
         case Duration():
-            return duration_text(value.nanoseconds)
+            return format_nanoseconds(value.nanoseconds)
         case _:
             return to_json(value)
-
-
-def duration_text(nanoseconds: int) -> str:
-    """Write a duration as Go does: 1h2m3.5s, 1.5ms."""
-    if not nanoseconds:
-        return "0s"
-    sign, rest = ("-" if nanoseconds < 0 else ""), abs(nanoseconds)
-    for unit, size in (("ns", 1), ("µs", 1_000), ("ms", 1_000_000)):
-        if rest < size * 1_000:
-            return f"{sign}{_decimal(rest, size)}{unit}"
-    minutes, rest = divmod(rest, 60_000_000_000)
-    hours, minutes = divmod(minutes, 60)
-    before = (f"{hours}h{minutes}m" if hours else f"{minutes}m") if hours or minutes else ""
-    return f"{sign}{before}{_decimal(rest, 1_000_000_000)}s"
-
-
-def _decimal(number: int, unit: int) -> str:
-    whole, rest = divmod(number, unit)
-    digits = str(rest + unit)[1:].rstrip("0")
-    return f"{whole}.{digits}" if digits else str(whole)

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from sextant.foundation.durations import parse_nanoseconds
 from sextant.telemetry.ottl.context import Expression, Getter
 from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.functions.calendars import directives, format_time, parse_time, zone_named
@@ -21,44 +22,7 @@ from sextant.telemetry.ottl.values import SECOND, Duration, Time, Value, type_na
 TIMES: Final[Functions] = {}
 _TIME: Final = ("value", TIME)
 _DURATION: Final = ("value", DURATION)
-_UNITS: Final = {
-    "ns": 1,
-    "us": 1_000,
-    "µs": 1_000,
-    "μs": 1_000,
-    "ms": 1_000_000,
-    "s": SECOND,
-    "m": 60 * SECOND,
-    "h": 3_600 * SECOND,
-}
 _YEAR_1: Final = -62_135_596_800 * SECOND  # the zero of Go's Truncate
-
-
-def parse_duration(text: str) -> int:
-    """Read a duration as Go writes them, such as 1h30m or -1.5s; in nanoseconds."""
-    rest = text[1:] if text[:1] in {"+", "-"} else text
-    if rest == "0":
-        return 0
-    total, position = 0, 0
-    while position < len(rest):
-        start = position
-        while position < len(rest) and rest[position] in "0123456789.":
-            position += 1
-        number = rest[start:position]
-        start = position
-        while position < len(rest) and rest[position] not in "0123456789.":
-            position += 1
-        unit = rest[start:position]
-        whole, _, fraction = number.partition(".")
-        if not (whole or fraction) or "." in fraction:
-            raise EvalError(f'time: invalid duration "{text}"')
-        if unit not in _UNITS:
-            problem = f'unknown unit "{unit}"' if unit else "missing unit"
-            raise EvalError(f'time: {problem} in duration "{text}"')
-        total += int(whole or 0) * _UNITS[unit] + int(fraction or 0) * _UNITS[unit] // 10 ** len(fraction)
-    if not rest or total >= 1 << 63:
-        raise EvalError(f'time: invalid duration "{text}"')
-    return -total if text.startswith("-") else total
 
 
 def _layout(value: Value) -> str:
@@ -178,7 +142,10 @@ def nanosecond(value: Time) -> int:
 
 @declare(TIMES, "Duration", ("duration", STRING))
 def duration(text: str) -> Duration:
-    return Duration(parse_duration(text))
+    try:
+        return Duration(parse_nanoseconds(text))
+    except ValueError as error:
+        raise EvalError(str(error)) from error
 
 
 def _whole(value: Duration, unit: int) -> int:
