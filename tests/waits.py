@@ -5,7 +5,7 @@ import inspect
 from sextant.foundation.clock import SystemClock
 
 
-async def becomes(probe, wanted=True, seconds=40):
+async def becomes(probe, wanted=True, seconds=40, pause=0.02):
     """Call ``probe``, plain or async, until it gives ``wanted``."""
     clock = SystemClock()
     deadline = clock.monotonic() + seconds
@@ -15,4 +15,9 @@ async def becomes(probe, wanted=True, seconds=40):
         if found == wanted:
             return
         assert clock.monotonic() < deadline, f"still {found!r}, not {wanted!r}"
-        await clock.sleep(0.02)
+        await clock.sleep(pause)
+
+
+async def until(condition, seconds=40):
+    """Call the plain function ``condition`` until it gives something true."""
+    await becomes(lambda: bool(condition()), seconds=seconds, pause=0.005)

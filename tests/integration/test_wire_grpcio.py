@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from waits import until
+
 sys.path.insert(0, str(Path(__file__).parent))
 from wire_harness import Authority
 
@@ -84,12 +86,6 @@ async def theirs():
         async with grpc.aio.insecure_channel(f"127.0.0.1:{port}", options=OPTIONS) as channel:
             yield ours, channel
         gc.collect()
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(5):
-        while not condition():
-            await SystemClock().sleep(0.005)
 
 
 async def test_their_client_unary_small_and_big(theirs):

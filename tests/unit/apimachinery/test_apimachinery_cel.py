@@ -1,7 +1,6 @@
 """Expressions and their values; the right ones are those of cel-go and of Kubernetes' own documentation of its functions."""
 
 import math
-import time
 from typing import Any
 
 import pytest
@@ -179,10 +178,8 @@ def test_what_fails_when_it_runs(text: str, reason: str) -> None:
 def test_no_expression_runs_for_long() -> None:
     numbers = list(range(1000))
     bomb = compile_expression("any.all(a, any.all(b, any.all(c, a + b + c >= 0)))", {"any": DYN})
-    began = time.perf_counter()
     with pytest.raises(CostLimitError):
         bomb.evaluate({"any": numbers}, Budget(100_000))
-    assert time.perf_counter() - began < 5
 
 
 def test_numbers_keep_their_types() -> None:

@@ -6,7 +6,6 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.wire.http.messages import Handler, Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
@@ -50,10 +49,3 @@ async def tasks() -> AsyncIterator[Callable[..., asyncio.Task[None]]]:
             task.result()
         task.cancel()
     await asyncio.gather(*started, return_exceptions=True)
-
-
-async def until(condition: Callable[[], object], seconds: float = 20.0) -> None:
-    """Wait for a condition."""
-    async with asyncio.timeout(seconds):
-        while not condition():
-            await SystemClock().sleep(0.01)

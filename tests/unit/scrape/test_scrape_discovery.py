@@ -21,8 +21,7 @@ from sextant.scrape.discovery.listed import read_groups
 from sextant.scrape.discovery.settings import DnsDiscovery, FileDiscovery, HttpDiscovery
 from sextant.scrape.settings.decode import load
 from sextant.wire.http.messages import Request, Response
-
-from .conftest import until
+from waits import until
 
 
 class Found:

@@ -13,8 +13,7 @@ from sextant.scrape.discovery.kubernetes_groups import GroupBuilder
 from sextant.scrape.discovery.settings import AttachedMetadata, KubernetesDiscovery, Role
 from sextant.scrape.settings.decode import load
 from sextant.testing.cluster import Cluster, ClusterOptions
-
-from .conftest import until
+from waits import until
 
 META = "__meta_kubernetes_"
 POD = {

@@ -25,8 +25,7 @@ from sextant.scrape.loop import Options
 from sextant.scrape.manager import ScrapeManager
 from sextant.scrape.settings.decode import load
 from sextant.wire.http.messages import Request, Response
-
-from .conftest import until
+from waits import until
 
 TEXT = [("content-type", "text/plain; version=0.0.4")]
 

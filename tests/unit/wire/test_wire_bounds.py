@@ -24,6 +24,7 @@ from sextant.wire.http.messages import Response
 from sextant.wire.http.outbound import STALL_BYTES, Outbound
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import H2Limits, Limits
+from waits import until
 
 sys.path.insert(0, str(Path(__file__).parent))
 from h2_text import Reader, frame_of
@@ -134,12 +135,6 @@ class GrpcAttacker:
                 line = self.text.line(head[3], head[4], int.from_bytes(head[5:], "big"), payload)
                 if line.startswith(start):
                     return line
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(10):
-        while not condition():
-            await SystemClock().sleep(0.005)
 
 
 async def test_empty_messages_that_nobody_reads_hold_their_sender_back():

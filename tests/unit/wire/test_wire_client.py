@@ -12,6 +12,7 @@ from sextant.wire.http.messages import Response, TransportError, UpgradeRefusedE
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import ClientLimits
+from waits import until
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
@@ -49,12 +50,6 @@ class Scripted:
             else:
                 await reader.read()
         writer.close()
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(5):
-        while not condition():
-            await SystemClock().sleep(0.005)
 
 
 async def test_connections_are_reused_newest_first():

@@ -9,6 +9,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.grpc import GrpcChannel, GrpcError, GrpcServer, Services, Status, frame
 from sextant.wire.http.server import TCPListener, UnixListener
+from waits import until
 
 
 class Recorder:
@@ -131,12 +132,6 @@ async def server(application):
 async def channel(server):
     async with dialling(server) as channel:
         yield channel
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(5):
-        while not condition():
-            await SystemClock().sleep(0.005)
 
 
 def connection_of(server):

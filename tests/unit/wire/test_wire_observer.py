@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.grpc import GrpcChannel, GrpcError, Services, Status
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Response, StreamingResponse
 from sextant.wire.http.server import HttpServer, Stats, TCPListener
+from waits import until
 
 
 async def handler(request):
@@ -21,12 +21,6 @@ async def handler(request):
         case "/break":
             raise RuntimeError
     return Response(204)
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(5):
-        while not condition():
-            await SystemClock().sleep(0.005)
 
 
 @pytest.mark.parametrize("http2", [False, True])

@@ -16,6 +16,7 @@ from sextant.wire.http.h2.frames import PREFACE
 from sextant.wire.http.messages import Response, StreamingResponse
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
 from sextant.wire.limits import HeadLimits, Limits
+from waits import until
 
 GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 
@@ -67,12 +68,6 @@ async def dial(server) -> Wire:
     if isinstance(address, str):
         return Wire(*await asyncio.open_unix_connection(address))
     return Wire(*await asyncio.open_connection(*address))
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(5):
-        while not condition():
-            await SystemClock().sleep(0.005)
 
 
 async def passes(clock: VirtualClock, seconds: float) -> None:

@@ -10,6 +10,7 @@ from sextant.wire.http.messages import Response, SharedChunk, StreamingResponse
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.http.timers import TimerWheel
 from sextant.wire.limits import ClientLimits, Limits, raise_open_files
+from waits import until
 
 GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 
@@ -54,12 +55,6 @@ class Serving:
 def url(server) -> str:
     host, port = server.addresses[0]
     return f"http://{host}:{port}"
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(20):
-        while not condition():
-            await SystemClock().sleep(0.005)
 
 
 def stuck_reader(server) -> socket.socket:

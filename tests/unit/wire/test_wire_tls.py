@@ -21,6 +21,7 @@ from sextant.wire.http.messages import Response, TransportError
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import Limits
 from sextant.wire.tls import ClientTLS, ServerTLS, identity_of
+from waits import until
 
 
 async def who(request) -> Response:
@@ -55,12 +56,6 @@ async def ask(server, tls: ClientTLS, host="127.0.0.1"):
         return await client.request("GET", "/", timeout_seconds=10)
     finally:
         await client.close()
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(5):
-        while not condition():
-            await SystemClock().sleep(0.005)
 
 
 async def test_client_certificate_is_asked_for_and_not_required(authority):

@@ -9,7 +9,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.http.messages import Headers, WebSocketResponse
 from sextant.wire.http.server import HttpServer, TCPListener
@@ -23,6 +22,7 @@ from sextant.wire.http.ws import (
     new_key,
 )
 from sextant.wire.limits import Limits
+from waits import until
 
 KEY = "dGhlIHNhbXBsZSBub25jZQ=="
 TEXT, BINARY, CONTINUATION, CLOSE, PING, PONG = 1, 2, 0, 8, 9, 10
@@ -87,12 +87,6 @@ async def opened(echo, limits=None, early=b""):
         finally:
             writer.transport.abort()
             await server.stop()
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(5):
-        while not condition():
-            await SystemClock().sleep(0.005)
 
 
 async def test_fragments_are_joined_and_control_frames_may_come_between():

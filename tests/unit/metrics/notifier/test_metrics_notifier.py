@@ -1,6 +1,5 @@
 """The notifier and real servers in place of Alertmanagers."""
 
-import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack
 
@@ -14,6 +13,7 @@ from sextant.metrics.notifier.manager import Notifier, NotifierOptions
 from sextant.metrics.rules.alerts import Alert, AlertState
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
+from waits import until
 
 
 class Receiver:
@@ -47,12 +47,6 @@ async def receive() -> AsyncIterator[Callable]:
             return receiver, f"127.0.0.1:{server.addresses[0][1]}"
 
         yield start
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(20):
-        while not condition():
-            await SystemClock().sleep(0.01)
 
 
 def alert(name: str, **times: float) -> Alert:

@@ -1,6 +1,5 @@
 """Remote write from end to end: what one storage takes in arrives in another, over both versions of the protocol."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 
@@ -21,6 +20,7 @@ from sextant.scrape.histogram import Histogram
 from sextant.scrape.labels import Labels, Matcher, MatchOp, labels_of
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
+from waits import until
 
 V1, V2 = "prometheus.WriteRequest", "io.prometheus.write.v2.Request"
 NOW = 1_700_000_000_000
@@ -87,12 +87,6 @@ async def writing(
         await writers.apply(settings, {"cluster": "east"})
         await stack.enter_async_context(running({"writers": writers}))
         yield heard, receiver, writers, store
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(20):
-        while not condition():
-            await SystemClock().sleep(0.01)
 
 
 def series(name: str, **labels: str) -> Labels:
