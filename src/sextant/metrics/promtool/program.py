@@ -82,7 +82,8 @@ class Promtool:
                 for name, default in one.flags.items()
             ]
             lines += [one.usage, f"    {one.text}", *(flags if named else ()), ""]
-        return "\n".join(lines)
+        example = [] if named else ["Example: promtool check config prometheus.yml", ""]
+        return "\n".join([*lines, *example])
 
     # -------------------------------------------------------------------------------------------------------------- commands
     def _checks(self) -> tuple[Command, ...]:
