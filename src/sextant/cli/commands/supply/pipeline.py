@@ -15,7 +15,12 @@ if TYPE_CHECKING:
 
 @click.group()
 def pipeline() -> None:
-    """Print the catalogue of tasks, and follow a run's logs."""
+    """Print the catalogue of tasks, and follow a run's logs.
+
+    \b
+    Example:
+      sextant pipeline logs taskrun/build
+    """
 
 
 @pipeline.command()

@@ -9,7 +9,12 @@ _directory_argument = click.argument("directory", type=click.Path(path_type=Path
 
 @click.group()
 def registry() -> None:
-    """Check a registry's audit log, and free its space."""
+    """Check a registry's audit log, and free its space.
+
+    \b
+    Example:
+      sextant registry audit /var/lib/sextant/registry
+    """
 
 
 @registry.command()
