@@ -579,3 +579,12 @@ async def test_the_example_verifier(registry: FakeRegistry, client: Registry) ->
         registry.manifests[top.digest] = registry.manifests["v1"]
         candidates.append((reference(registry), top, repository))
     await check_verifier(example["SizeLimit"](0.1), *candidates)
+
+
+async def test_a_refused_name_is_told_in_the_registrys_words(registry, client):
+    async def refuse(_request):
+        return Response(403, body=orjson.dumps({"errors": [{"code": "DENIED", "message": 'no "a" for you'}]}))
+
+    registry.override = refuse
+    with pytest.raises(PermissionDeniedError, match=r'DENIED: no "a" for you$'):
+        await client.resolve(reference(registry))

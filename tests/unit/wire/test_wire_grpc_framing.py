@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from sextant.wire.grpc import framing
 from sextant.wire.grpc.framing import GrpcError, MessageReader, Status, frame, frame_compressed
+from sextant.wire.http.h2.fields import check_field
 
 
 @given(st.lists(st.binary(max_size=40), max_size=8), st.lists(st.integers(0, 400), max_size=5))
@@ -81,6 +82,11 @@ def test_status_texts_are_printable_on_the_way(text):
     assert all(0x20 <= octet <= 0x7E for octet in quoted)
     if "\ud800" not in text:
         assert framing.unquote_message(quoted) == text
+
+
+def test_spaces_around_a_status_text_are_quoted_and_tolerated():
+    assert framing.quote_message(" access denied: ") == b"%20access denied:%20"
+    check_field(b"grpc-message", b"access denied: ")
 
 
 def test_metadata():

@@ -79,11 +79,12 @@ async def test_calls_leave_nothing_to_the_garbage_collector(served):
     channel, _ = served
     await channel.unary("/t.S/M", b"")
     gc.collect()
+    of_other_tests = [thing for thing in gc.get_objects() if isinstance(thing, Stream)]
     gc.disable()
     try:
         for _ in range(5):
             await channel.unary("/t.S/M", b"a")
-        assert not [thing for thing in gc.get_objects() if isinstance(thing, Stream)]
+        assert not [thing for thing in gc.get_objects() if isinstance(thing, Stream) and thing not in of_other_tests]
     finally:
         gc.enable()
 

@@ -12,6 +12,8 @@ import re
 from email.utils import parsedate_to_datetime
 from urllib.parse import urlencode, urljoin, urlsplit
 
+import orjson
+
 from sextant.foundation.clock import Clock
 from sextant.images.content import ContentStore, Ingest
 from sextant.images.errors import CodedError, ImageError, NotFoundError, PermissionDeniedError, UnavailableError
@@ -151,7 +153,7 @@ class Registry:
                 await self._authorizer.answer(stream.headers.get_all("www-authenticate"), scope, shown)
             elif stream.status == 416 and any(name == "range" for name, _ in headers):
                 headers = [pair for pair in headers if pair[0] != "range"]
-            elif stream.status == 405 and method == "HEAD":
+            elif stream.status in (403, 405) and method == "HEAD":  # only a body says why
                 method = "GET"
             elif stream.status in _RETRIED and attempt + 1 < _ATTEMPTS and self._is_last:
                 attempt += 1
@@ -197,8 +199,17 @@ def _push_refusal(reference: Reference, status: int, body: bytes) -> CodedError:
     return kind(f'failed to push "{reference}": the registry answered {status}: {text}')
 
 
+def _reason(body: bytes) -> str:
+    """The registry's own words: the first of its errors, else the start of the body."""
+    try:
+        first = orjson.loads(body)["errors"][0]
+        return f"{first['code']}: {first['message']}"[:300]
+    except (ValueError, LookupError, TypeError):
+        return body[:300].decode(errors="replace").strip() or "no reason given"
+
+
 def _refusal(reference: Reference, status: int, body: bytes) -> CodedError:
-    text = body[:300].decode(errors="replace").strip()
+    text = _reason(body)
     if status == 404:
         return NotFoundError(f'failed to resolve image "{reference}": {reference}: not found')
     if status in (401, 403):

@@ -20,7 +20,7 @@ MESSAGE_OVERHEAD: Final = 64
 PREFIX: Final = struct.Struct(">BL")
 _TIMEOUT: Final = re.compile(rb"([0-9]{1,8})([HMSmun])")
 _UNITS: Final = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
-_UNSAFE: Final = re.compile(rb"[^ -$&-~]")
+_UNSAFE: Final = re.compile(rb"[^ -$&-~]|\A | \Z")  # no header may begin or end with a space
 _METADATA_NAME: Final = re.compile(r"[0-9a-z_.-]+")
 _METADATA_VALUE: Final = re.compile(r"[ -~]*")
 _RESERVED: Final = frozenset({b"content-type", b"te", b"user-agent", b"grpc-status", b"grpc-message", b"grpc-encoding"})
@@ -194,7 +194,7 @@ def format_timeout(seconds: float) -> bytes:
 
 def quote_message(text: str) -> bytes:
     """Percent-encode a status message."""
-    return _UNSAFE.sub(lambda match: b"%%%02X" % match[0][0], text.encode())
+    return _UNSAFE.sub(lambda match: b"%%%02X" % match[0][0], text.encode(errors="replace"))
 
 
 def unquote_message(value: bytes) -> str:

@@ -47,7 +47,8 @@ class RequestHead:
 def check_field(name: bytes, value: bytes) -> None:
     if _NAME.fullmatch(name) is None:
         raise MalformedError(f"invalid header name {name!r}")
-    if _VALUE.fullmatch(value) is None:
+    # grpc-go leaves the spaces around a status message as they are
+    if _VALUE.fullmatch(value.strip(b" ") if name == b"grpc-message" else value) is None:
         raise MalformedError(f"invalid value of header {name!r}")
     if name in _OF_A_CONNECTION:
         raise MalformedError(f"header {name!r} belongs to HTTP/1.1")
