@@ -13,6 +13,7 @@ from pathlib import Path
 import click
 
 from sextant.cli.cluster import supervisor_pid
+from sextant.cli.defaults import relocate_telemetry
 from sextant.cli.invocation import to_type
 from sextant.cli.layout import Layout
 from sextant.cli.leftovers import leftovers
@@ -30,6 +31,8 @@ _SETTINGS = (
 KEPT = ("pki", "store", "node/volumes", "kubeconfig", "metrics", "mesh", "registry", "run/cluster.json", *_SETTINGS)
 """What cannot be made anew, besides the systems' own configurations."""
 KNOWN = ("runtime", "node", "run", "logs", "telemetry", *KEPT)
+_ORIGIN = "comment"
+"""The archive's header that names the data directory it was made of; every tar passes over this one."""
 
 
 def _configurations() -> list[str]:
@@ -50,9 +53,12 @@ def save(layout: Layout, archive: Path) -> None:
     if not layout.store.exists():
         raise BackupError(f"there is no cluster in {layout.root}")
     temporary = archive.with_name(f".{archive.name}.part")
+    headers = {_ORIGIN: str(layout.root)}
     try:
         with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-            with tarfile.open(fileobj=file, mode="w:gz" if archive.suffix in (".gz", ".tgz") else "w") as tar:
+            with tarfile.open(
+                fileobj=file, mode="w:gz" if archive.suffix in (".gz", ".tgz") else "w", pax_headers=headers
+            ) as tar:
                 for name in (*KEPT, *_configurations()):
                     if (layout.root / name).exists():
                         tar.add(layout.root / name, name)
@@ -83,6 +89,8 @@ def restore(layout: Layout, archive: Path) -> None:
             for member in members:
                 _require_inside(layout.root, member, archive)
                 tar.extract(member, layout.root, numeric_owner=True)
+            if origin := tar.pax_headers.get(_ORIGIN):
+                relocate_telemetry(Layout(Path(origin)), layout)
     except tarfile.TarError as error:
         raise BackupError(f"{archive} is no backup of a cluster: {error}") from error
 

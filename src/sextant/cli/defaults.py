@@ -1,4 +1,4 @@
-"""The configuration files that a cluster's metrics and telemetry start with. They are the user's: written once, never changed."""
+"""The configuration files that a cluster's metrics and telemetry start with. They are the user's: written once."""
 
 import json
 from pathlib import Path
@@ -77,8 +77,19 @@ scrape_configs:
 
 
 def telemetry_configuration(layout: Layout) -> Path:
-    directory = json.dumps(str(layout.root / "telemetry").replace("$", "$$"), ensure_ascii=False)
-    return _written(layout.root / "telemetry.yaml", TELEMETRY.format(directory=directory))
+    return _written(layout.root / "telemetry.yaml", TELEMETRY.format(directory=_explorer_directory(layout)))
+
+
+def relocate_telemetry(old: Layout, new: Layout) -> None:
+    """Make a configuration that was copied from another data directory keep its traces in this one."""
+    path = new.root / "telemetry.yaml"
+    if path.exists():
+        text = path.read_bytes().replace(_explorer_directory(old).encode(), _explorer_directory(new).encode())
+        write_atomic(path, text, mode=0o600)
+
+
+def _explorer_directory(layout: Layout) -> str:
+    return json.dumps(str(layout.root / "telemetry").replace("$", "$$"), ensure_ascii=False)
 
 
 def metrics_configuration(layout: Layout) -> Path:

@@ -11,6 +11,7 @@ from sextant.cli.invocation import to_type
 from sextant.cli.layout import Layout
 from sextant.cli.ports import PortInUseError, require_free
 from sextant.cli.systems import CONTROL_PLANE, NODE, chosen
+from sextant.foundation import extras
 from sextant.foundation.programs import find_program
 
 NODE_PROGRAMS = {"runc": "runc", "nft": "nftables", "ip": "iproute2"}
@@ -76,6 +77,14 @@ def require_room(layout: Layout) -> None:
             f"no room for the cluster's state: {free >> 20} MiB are free on the disk of {layout.root}, and at least "
             f"{LEAST_FREE_BYTES >> 20} are needed: delete something there or choose another directory with --data-dir"
         )
+
+
+def require_extras(settings: ClusterSettings) -> None:
+    """Raise where a system lacks its library: before the choice is kept for every later start."""
+    if lacking := [system for system in chosen(settings) if system.extra and not extras.is_installed(system.extra)]:
+        names = ",".join(system.name for system in lacking)
+        remedy = extras.how_to_install(",".join(system.extra for system in lacking))
+        raise click.ClickException(f"libraries are missing for {names}: {remedy}, or start with --without {names}")
 
 
 def require_ports(settings: ClusterSettings, layout: Layout | None = None) -> None:

@@ -22,7 +22,7 @@ from sextant.foundation.tracing import ENDPOINT_VARIABLE
 
 def start_detached(layout: Layout, settings: ClusterSettings) -> int:
     """Start the supervisor in a session of its own and wait until the cluster is ready."""
-    arguments = [sys.executable, "-m", "sextant", "up", "--supervise", "--data-dir", str(layout.root)]
+    arguments = [sys.executable, "-P", "-m", "sextant", "up", "--supervise", "--data-dir", str(layout.root)]
     since = SystemClock().now()
     layout.parts_file.unlink(missing_ok=True)
     with layout.supervisor_log.open("ab") as log:

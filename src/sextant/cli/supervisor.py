@@ -53,6 +53,7 @@ class Part:
             self.log_offset = log.tell()
             self.process = await asyncio.create_subprocess_exec(
                 sys.executable,
+                "-P",  # a file such as operator.py in the working directory must not replace a module
                 "-m",
                 "sextant",
                 *self.arguments,

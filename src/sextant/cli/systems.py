@@ -33,6 +33,8 @@ class System:
     """The words that start it, where they are not ``run NAME --data-dir DIRECTORY``."""
     is_optional: bool = False
     """Whether it starts only where ``up`` was given ``--with NAME``."""
+    extra: str = ""
+    """The extra of this package without which it cannot start."""
 
     def log_file(self, layout: Layout) -> Path:
         return layout.logs / f"{self.name}.log"
@@ -139,6 +141,7 @@ SYSTEMS = (
         after=(CONTROL_PLANE,),
         arguments=partial(_in_cluster, "policies"),
         is_optional=True,
+        extra="wasm",
     ),
     System(
         "inference",
@@ -148,6 +151,7 @@ SYSTEMS = (
         after=(CONTROL_PLANE,),
         arguments=_inference,
         is_optional=True,
+        extra="inference",
     ),
     System(
         "pipelines",

@@ -16,6 +16,7 @@ from sextant.cli.systems import chosen
 from sextant.foundation.clock import SystemClock
 
 READY_SECONDS = 90.0
+"""How long a start may go on without one more system becoming ready."""
 BROKEN_SECONDS = 5.0
 """How long a server may take connections and end them without an answer."""
 HOPELESS_FAILURES = 3
@@ -56,6 +57,17 @@ class _Watch:
         self._broken_since = 0.0
         self._told: set[str] = set()
         self._restarts: dict[str, int] = {}
+        self._were_ready: set[str] = set()
+        self._advanced_at = self._clock.monotonic()
+
+    def note_wait(self, reason: str) -> None:
+        """Show what is waited for, and give up when the start has stalled."""
+        if newly_ready := self._ready() - self._were_ready:
+            self._were_ready |= newly_ready
+            self._advanced_at = self._clock.monotonic()
+        if self._clock.monotonic() - self._advanced_at > READY_SECONDS:
+            raise NeverReadyError(f"after {READY_SECONDS:.0f} s: {reason}")
+        self._progress.show(f"starting: {reason}")
 
     async def check(self, since: float) -> None:
         """Return when the cluster is ready and kept running.
@@ -73,11 +85,14 @@ class _Watch:
             if self._clock.monotonic() - self._broken_since > BROKEN_SECONDS:
                 raise NeverReadyError(str(error)) from error
             raise
-        ready = {state.name for state in load_states(self._layout.parts_file) if state.phase is Phase.READY}
+        ready = self._ready()
         for system in chosen(self._settings):
             if system.name not in ready:
                 raise NotReadyError(f"{system.name} is starting")
         self._require_supervisor()  # it may have ended since: what answers would not be kept running
+
+    def _ready(self) -> set[str]:
+        return {state.name for state in load_states(self._layout.parts_file) if state.phase is Phase.READY}
 
     def _require_supervisor(self) -> None:
         if (code := self._supervisor_code()) is not None:
@@ -106,7 +121,7 @@ def wait_for_cluster(
     watch = _Watch(layout, settings, supervisor_code, progress)
 
     async def wait() -> int:
-        await wait_until(lambda: watch.check(since), READY_SECONDS, lambda reason: progress.show(f"starting: {reason}"))
+        await wait_until(lambda: watch.check(since), on_wait=watch.note_wait)
         return exit_codes.OK
 
     try:

@@ -1,13 +1,25 @@
 """Libraries that come with an extra of the package."""
 
 from importlib import import_module
+from importlib.util import find_spec
 from typing import Any
 
 from sextant.foundation.errors import SextantError
 
+EXTRAS = {"mesh": "envoy", "sign": "sigstore", "wasm": "wasmtime", "inference": "onnxruntime"}
+"""The module that each extra brings."""
+
 
 class MissingExtraError(SextantError):
     """A library is not installed; the message names the extra that brings it."""
+
+
+def is_installed(extra: str) -> bool:
+    return find_spec(EXTRAS[extra]) is not None
+
+
+def how_to_install(extra: str) -> str:
+    return f'in the checkout, run pip install ".[{extra}]"'
 
 
 def import_extra(module: str, extra: str) -> Any:
@@ -16,4 +28,4 @@ def import_extra(module: str, extra: str) -> Any:
     except ModuleNotFoundError as error:
         if error.name != module:
             raise
-        raise MissingExtraError(f'{module} is not installed: in the checkout, run pip install ".[{extra}]"') from None
+        raise MissingExtraError(f"{module} is not installed: {how_to_install(extra)}") from None

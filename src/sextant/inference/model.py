@@ -23,7 +23,7 @@ logger = logging.getLogger("sextant.inference")
 
 
 @cache
-def _library() -> Any:
+def load_library() -> Any:
     os.environ.setdefault("ORT_DISABLE_TELEMETRY", "1")  # read at import: it would report its use to its makers
     library = import_extra("onnxruntime", "inference")
     library.disable_telemetry_events()
@@ -32,7 +32,7 @@ def _library() -> Any:
 
 def open_session(source: Path | bytes) -> Any:
     """Return a session that computes in its caller's thread: on processors, several of these beat one that has many."""
-    library = _library()
+    library = load_library()
     options = library.SessionOptions()
     options.intra_op_num_threads = options.inter_op_num_threads = 1
     options.log_severity_level = _FATAL

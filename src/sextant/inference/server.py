@@ -16,6 +16,7 @@ from sextant.inference.catalogue import Catalogue
 from sextant.inference.config import InferenceConfig
 from sextant.inference.errors import InferenceError
 from sextant.inference.kserve.controller import InferenceServices
+from sextant.inference.model import load_library
 from sextant.inference.page import Page
 from sextant.inference.protocol.calls import Calls
 from sextant.inference.protocol.grpc import services
@@ -42,6 +43,7 @@ class InferenceServer:
         config = self._config
         if not config.model_repository and not config.kubeconfig:
             raise InferenceError("nothing to serve: give --model-repository or --kubeconfig")
+        load_library()  # without it the server would be ready, and could serve nothing
         async with AsyncExitStack() as closing:
             runners = Runners(config.runners or os.cpu_count() or 1, config.max_queue, host.clock)
             closing.push_async_callback(runners.close)

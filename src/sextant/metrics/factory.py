@@ -30,6 +30,7 @@ class MetricsConfig(msgspec.Struct, frozen=True):
 
 
 def create(config: MetricsConfig, deps: Deps) -> MetricsServer:
+    """The metrics server with Sextant's own flags; 'run prometheus' takes Prometheus's."""
     own = {"config.file": config.config_file, "storage.tsdb.path": config.data, "web.listen-address": config.listen}
     words = [f"--{name}={value}" for name, value in (own | dict(config.flags)).items()]
     return MetricsServer(parse(words), deps["registry"])

@@ -149,7 +149,7 @@ def parse_line(arguments: Sequence[str]) -> Line:
 
 
 class Otelcol:
-    """The program; it knows the components of ``registry``."""
+    """Telemetry in the OpenTelemetry Collector's place: with its flags, commands and configuration files."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry

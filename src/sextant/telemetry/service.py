@@ -159,6 +159,7 @@ def _stamps(files: list[Path]) -> list[tuple[int, int, int]]:
 
 
 def create(config: SourceConfig, deps: Deps) -> TelemetryService:
+    """The collector with Sextant's own flags; 'run otelcol' takes the original's."""
     return TelemetryService(config, deps["registry"])
 
 

@@ -25,7 +25,7 @@ class Commands(NamedTuple):
     etcd: Sequence[str]
 
 
-SEXTANT = Commands(*([sys.executable, "-m", "sextant", "run", name] for name in ("kube-apiserver", "etcd")))
+SEXTANT = Commands(*([sys.executable, "-P", "-m", "sextant", "run", name] for name in ("kube-apiserver", "etcd")))
 
 
 @dataclass(frozen=True, slots=True)

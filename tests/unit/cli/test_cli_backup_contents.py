@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.cli import backups
+from sextant.cli import backups, defaults
 from sextant.cli.layout import Layout
 
 
@@ -19,3 +19,12 @@ def test_keys_settings_and_images_are_saved_and_forgotten(tmp_path, name):
     assert not layout.root.exists()
     backups.restore(layout, tmp_path / "backup.tar")
     assert (layout.root / name).read_text() == "kept"
+
+
+def test_a_cluster_restored_elsewhere_keeps_its_traces_there(tmp_path):
+    old, new = Layout(tmp_path / "old").create(), Layout(tmp_path / "new")
+    old.store.mkdir(exist_ok=True)
+    defaults.telemetry_configuration(old)
+    backups.save(old, tmp_path / "backup.tgz")
+    backups.restore(new, tmp_path / "backup.tgz")
+    assert f'directory: "{new.root}/telemetry"' in defaults.telemetry_configuration(new).read_text()

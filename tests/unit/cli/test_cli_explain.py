@@ -41,7 +41,7 @@ def test_a_waiting_pod_is_explained_node_by_node(kube, tmp_path):
     found = kube("explain", "pod", "lost")
     assert found.out.startswith("pod default/lost waits for a node\n")
     assert "NodeAffinity: node(s) didn't match Pod's node affinity/selector" in found.out
-    (verdict,) = json.loads(kube("explain", "pod", "lost", "-o", "json").out)
+    (verdict,) = json.loads(kube("explain", "pods/lost", "-o", "json").out)
     assert verdict["refused_by"] == "NodeAffinity"
     assert kube("delete", "pod", "lost", "--now").code == 0
     assert "not found" in kube("explain", "pod", "lost").err

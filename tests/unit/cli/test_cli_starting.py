@@ -14,16 +14,19 @@ import pytest
 from click.testing import CliRunner
 
 from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.cli import identity, invocation, requirements
-from sextant.cli.cluster import ClusterSettings, load_settings, save_settings, supervisor_pid
+from sextant.cli import identity, invocation, requirements, waiting
+from sextant.cli.cluster import ClusterSettings, SupervisorLock, load_settings, save_settings, supervisor_pid
 from sextant.cli.commands.doctor import doctor
 from sextant.cli.commands.run import run
 from sextant.cli.commands.up import settings_for, up
 from sextant.cli.layout import Layout
+from sextant.cli.parts import PartState, Phase, save_states
 from sextant.cli.ports import PortInUseError, require_free
+from sextant.cli.readiness import NeverReadyError
+from sextant.cli.supervisor import Part
 from sextant.cli.systems import chosen, systems
 from sextant.client.kubeconfig import load_file
-from sextant.foundation import yamlio
+from sextant.foundation import extras, yamlio
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import write_atomic
 from sextant.testing.ports import free_port
@@ -123,6 +126,46 @@ def test_the_doctors_exit_code_says_that_something_is_missing(monkeypatch):
     result = CliRunner().invoke(doctor, standalone_mode=False)
     assert result.return_value == 3
     assert "apt-get install runc" in result.output
+
+
+def test_a_missing_extra_is_told_before_the_choice_is_kept(tmp_path, monkeypatch):
+    monkeypatch.setitem(sys.modules, extras.EXTRAS["wasm"], None)
+    result = CliRunner().invoke(up, ["--only", "policies", "--data-dir", str(tmp_path)])
+    assert result.exit_code == 1
+    assert 'pip install ".[wasm]"' in result.output
+    assert load_settings(Layout(tmp_path)) is None
+    assert 'pip install ".[wasm]"' in CliRunner().invoke(doctor).output
+
+
+def test_a_system_that_a_running_cluster_lacks_is_an_error(tmp_path):
+    layout = Layout(tmp_path).create()
+    save_settings(layout, ClusterSettings())
+    assert SupervisorLock(layout.supervisor_lock).acquire()
+    result = CliRunner().invoke(up, ["--with", "registry", "--data-dir", str(tmp_path)])
+    assert result.exit_code == 1
+    assert "registry cannot be added to a running cluster" in result.output
+
+
+def test_a_slow_start_is_given_up_only_when_it_stalls(tmp_path, monkeypatch):
+    layout, now = Layout(tmp_path).create(), 0.0
+    monkeypatch.setattr(SystemClock, "monotonic", lambda _self: now)
+    watch = waiting._Watch(layout, ClusterSettings(), lambda: None, waiting.Progress())
+    for name in ("control-plane", "node", "mesh"):
+        now += 80
+        save_states(layout.parts_file, [PartState(name, Phase.READY)])
+        watch.note_wait("the next is starting")
+    now += 91
+    with pytest.raises(NeverReadyError, match="after 90 s: metrics is starting"):
+        watch.note_wait("metrics is starting")
+
+
+async def test_files_in_the_working_directory_are_not_imported(tmp_path, monkeypatch):
+    (tmp_path / "click.py").write_text("raise SystemExit(9)")
+    monkeypatch.chdir(tmp_path)
+    part = Part("version", ["--version"], tmp_path / "log")
+    code = await (await part.spawn()).wait()
+    await part.stop()
+    assert code == 0
 
 
 def test_what_is_told_to_type_can_be_typed(tmp_path, monkeypatch):

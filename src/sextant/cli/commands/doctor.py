@@ -10,6 +10,7 @@ import click
 
 from sextant.cli import exit_codes
 from sextant.cli.tables import format_table
+from sextant.foundation import extras
 from sextant.foundation.native import code_form
 from sextant.foundation.programs import find_program
 
@@ -53,7 +54,14 @@ def look() -> list[Finding]:
         Finding("overlayfs", "overlay" in filesystems, "", "a kernel with overlayfs"),
         *(_program(name, package) for name, package in (("runc", "runc"), ("nft", "nftables"), ("ip", "iproute2"))),
         *([Finding("isolation", True, "full")] if os.geteuid() == 0 else _rootless()),
+        *map(_extra, extras.EXTRAS),
     ]
+
+
+def _extra(name: str) -> Finding:
+    return Finding(
+        f"extra {name}", extras.is_installed(name), "optional", extras.how_to_install(name), is_optional=True
+    )
 
 
 def _program(name: str, package: str) -> Finding:

@@ -20,6 +20,9 @@ class ExplainGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
+        kind, slash, name = args[0].partition("/")
+        if kind in ("po", "pod", "pods"):
+            args = ["pod", *([name] if slash else []), *args[1:]]
         if args[0] not in self.commands and not ctx.resilient_parsing:
             ctx.fail(
                 f"this command explains decisions, as in 'sextant explain pod NAME'; for the fields of a resource, run 'kubectl explain {args[0]}'"

@@ -8,6 +8,7 @@ import click
 import msgspec
 
 from sextant.cli.cluster import DEFAULT_PORT, ClusterSettings, load_settings, save_settings, supervisor_pid
+from sextant.cli.invocation import to_type
 from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.nodeaddress import checked_address
 
@@ -79,15 +80,30 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: 
         requirements.install_programs()
     if (pid := supervisor_pid(layout)) is not None:
         click.echo(f"the cluster in {layout.root} is running already (process {pid})", err=True)
+        _tell_unmet_choices(layout, choices)
         return starting.join_running(layout)
     for part in stop_leftovers(layout):
         click.echo(f"{part.name} had lost its supervisor (process {part.pid}): it is started again", err=True)
     requirements.require_room(layout)
     settings = settings_for(load_settings(layout) or ClusterSettings(), **choices)
+    requirements.require_extras(settings)
     requirements.require_ports(settings, layout)
     settings = msgspec.structs.replace(settings, displaced=tuple(requirements.without_taken_ports(settings)))
     save_settings(layout, settings)
     return (starting.start_detached if detach else starting.supervise)(layout, settings)
+
+
+def _tell_unmet_choices(layout: Layout, choices: dict[str, Any]) -> None:
+    """A running cluster keeps its settings: warn where others were asked for, and raise where a system was."""
+    running = load_settings(layout)
+    if running is None or all(choice is None for choice in choices.values()):
+        return
+    wanted = msgspec.structs.replace(settings_for(running, **choices), displaced=running.displaced)
+    remedy = f"run '{to_type('down', layout=layout)}', then this command again"
+    if absent := [name for name in wanted.added if name not in running.added]:
+        raise click.ClickException(f"{', '.join(absent)} cannot be added to a running cluster: {remedy}")
+    if wanted != running:
+        click.echo(f"warning: a running cluster keeps its settings: {remedy}", err=True)
 
 
 def settings_for(

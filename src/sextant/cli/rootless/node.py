@@ -106,7 +106,7 @@ def _sockets_inside(keeper: int) -> SocketMaker:
 
 def entering(keeper: int, arguments: Sequence[str]) -> list[str]:
     """The command that runs ``sextant ARGUMENTS`` in the keeper's namespaces."""
-    return [sys.executable, "-I", "-S", str(_ENTER), str(keeper), sys.executable, "-m", "sextant", *arguments]
+    return [sys.executable, "-I", "-S", str(_ENTER), str(keeper), sys.executable, "-P", "-m", "sextant", *arguments]
 
 
 def _environment() -> dict[str, str]:

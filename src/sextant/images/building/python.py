@@ -33,7 +33,7 @@ def project_tree(project: str, directory: Path, version: str, interpreter: str, 
 
 
 def _pip(*arguments: str) -> None:
-    command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet", *arguments]
+    command = [sys.executable, "-P", "-m", "pip", "--disable-pip-version-check", "--quiet", *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - no shell
     if done.returncode:
         raise InternalError(f"pip {arguments[0]} failed: {done.stderr.strip()[-2000:]}")

@@ -9,6 +9,7 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from sextant.foundation.extras import how_to_install
 from sextant.images.errors import UnavailableError, VerificationError
 from sextant.images.oci.documents import decode
 from sextant.images.signing.evidence import BUNDLE, Evidence
@@ -40,7 +41,7 @@ def verified_signer(evidence: Evidence, trusted_root: str) -> Signer:
     try:
         from sigstore import errors, models  # noqa: PLC0415 - optional, and slow to load
     except ImportError as problem:
-        raise UnavailableError("keyless verification needs: pip install 'sextant-cloud[sign]'") from problem
+        raise UnavailableError(f"keyless verification needs sigstore: {how_to_install('sign')}") from problem
     try:
         bundle = models.Bundle.from_json(evidence.bundle or _bundle_of_annotations(evidence))
         if not evidence.bundle:

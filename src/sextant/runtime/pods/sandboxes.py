@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from sextant.foundation.clock import Clock
+from sextant.foundation.extras import how_to_install, is_installed
 from sextant.runtime.errors import CRIError, InvalidArgumentError, UnavailableError
 from sextant.runtime.net.network import PodNetwork
 from sextant.runtime.pods.state import NOT_READY, READY, Sandbox, State
@@ -76,8 +77,9 @@ class SandboxService:
     async def run(self, config: dict[str, Any], handler: str) -> Sandbox:
         """Make the sandbox; a failure leaves nothing behind."""
         if handler and handler not in self._handlers:
+            remedy = f": {how_to_install('wasm')} and restart" if handler == "wasm" and not is_installed("wasm") else ""
             raise InvalidArgumentError(
-                f"no runtime for {handler!r} is configured (valid values: {list(self._handlers)})"
+                f"no runtime for {handler!r} is configured (valid values: {list(self._handlers)}){remedy}"
             )
         if not (config.get("metadata") or {}).get("name"):
             raise InvalidArgumentError("sandbox config must include metadata with a name")
