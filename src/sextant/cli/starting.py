@@ -1,6 +1,7 @@
 """Starting a cluster's supervisor, in the foreground or in a session of its own."""
 
 import os
+import shlex
 import subprocess
 import sys
 
@@ -99,5 +100,5 @@ def say_ready(layout: Layout, settings: ClusterSettings) -> None:
         click.echo("pods and metrics: http://127.0.0.1:9090", err=True)
     if _has_telemetry(settings):
         click.echo("traces and logs: http://127.0.0.1:16686", err=True)
-    click.echo(f"kubeconfig: export KUBECONFIG={layout.kubeconfig}", err=True)
+    click.echo(f"kubeconfig: export KUBECONFIG={shlex.quote(str(layout.kubeconfig))}", err=True)
     click.echo(str(layout.kubeconfig))

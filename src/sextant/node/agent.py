@@ -83,6 +83,7 @@ class NodeAgent:
         self._server: KubeletServer | None = None
         self._network: NodeNetwork | None = None
         self._host: Host | None = None
+        self._is_stopping = False
 
     @property
     def kubelet_addresses(self) -> list[tuple[str, int] | str]:
@@ -132,6 +133,7 @@ class NodeAgent:
 
     async def stop(self) -> None:
         """Containers go on; the next agent finds them."""
+        self._is_stopping = True
         if self._server is not None:
             await self._server.stop()
         if self._network is not None:
@@ -296,6 +298,8 @@ class NodeAgent:
         try:
             await self._cri.follow(lambda: self._wake(*self._workers), self._wake)
         except CRIError as error:
+            if self._is_stopping:  # it has closed the channel itself
+                return
             if error.code != "UNIMPLEMENTED":
                 raise
             await self._relist()

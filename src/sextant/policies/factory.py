@@ -10,6 +10,7 @@ from sextant.foundation.component import Host
 from sextant.foundation.registry import Deps, Factory
 from sextant.policies.controller import Policies
 from sextant.policies.webhook import Webhook
+from sextant.wasm.engine import engine
 
 
 class PoliciesConfig(Struct, frozen=True, forbid_unknown_fields=True):
@@ -22,6 +23,7 @@ class PolicyServer:
         self._policies = Policies(client, self._webhook, config.image_policy)
 
     async def start(self, host: Host) -> None:
+        engine()  # without its library the server would be ready, and could enforce nothing
         try:
             await self._webhook.start(host)
             await self._policies.operator.start(host)
