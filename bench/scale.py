@@ -18,7 +18,7 @@ from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
 from sextant.apimachinery.status import StatusError
 from sextant.cli.layout import Layout
-from sextant.cli.parts import load_states
+from sextant.cli.supervision.parts import load_states
 from sextant.client import resources as r
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file

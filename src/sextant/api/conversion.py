@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 
 if TYPE_CHECKING:
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _PREFIX = "autoscaling.alpha.kubernetes.io/"
 _SPEC_NOTES = {"metrics": f"{_PREFIX}metrics", "behavior": f"{_PREFIX}behavior"}

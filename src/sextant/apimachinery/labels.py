@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from sextant.apimachinery import field
-from sextant.apimachinery.meta import JSONObject
 from sextant.apimachinery.validation import label_value, qualified_name
+from sextant.foundation.jsonio import JSONObject
 
 _TOKEN = re.compile(r"\s*(==|!=|[=!(),<>]|[^\s=!(),<>]+)")
 _BINARY = {"in": "in", "notin": "notin", "=": "=", "==": "==", "!=": "!=", ">": "gt", "<": "lt"}

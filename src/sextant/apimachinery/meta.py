@@ -7,7 +7,7 @@ from typing import Any
 
 import orjson
 
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 EPOCH = dt.datetime(1970, 1, 1)  # noqa: DTZ001 - all times here are UTC
 _RFC3339 = re.compile(

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 from sextant.apimachinery.field import FieldError, aggregate, quote
 from sextant.apimachinery.gvk import GroupKind, GroupResource
-from sextant.apimachinery.meta import JSONObject
 from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
 
 
 class StatusError(SextantError):

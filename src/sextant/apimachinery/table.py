@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from sextant.apimachinery.meta import JSONObject
+from sextant.foundation.jsonio import JSONObject
 
 _MINUTE, _HOUR, _DAY = 60, 3600, 86400
 

@@ -10,8 +10,9 @@ import orjson
 
 from sextant.apimachinery import fieldset
 from sextant.apimachinery.fieldset import SELF, FieldSet, element_text, key_element, value_element
-from sextant.apimachinery.meta import DEEPEST, JSONObject
+from sextant.apimachinery.meta import DEEPEST
 from sextant.apimachinery.schema import Schema
+from sextant.foundation.jsonio import JSONObject
 
 # Defaults that Go code gives to fields which are keys of lists; the schemas of built-in kinds do not carry them.
 _KEY_DEFAULTS = {"protocol": "TCP"}

@@ -7,7 +7,7 @@ from typing import Any
 from sextant.apimachinery import field
 from sextant.apimachinery.field import FieldError, Path
 from sextant.apimachinery.gvk import parse_api_version
-from sextant.apimachinery.meta import JSONObject
+from sextant.foundation.jsonio import JSONObject
 
 NameFunction = Callable[[str], list[str]]
 

@@ -24,7 +24,7 @@ def etcd(arguments: Sequence[str], serve: Serve) -> int:
       sextant run etcd --config-file /etc/etcd/etcd.yaml
       ln -s "$(command -v sextant)" /usr/local/bin/etcd
     """
-    from sextant.cli import etcdflags
+    from sextant.cli.wiring import etcdflags
     from sextant.foundation import logs
 
     if {"--help", "-h"} & set(arguments):

@@ -51,14 +51,14 @@ class System:
 
 
 def _telemetry(layout: Layout) -> list[str]:
-    from sextant.cli.defaults import telemetry_configuration
+    from sextant.cli.wiring.defaults import telemetry_configuration
 
     return ["run", "otelcol", "--config", str(telemetry_configuration(layout))]
 
 
 def _metrics(layout: Layout) -> list[str]:
-    from sextant.cli.defaults import metrics_configuration
-    from sextant.cli.scrapejobs import ADDRESS
+    from sextant.cli.wiring.defaults import metrics_configuration
+    from sextant.cli.wiring.scrapejobs import ADDRESS
 
     blocks = layout.root / "metrics"
     return [

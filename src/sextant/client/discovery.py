@@ -5,7 +5,6 @@ Upstream counterpart: client-go ``discovery`` and ``restmapper``.
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Any
 
 import orjson
 
@@ -13,8 +12,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 _AGGREGATED = (
     "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,"

@@ -17,9 +17,9 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.resources import CORE_EVENTS
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
-JSONObject = dict[str, Any]
 EventType = Literal["Normal", "Warning"]
 
 MAX_MESSAGE = 1024

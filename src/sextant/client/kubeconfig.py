@@ -18,8 +18,7 @@ from urllib.parse import quote
 from sextant.foundation import yamlio
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 SERVICE_ACCOUNT_DIR = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}

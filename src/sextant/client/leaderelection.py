@@ -11,7 +11,6 @@ import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any
 
 from sextant.apimachinery.meta import rfc3339_micro
 from sextant.apimachinery.status import StatusError
@@ -20,10 +19,9 @@ from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import TaskSet
 from sextant.wire.http.messages import TransportError
-
-JSONObject = dict[str, Any]
 
 
 class LeadershipLostError(SextantError):

@@ -6,7 +6,6 @@ Upstream counterpart: client-go ``rest`` and ``dynamic``.
 
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field, replace
-from typing import Any
 from urllib.parse import quote, urlencode
 
 import orjson
@@ -16,9 +15,9 @@ from sextant.client.resources import ResourceType
 from sextant.client.response_status import error_from_response
 from sextant.client.watch import Watch
 from sextant.foundation.clock import Clock, SystemClock
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import ClientResponse, ClientStream, Transport, WebSocket
 
-JSONObject = dict[str, Any]
 Documents = list[JSONObject]
 Pairs = list[tuple[str, str]]
 Query = Iterable[tuple[str, str]]

@@ -11,8 +11,9 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import SECRETS, SERVICEACCOUNTS
 from sextant.client.response_status import is_not_found
-from sextant.client.rest import DeleteOptions, JSONObject, Selection
+from sextant.client.rest import DeleteOptions, Selection
 from sextant.controllers.context import ControllerContext
+from sextant.foundation.jsonio import JSONObject
 
 TYPE = "kubernetes.io/service-account-token"
 NAME, UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -20,8 +19,8 @@ from sextant.client.controller.runner import Result, Runner, TerminalError
 from sextant.client.resources import CERTIFICATESIGNINGREQUESTS
 from sextant.controllers import conditions
 from sextant.controllers.context import ControllerContext
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Check = Callable[[x509.CertificateSigningRequest, set[str]], str]
 
 LONGEST_SECONDS = 365 * 86400

@@ -1,10 +1,8 @@
 """Status conditions. Pure."""
 
-from typing import Any
-
 from sextant.apimachinery.meta import rfc3339
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Conditions = list[JSONObject]
 
 

@@ -4,7 +4,6 @@ Upstream counterpart: ``pkg/controller/disruption``. The eviction endpoint takes
 """
 
 from collections.abc import Iterable
-from typing import Any
 
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import controller_of, generation, parse_rfc3339
@@ -18,8 +17,7 @@ from sextant.controllers.deployment.scaling import resolve
 from sextant.controllers.pods import Pods, is_ready, is_terminating
 from sextant.controllers.selectors import SelectorIndex
 from sextant.foundation.errors import SextantError
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 # A pod that was to be evicted and is still there after this time counts again.
 DELETION_SECONDS = 120.0

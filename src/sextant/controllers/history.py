@@ -3,8 +3,6 @@
 Upstream counterpart: ``pkg/controller/history``.
 """
 
-from typing import Any
-
 import orjson
 
 from sextant.apimachinery.meta import annotations, labels
@@ -15,8 +13,8 @@ from sextant.client.response_status import is_already_exists, is_not_found
 from sextant.client.rest import RestClient
 from sextant.controllers.deployment.revisions import template_hash
 from sextant.controllers.ownership import CONTROLLER_INDEX, by_controller, controller_reference
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Revisions = list[JSONObject]
 
 HASH_LABEL = "controller-revision-hash"

@@ -1,10 +1,7 @@
 """Reading one's own writes: a key waits until the cache shows what was last written for it."""
 
-from typing import Any
-
 from sextant.client.cache.indexer import Indexer
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 # How long a key waits before it looks at the cache again.
 RETRY_SECONDS = 0.05

@@ -5,7 +5,6 @@ Upstream counterpart: ``pkg/controller/controller_ref_manager.go``.
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any
 
 from sextant.apimachinery.labels import EVERYTHING, Selector
 from sextant.apimachinery.meta import controller_of, labels
@@ -16,8 +15,8 @@ from sextant.client.resources import ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import STRATEGIC_PATCH, RestClient
 from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Objects = list[JSONObject]
 
 CONTROLLER_INDEX = "controller"

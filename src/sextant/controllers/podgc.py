@@ -3,8 +3,6 @@
 Upstream counterpart: ``pkg/controller/podgc``.
 """
 
-from typing import Any
-
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import NODES, PODS
@@ -13,8 +11,8 @@ from sextant.client.rest import STRATEGIC_PATCH, DeleteOptions
 from sextant.controllers import conditions, pods
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.nodes.lifecycle import NODE_INDEX, by_node
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Pods = list[JSONObject]
 
 CHECK_SECONDS = 20.0

@@ -7,8 +7,8 @@ from typing import Any
 
 from sextant.apimachinery.meta import annotations, parse_rfc3339
 from sextant.controllers import conditions
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Pods = list[JSONObject]
 
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"

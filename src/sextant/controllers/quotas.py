@@ -5,7 +5,6 @@ Upstream counterpart: ``pkg/controller/resourcequota``.
 """
 
 from collections.abc import Iterable
-from typing import Any
 
 from sextant.api.podresources import ResourceList, parse_list
 from sextant.api.usage import counted_kind, in_scope, usage_of
@@ -16,8 +15,8 @@ from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS, RESOURCEQUOTAS, SERVICES
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.pods import is_finished
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Kind = tuple[str, str]
 
 # How often kinds are counted whose changes are not watched.

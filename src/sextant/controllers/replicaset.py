@@ -1,7 +1,7 @@
 """ReplicaSets, and ReplicationControllers before them: so many pods like this one, no more and no less."""
 
 from collections import Counter
-from typing import Any, ClassVar
+from typing import ClassVar
 
 from sextant.apimachinery.labels import Selector
 from sextant.apimachinery.meta import controller_of, labels
@@ -15,8 +15,8 @@ from sextant.controllers.ownership import (
 )
 from sextant.controllers.podcontrol import PodControl, pod_of
 from sextant.controllers.selectors import selector_of
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Objects = list[JSONObject]
 
 BURST = 500

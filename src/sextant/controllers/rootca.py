@@ -4,9 +4,10 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import CONFIGMAPS, NAMESPACES
 from sextant.client.response_status import is_already_exists, is_namespace_terminating
-from sextant.client.rest import JSONObject, Selection
+from sextant.client.rest import Selection
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.serviceaccounts import is_active
+from sextant.foundation.jsonio import JSONObject
 
 NAME = "kube-root-ca.crt"
 DESCRIPTION = (

@@ -4,8 +4,8 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import NAMESPACES, SERVICEACCOUNTS
 from sextant.client.response_status import is_already_exists, is_namespace_terminating
-from sextant.client.rest import JSONObject
 from sextant.controllers.context import ControllerContext
+from sextant.foundation.jsonio import JSONObject
 
 NAME = "default"
 

@@ -3,8 +3,6 @@
 Upstream counterpart: ``pkg/controller/ttlafterfinished``.
 """
 
-from typing import Any
-
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.indexer import split_key
@@ -14,8 +12,7 @@ from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions
 from sextant.controllers import conditions
 from sextant.controllers.context import ControllerContext
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 
 class TTLAfterFinishedController:

@@ -15,6 +15,7 @@ from sextant.client.rest import RestClient, Selection
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.component import Host
+from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import guard
 from sextant.node.cleanup.localstorage import LocalStorageWatch
 from sextant.node.cleanup.sweep import Sweeper, orphan_pods
@@ -44,8 +45,6 @@ from sextant.node.volumes.claims import persistent_directory
 from sextant.node.volumes.manager import VolumeManager
 from sextant.node.volumes.objects import ObjectStore
 from sextant.node.volumes.reclaim import VolumeReclaimer
-
-JSONObject = dict[str, Any]
 
 __all__ = ["NodeAgent", "NodeConfig"]
 

@@ -11,6 +11,7 @@ from typing import Any
 
 import orjson
 
+from sextant.foundation.jsonio import JSONObject
 from sextant.store.auth.access import Caller
 from sextant.store.checks import MAX_REQUEST_BYTES
 from sextant.store.engine import StoreError
@@ -23,7 +24,7 @@ from sextant.store.health import Health
 from sextant.store.watchstream import JsonWatchStream
 from sextant.wire.http.messages import BodyTooLargeError, Reply, Request, Response, StreamingResponse
 from sextant.wire.proto.codec import Fields, Message, ProtoError
-from sextant.wire.proto.jsonform import JSONObject, from_json, to_json
+from sextant.wire.proto.jsonform import from_json, to_json
 
 # base64 and names around the largest request
 MAX_BODY_BYTES = 2 * MAX_REQUEST_BYTES

@@ -28,6 +28,7 @@ from sextant.controllers.factory import manager_on
 from sextant.distribution import BUILTIN_FACTORIES
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Component
+from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lifecycle import running
 from sextant.foundation.registry import Factory, Registry
 from sextant.node.agent import NodeAgent, NodeConfig
@@ -39,8 +40,6 @@ from sextant.store.local import local_engine
 from sextant.testing.fake_cri import FakeRuntime
 from sextant.wire.http.server import TCPListener
 from sextant.wire.tls import ServerTLS
-
-JSONObject = dict[str, Any]
 
 ADMIN = "kubernetes-admin"
 MASTERS = ("system:masters",)

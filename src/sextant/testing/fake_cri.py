@@ -16,11 +16,10 @@ from sextant.cri.api import code_name
 from sextant.cri.server import cri_server, handle_json
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Host
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.grpc import GrpcError, Status
 from sextant.wire.http.messages import Reply, Request
 from sextant.wire.http.server import HttpServer
-
-JSONObject = dict[str, Any]
 
 
 class CallError(Exception):

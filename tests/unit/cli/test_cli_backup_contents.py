@@ -2,8 +2,9 @@
 
 import pytest
 
-from sextant.cli import backups, defaults
 from sextant.cli.layout import Layout
+from sextant.cli.supervision import backups
+from sextant.cli.wiring import defaults
 
 
 @pytest.mark.parametrize(

@@ -17,9 +17,9 @@ import pytest
 from sextant.cli import layout as layout_module
 from sextant.cli.cluster import supervisor_pid
 from sextant.cli.layout import Layout
-from sextant.cli.parts import PartState, Phase, last_lines, load_states, save_states
-from sextant.cli.ports import PortInUseError, require_free
-from sextant.cli.supervisor import Part, Supervisor
+from sextant.cli.supervision.parts import PartState, Phase, last_lines, load_states, save_states
+from sextant.cli.supervision.ports import PortInUseError, require_free
+from sextant.cli.supervision.supervisor import Part, Supervisor
 from sextant.foundation.clock import SystemClock
 from sextant.testing.ports import free_port
 

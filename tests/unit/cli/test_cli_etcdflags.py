@@ -7,7 +7,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
-from sextant.cli import etcdflags
+from sextant.cli.wiring import etcdflags
 from sextant.foundation.config import ConfigError
 from sextant.store.disk.segmentlog import Durability
 

@@ -7,8 +7,8 @@ from io import BytesIO
 import pytest
 
 from sextant.cli.cluster import ClusterSettings, SupervisorLock, load_settings, save_settings
-from sextant.cli.identity import ensure_identity
 from sextant.cli.layout import Layout
+from sextant.cli.wiring.identity import ensure_identity
 from sextant.client.kubeconfig import load_file
 
 

@@ -14,17 +14,19 @@ import pytest
 from click.testing import CliRunner
 
 from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.cli import identity, invocation, requirements, waiting
+from sextant.cli import invocation
 from sextant.cli.cluster import ClusterSettings, SupervisorLock, load_settings, save_settings, supervisor_pid
 from sextant.cli.commands.doctor import doctor
 from sextant.cli.commands.run import run
 from sextant.cli.commands.up import settings_for, up
 from sextant.cli.layout import Layout
-from sextant.cli.parts import PartState, Phase, save_states
-from sextant.cli.ports import PortInUseError, require_free
-from sextant.cli.readiness import NeverReadyError
-from sextant.cli.supervisor import Part
+from sextant.cli.supervision import requirements, waiting
+from sextant.cli.supervision.parts import PartState, Phase, save_states
+from sextant.cli.supervision.ports import PortInUseError, require_free
+from sextant.cli.supervision.readiness import NeverReadyError
+from sextant.cli.supervision.supervisor import Part
 from sextant.cli.systems import chosen, systems
+from sextant.cli.wiring import identity
 from sextant.client.kubeconfig import load_file
 from sextant.foundation import extras, yamlio
 from sextant.foundation.clock import SystemClock
@@ -232,7 +234,7 @@ while True:
 import sys
 from sextant.cli.cluster import load_settings
 from sextant.cli.layout import Layout
-from sextant.cli.waiting import wait_for_cluster
+from sextant.cli.supervision.waiting import wait_for_cluster
 from pathlib import Path
 layout = Layout(Path({str(tmp_path)!r}))
 layout.supervisor_log.write_text("the reason\\n")

@@ -18,7 +18,7 @@ from sextant.apimachinery.labels import selector_from_label_selector
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 __all__ = [
     "aggregate",

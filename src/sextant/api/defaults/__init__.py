@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from sextant.apimachinery.gvk import GroupVersionKind
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _TABLE: dict[tuple[str, str, str], Callable[[JSONObject], None]] = {
     **core.DEFAULTS,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from sextant.api.defaults.pod import fill_template
 
 if TYPE_CHECKING:
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _MAX_INT32 = 2**31 - 1
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from sextant.api.defaults.pod import fill_volume_source
 
 if TYPE_CHECKING:
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 NAMESPACE_LABEL = "kubernetes.io/metadata.name"
 

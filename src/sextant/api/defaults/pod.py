@@ -9,7 +9,7 @@ from sextant.apimachinery.quantity import Quantity
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _MODE_0644 = 0o644
 _CONTAINER_LISTS = ("initContainers", "containers", "ephemeralContainers")

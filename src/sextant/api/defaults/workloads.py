@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from sextant.api.defaults.pod import fill_template
 
 if TYPE_CHECKING:
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 
 def _spec_with_template(obj: JSONObject) -> JSONObject:

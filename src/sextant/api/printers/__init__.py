@@ -17,8 +17,8 @@ from sextant.api.printers.cells import columns as _columns
 
 if TYPE_CHECKING:
     from sextant.apimachinery.gvk import GroupVersionKind
-    from sextant.apimachinery.meta import JSONObject
     from sextant.apimachinery.table import TableColumn
+    from sextant.foundation.jsonio import JSONObject
 
 _TABLE: dict[tuple[str, str], Printer] = {
     **core.PRINTERS,

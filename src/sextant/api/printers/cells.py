@@ -11,7 +11,7 @@ from sextant.apimachinery.table import TableColumn, human_duration
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 NONE = "<none>"
 UNSET = "<unset>"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from sextant.api.printers.cells import NONE, UNKNOWN, Printer, age, columns, condition, name_of, part, since
 
 if TYPE_CHECKING:
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _ROLE_PREFIX = "node-role.kubernetes.io/"
 _ROLE_LABEL = "kubernetes.io/role"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from sextant.api.printers.cells import NONE, UNSET, Printer, age, columns, labels, name_of, part, selector, shortened
 
 if TYPE_CHECKING:
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 
 def _service(obj: JSONObject, now: float) -> list[Any]:

@@ -20,7 +20,7 @@ from sextant.api.printers.cells import (
 from sextant.apimachinery.table import human_duration
 
 if TYPE_CHECKING:
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 
 class PodSummary(NamedTuple):

@@ -9,7 +9,7 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.table import human_duration
 
 if TYPE_CHECKING:
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 
 def _created(obj: JSONObject, _now: float) -> list[Any]:

@@ -24,7 +24,7 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.table import human_duration
 
 if TYPE_CHECKING:
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _TEMPLATE_WIDE = "Containers,Images,Selector"
 _REPLICAS = columns("Name,Desired:i,Current:i,Ready:i,Age", _TEMPLATE_WIDE)

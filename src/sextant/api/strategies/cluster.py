@@ -15,7 +15,7 @@ from sextant.apimachinery.validation import dns1123_label, invalid_each, label_v
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _FINALIZER = "kubernetes"
 _EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")

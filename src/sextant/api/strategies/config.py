@@ -15,7 +15,7 @@ from sextant.apimachinery.validation import config_map_key, invalid_each
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 MAX_BYTES = 1024 * 1024
 _FROZEN = "field is immutable when `immutable` is set"

@@ -12,7 +12,7 @@ from sextant.apimachinery.field import Path
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 
 class SpecGenerationStrategy(Strategy):

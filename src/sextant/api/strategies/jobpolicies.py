@@ -10,7 +10,7 @@ from sextant.apimachinery.validation import invalid_each, qualified_name
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError, Path
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _MAX_PARALLELISM, _MAX_FAILED = 100_000, 100_000
 _MANY_COMPLETIONS, _MAX_AT_MANY = 100_000, 10_000

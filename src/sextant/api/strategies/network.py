@@ -13,7 +13,7 @@ from sextant.apimachinery.validation import dns1123_label, dns1123_subdomain, in
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _PATH_TYPES = ("Exact", "ImplementationSpecific", "Prefix")
 _ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")

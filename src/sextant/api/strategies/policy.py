@@ -13,7 +13,7 @@ from sextant.apimachinery.validation import dns1123_label, dns1123_subdomain, in
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _MAX_USER_PRIORITY = 1_000_000_000
 _SYSTEM_CLASSES = {"system-cluster-critical": 2_000_000_000, "system-node-critical": 2_000_001_000}

@@ -12,7 +12,7 @@ from sextant.apimachinery.validation import path_segment
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _GROUP = "rbac.authorization.k8s.io"
 

@@ -10,7 +10,7 @@ from sextant.apimachinery.validation import invalid_each, qualified_name
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError, Path
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _CONTAINER = frozenset({"cpu", "memory", "ephemeral-storage"})
 _STANDARD = _CONTAINER | {

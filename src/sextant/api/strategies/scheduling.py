@@ -10,7 +10,7 @@ from sextant.apimachinery.validation import invalid_each, label_value, qualified
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError, Path
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 _UNSATISFIABLE = ("DoNotSchedule", "ScheduleAnyway")

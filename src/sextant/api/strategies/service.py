@@ -11,7 +11,7 @@ from sextant.apimachinery.validation import dns1035_label, dns1123_label, invali
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError, Path
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
 _EXTERNAL = ("NodePort", "LoadBalancer")

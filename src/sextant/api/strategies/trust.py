@@ -25,7 +25,7 @@ from sextant.apimachinery.validation import (
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _MAX_BUNDLE, _MAX_CHAIN, _MAX_REQUEST, _MAX_UID = 1 << 20, 100 * 1024, 10 * 1024, 128
 _HOUR = 3600

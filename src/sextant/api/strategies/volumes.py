@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from sextant.apimachinery.field import FieldError, Path
-    from sextant.apimachinery.meta import JSONObject
+    from sextant.foundation.jsonio import JSONObject
 
 _MODE_TEXT = "must be a number between 0 and 0777 (octal), both inclusive"
 _FILE_FIELDS = ("path", *trust.CERTIFICATE_FILES)

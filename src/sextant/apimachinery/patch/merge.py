@@ -2,8 +2,9 @@
 
 from typing import Any
 
-from sextant.apimachinery.meta import JSONObject, clone
+from sextant.apimachinery.meta import clone
 from sextant.apimachinery.patch.errors import PatchError, check_nesting
+from sextant.foundation.jsonio import JSONObject
 
 
 def apply(doc: JSONObject, patch: Any) -> JSONObject:

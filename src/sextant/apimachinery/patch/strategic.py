@@ -6,11 +6,12 @@ The directives are ``$patch`` (replace, delete, merge), ``$retainKeys``, ``$dele
 
 from typing import Any, NamedTuple
 
-from sextant.apimachinery.meta import JSONObject, clone
+from sextant.apimachinery.meta import clone
 from sextant.apimachinery.patch.errors import PatchError, check_nesting
 from sextant.apimachinery.patch.ordering import identity, normalize_order, positions
 from sextant.apimachinery.patch.threeway import three_way
 from sextant.apimachinery.schema import Schema
+from sextant.foundation.jsonio import JSONObject
 
 __all__ = ["apply", "three_way"]
 

@@ -2,10 +2,11 @@
 
 from typing import Any
 
-from sextant.apimachinery.meta import JSONObject, clone
+from sextant.apimachinery.meta import clone
 from sextant.apimachinery.patch.merge import differs
 from sextant.apimachinery.patch.ordering import identity, positions
 from sextant.apimachinery.schema import Schema
+from sextant.foundation.jsonio import JSONObject
 
 
 def three_way(original: JSONObject, modified: JSONObject, current: JSONObject, schema: Schema | None) -> JSONObject:

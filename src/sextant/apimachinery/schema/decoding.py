@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.field import format_float, quote
-from sextant.apimachinery.meta import JSONObject
 from sextant.apimachinery.quantity import Quantity, QuantityError
 from sextant.apimachinery.schema.navigation import SchemaNode
+from sextant.foundation.jsonio import JSONObject
 
 
 @dataclass(frozen=True, slots=True)

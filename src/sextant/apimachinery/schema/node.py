@@ -5,12 +5,12 @@ from functools import cached_property, lru_cache
 from typing import Any, TypeVar
 
 from sextant.apimachinery.field import FieldError, Path, invalid
-from sextant.apimachinery.meta import JSONObject
 from sextant.apimachinery.schema.decoding import DecodeError, build_decoder
 from sextant.apimachinery.schema.navigation import References as Family
 from sextant.apimachinery.schema.navigation import Resolve, SchemaNode, resource_schema
 from sextant.apimachinery.schema.shaping import build_defaulter, build_pruner
 from sextant.apimachinery.schema.validating import build_validator
+from sextant.foundation.jsonio import JSONObject
 
 __all__ = ["NestingError", "Schema", "compile_schema", "resource_schema"]
 

@@ -8,8 +8,8 @@ import copy
 from collections.abc import Callable
 from typing import Any
 
-from sextant.apimachinery.meta import JSONObject
 from sextant.apimachinery.schema.navigation import SchemaNode
+from sextant.foundation.jsonio import JSONObject
 
 Pruner = Callable[[Any], "list[str] | None"]
 Defaulter = Callable[[Any], None]

@@ -5,9 +5,9 @@ from typing import Any
 
 from sextant.apimachinery import field
 from sextant.apimachinery.field import FieldError, Path
-from sextant.apimachinery.meta import JSONObject
 from sextant.apimachinery.schema.formats import compile_pattern
 from sextant.apimachinery.schema.regex import PatternError
+from sextant.foundation.jsonio import JSONObject
 
 _ROOT, _ITEM, _FIELD = "root", "item", "field"
 _MISSING_TYPE = {

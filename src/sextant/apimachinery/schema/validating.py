@@ -11,11 +11,11 @@ import orjson
 
 from sextant.apimachinery import field
 from sextant.apimachinery.field import FieldError
-from sextant.apimachinery.meta import JSONObject
 from sextant.apimachinery.schema.formats import compile_pattern, string_format
 from sextant.apimachinery.schema.navigation import SchemaNode
 from sextant.apimachinery.schema.regex import PatternError, SearchLimitError
 from sextant.apimachinery.schema.uniqueness import list_map_problems, list_set_problems
+from sextant.foundation.jsonio import JSONObject
 
 Build = Callable[[str], FieldError]
 Problem = tuple[str, Build]

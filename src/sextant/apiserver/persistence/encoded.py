@@ -5,15 +5,15 @@ resourceVersion, since the store's own revision of the key is it. Readers splice
 """
 
 from collections.abc import Callable, Mapping
-from typing import Any
 
 import msgspec
 import orjson
 
+from sextant.foundation.jsonio import JSONObject
+
 _METADATA = b'"metadata":{'
 _API_VERSION = b'{"apiVersion":"'
 
-JSONObject = dict[str, Any]
 # From an object to the fields its selectors may name.
 FieldExtractor = Callable[[JSONObject], Mapping[str, str]]
 

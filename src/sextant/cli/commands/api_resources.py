@@ -23,7 +23,7 @@ def api_resources(
       sextant api-resources
       sextant api-resources --api-group=apps -o wide
     """
-    from sextant.cli import session
+    from sextant.cli.verbs import session
 
     async def work(opened: session.Session) -> int:
         mapper = await opened.discovery.mapper()

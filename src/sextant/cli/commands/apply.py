@@ -27,8 +27,8 @@ def apply(files: tuple[str, ...], recursive: bool, connection: Connection, serve
       cat app.yaml | sextant apply -f - --dry-run=server
     """
     del server_side
-    from sextant.cli import session
-    from sextant.cli.applying import ApplyOptions, apply_files
+    from sextant.cli.verbs import session
+    from sextant.cli.verbs.applying import ApplyOptions, apply_files
 
     chosen = ApplyOptions(**options)
     return session.run(connection, lambda opened: apply_files(opened, files, chosen, recursive=recursive))

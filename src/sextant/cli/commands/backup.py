@@ -19,7 +19,7 @@ def backup(archive: Path, data_dir: Path) -> int:
     Examples:
       sextant down && sextant backup monday.tar.gz
     """
-    from sextant.cli import backups
+    from sextant.cli.supervision import backups
 
     layout, target = Layout(data_dir.absolute()), archive.absolute()
     backups.require_stopped(layout)
@@ -40,7 +40,7 @@ def restore(archive: Path, data_dir: Path) -> int:
       sextant restore monday.tar.gz && sextant up --detach
       sextant restore monday.tar.gz --data-dir ./c
     """
-    from sextant.cli import backups
+    from sextant.cli.supervision import backups
 
     layout = Layout(data_dir.absolute())
     backups.require_stopped(layout)
@@ -60,7 +60,7 @@ def forget(yes: bool, data_dir: Path) -> int:
     Examples:
       sextant down && sextant forget
     """
-    from sextant.cli import backups
+    from sextant.cli.supervision import backups
 
     layout = Layout(data_dir.absolute())
     if not layout.root.exists():

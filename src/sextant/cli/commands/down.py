@@ -10,7 +10,7 @@ import click
 from sextant.cli import exit_codes
 from sextant.cli.cluster import POD_BRIDGE, load_settings, supervisor_pid
 from sextant.cli.layout import Layout, data_dir_option
-from sextant.cli.leftovers import leftovers, stop_leftovers
+from sextant.cli.supervision.leftovers import leftovers, stop_leftovers
 
 STOP_SECONDS = 60.0
 
@@ -32,7 +32,7 @@ def down(data_dir: Path) -> int:
         return exit_codes.OK
     pid = supervisor_pid(layout)
     if settings.node and os.geteuid() == 0 and (pid is not None or leftovers(layout)):
-        from sextant.cli.nodeending import end_running_pods
+        from sextant.cli.wiring.nodeending import end_running_pods
 
         end_running_pods(layout)
     if pid is not None:
@@ -69,8 +69,8 @@ def stop_supervisor(layout: Layout, pid: int) -> None:
 def stop_containers(layout: Layout) -> None:
     """Stop and remove every sandbox of this data directory, its network and the service rules."""
     from sextant.cli.installed import installed
-    from sextant.cli.nodeconfig import runtime_config
     from sextant.cli.serve import run_loop
+    from sextant.cli.wiring.nodeconfig import runtime_config
     from sextant.foundation import logs
     from sextant.foundation.cgroups import CgroupTree
     from sextant.foundation.clock import SystemClock

@@ -42,8 +42,8 @@ def join(
     """
     import asyncio
 
-    from sextant.cli import requirements, starting
-    from sextant.cli.joining import enrol
+    from sextant.cli.supervision import requirements, starting
+    from sextant.cli.wiring.joining import enrol
 
     place = re.fullmatch(r"(?:https://)?([\w.-]+)(?::(\d{1,5}))?/?", server)
     if place is None or (port := int(place[2] or DEFAULT_PORT)) > 65535:

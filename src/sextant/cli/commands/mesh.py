@@ -10,10 +10,11 @@ from typing import Any
 import click
 import msgspec
 
-from sextant.cli import exit_codes, session
-from sextant.cli.manifests import read_manifests
+from sextant.cli import exit_codes
 from sextant.cli.options import Connection, connection_options
 from sextant.cli.tables import format_table
+from sextant.cli.verbs import session
+from sextant.cli.verbs.manifests import read_manifests
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 

@@ -11,7 +11,7 @@ from sextant.cli import exit_codes
 from sextant.cli.cluster import load_settings, supervisor_pid
 from sextant.cli.invocation import to_type
 from sextant.cli.layout import Layout, data_dir_option
-from sextant.cli.leftovers import leftovers
+from sextant.cli.supervision.leftovers import leftovers
 from sextant.cli.tables import format_table
 
 STALE_SECONDS = 40.0
@@ -59,9 +59,9 @@ def why_not_ready(layout: Layout) -> str:
 
     The processes count first: a node's last report outlives its agent for a while.
     """
-    from sextant.cli.parts import Phase, load_states
-    from sextant.cli.readiness import NotReadyError, check_cluster
     from sextant.cli.serve import run_loop
+    from sextant.cli.supervision.parts import Phase, load_states
+    from sextant.cli.supervision.readiness import NotReadyError, check_cluster
     from sextant.foundation.clock import SystemClock
 
     settings = load_settings(layout)
@@ -85,7 +85,7 @@ def why_not_ready(layout: Layout) -> str:
 
 def parts_table(layout: Layout, supervisor: int | None) -> str:
     """The processes of the cluster and how they are."""
-    from sextant.cli.parts import load_states
+    from sextant.cli.supervision.parts import load_states
 
     rows = [["supervisor", str(supervisor or "-"), "running" if supervisor else "ended", "0", ""]]
     rows += [

@@ -70,8 +70,8 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: 
       sextant up --detach --without node    the API alone, without containers
       sextant up --data-dir ./c --port 7443 --no-node   a second cluster, apart from the first
     """
-    from sextant.cli import requirements, starting
-    from sextant.cli.leftovers import stop_leftovers
+    from sextant.cli.supervision import requirements, starting
+    from sextant.cli.supervision.leftovers import stop_leftovers
 
     layout = Layout(data_dir.absolute()).create()
     if supervise:
@@ -119,7 +119,7 @@ def settings_for(
     advertise_address: str | None = None,
 ) -> ClusterSettings:
     """Return the settings of the last ``up`` with what this one was told instead."""
-    from sextant.cli.requirements import can_run_node
+    from sextant.cli.supervision.requirements import can_run_node
     from sextant.cli.systems import NODE, systems
 
     given = {
@@ -146,4 +146,4 @@ def __getattr__(name: str) -> Any:
     """Load on demand what an earlier release defined here."""
     if name not in _MOVED:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return resolve_name(f"sextant.cli.{_MOVED[name]}")
+    return resolve_name(f"sextant.cli.supervision.{_MOVED[name]}")

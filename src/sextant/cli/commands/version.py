@@ -23,7 +23,7 @@ def version(client: bool, connection: Connection) -> int:
     click.echo(f"Client Version: v{__version__} (Python {platform.python_version()})")
     if client:
         return exit_codes.OK
-    from sextant.cli import session
+    from sextant.cli.verbs import session
 
     async def ask(opened: session.Session) -> int:
         answer = await opened.client.call("GET", "/version")

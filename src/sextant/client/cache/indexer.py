@@ -1,11 +1,10 @@
 """The store behind an informer: objects by key, and by the values that index functions give them."""
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any
 
 from sextant.apimachinery.meta import key_of
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Objects = list[JSONObject]
 Keys = list[str]
 IndexFunction = Callable[[JSONObject], Iterable[str]]

@@ -9,7 +9,6 @@ import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any
 
 from sextant.apimachinery.meta import key_of
 from sextant.client.cache.indexer import Indexer, IndexFunction
@@ -19,8 +18,8 @@ from sextant.client.cache.reflector import Reflector, ReflectorSettings
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Transform = Callable[[JSONObject], JSONObject]
 
 # Deltas and notifications handled before other tasks get their turn.

@@ -1,12 +1,11 @@
 """Reading from a cache with the words of the API: by name, by namespace, by selector."""
 
 from collections.abc import Iterable
-from typing import Any
 
 from sextant.apimachinery.labels import Selector
 from sextant.client.cache.indexer import NAMESPACE_INDEX, Indexer
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Objects = list[JSONObject]
 
 LABEL_INDEX = "namespace-and-label"

@@ -18,9 +18,8 @@ from sextant.client.rest import RestClient, Selection
 from sextant.client.watch import Watch, WatchEvent
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
-
-JSONObject = dict[str, Any]
 
 INITIAL_EVENTS_END = "k8s.io/initial-events-end"
 PAGE_SIZE = 500

@@ -9,8 +9,8 @@ import msgspec
 
 from sextant.client.controller.structural import schema_of, status_schema
 from sextant.client.resources import ResourceType
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 SpecT = TypeVar("SpecT")
 StatusT = TypeVar("StatusT")
 

@@ -29,9 +29,9 @@ from sextant.client.rest import RestClient
 from sextant.foundation import logs
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Factory
 
-JSONObject = dict[str, Any]
 C = TypeVar("C", bound=CustomResource[Any, Any])
 
 ReconcileFunction = Callable[[C, Context[C]], Awaitable[Result | None]]

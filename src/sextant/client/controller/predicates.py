@@ -4,9 +4,9 @@
 """
 
 from collections.abc import Callable
-from typing import Any
 
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
+
 Predicate = Callable[[JSONObject | None, JSONObject | None], bool]
 
 

@@ -19,8 +19,8 @@ from sextant.client.events import EventRecorder, EventType
 from sextant.client.resources import ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions, RestClient
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 C = TypeVar("C", bound=CustomResource[Any, Any])
 
 

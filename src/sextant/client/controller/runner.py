@@ -5,7 +5,6 @@ import itertools
 import logging
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
-from typing import Any
 
 from sextant.apimachinery.meta import key_of
 from sextant.apimachinery.status import StatusError
@@ -15,9 +14,9 @@ from sextant.client.response_status import is_conflict
 from sextant.client.workqueue import LOW_PRIORITY, NORMAL_PRIORITY, ShutDownError, WorkQueue
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
-JSONObject = dict[str, Any]
 Keys = Iterable[str]
 Mapper = Callable[[JSONObject], Keys]
 

@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 from msgspec import inspect
 
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 _SCALARS: dict[type[inspect.Type], JSONObject] = {
     inspect.BoolType: {"type": "boolean"},

@@ -1,7 +1,6 @@
 """The shell of the cron job controller."""
 
 from datetime import datetime
-from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
 from sextant.apimachinery.status import StatusError
@@ -21,8 +20,8 @@ from sextant.controllers.cronjob.planning import (
 from sextant.controllers.cronjob.schedule import ScheduleError, parse
 from sextant.controllers.own_writes import RETRY_SECONDS, OwnWrites
 from sextant.controllers.ownership import CONTROLLER_INDEX, by_controller
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Jobs = list[JSONObject]
 
 

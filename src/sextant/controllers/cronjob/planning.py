@@ -3,15 +3,14 @@
 from copy import deepcopy
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
 from sextant.apimachinery.meta import annotations, labels, parse_rfc3339, rfc3339
 from sextant.client.resources import CRONJOBS
 from sextant.controllers.cronjob.schedule import Schedule
 from sextant.controllers.job.planning import is_finished
 from sextant.controllers.ownership import controller_reference
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Jobs = list[JSONObject]
 
 SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"

@@ -1,7 +1,6 @@
 """The shell of the daemon set controller."""
 
 from collections.abc import Iterable
-from typing import Any
 
 from sextant.apimachinery.meta import key_of, labels
 from sextant.client.controller.runner import Result, Runner, controller_key
@@ -12,8 +11,7 @@ from sextant.controllers.daemonset.placement import pin, placement
 from sextant.controllers.daemonset.planning import next_status, plan
 from sextant.controllers.history import HASH_LABEL, History, hash_of
 from sextant.controllers.podcontrol import PodControl, pod_of
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 BURST = 250
 

@@ -1,13 +1,11 @@
 """Which nodes a daemon's pod belongs on, and how it is pinned there. Pure."""
 
 from copy import deepcopy
-from typing import Any
 
 from sextant.apimachinery.labels import Requirement
 from sextant.apimachinery.meta import labels
 from sextant.controllers.nodes.eviction import tolerates
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 _OPERATORS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!", "Gt": "gt", "Lt": "lt"}
 _EXISTS_NO_EXECUTE = ("not-ready", "unreachable")

@@ -1,15 +1,14 @@
 """What a daemon set needs now: pods to make and to end, and its counts. Pure."""
 
 from dataclasses import dataclass, field
-from typing import Any
 
 from sextant.apimachinery.meta import labels
 from sextant.controllers import pods
 from sextant.controllers.daemonset.placement import placement, target_node
 from sextant.controllers.deployment.scaling import resolve
 from sextant.controllers.history import HASH_LABEL
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Pods = list[JSONObject]
 
 

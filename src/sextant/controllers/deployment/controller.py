@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any
 
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import annotations, controller_of
@@ -16,8 +15,8 @@ from sextant.controllers.context import ControllerContext
 from sextant.controllers.deployment import progress, revisions, scaling
 from sextant.controllers.ownership import CONTROLLER_INDEX, Claimer, by_controller, candidates
 from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 ReplicaSets = list[JSONObject]
 
 

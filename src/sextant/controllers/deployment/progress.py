@@ -1,12 +1,10 @@
 """The status of a deployment: counts, Available, Progressing, and when to look again. Pure."""
 
-from typing import Any
-
 from sextant.apimachinery.meta import parse_rfc3339, rfc3339
 from sextant.controllers import conditions
 from sextant.controllers.deployment.scaling import max_unavailable, replicas_of, status_count, total_status
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 ReplicaSets = list[JSONObject]
 
 PROGRESSING, AVAILABLE, REPLICA_FAILURE = "Progressing", "Available", "ReplicaFailure"

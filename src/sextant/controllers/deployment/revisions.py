@@ -2,15 +2,14 @@
 
 import hashlib
 from copy import deepcopy
-from typing import Any
 
 import orjson
 
 from sextant.apimachinery.meta import annotations, parse_rfc3339
 from sextant.client.resources import DEPLOYMENTS
 from sextant.controllers.ownership import controller_reference
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 ReplicaSets = list[JSONObject]
 
 HASH_LABEL = "pod-template-hash"

@@ -1,12 +1,11 @@
 """How many replicas each set of a deployment should have at this moment. Pure."""
 
 import math
-from typing import Any
 
 from sextant.apimachinery.meta import annotations
 from sextant.controllers.deployment.revisions import DESIRED_REPLICAS, MAX_REPLICAS, by_age
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 ReplicaSets = list[JSONObject]
 Sizes = dict[str, int]
 

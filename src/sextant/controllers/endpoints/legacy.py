@@ -1,7 +1,6 @@
 """The Endpoints controller: one object per service, for readers older than EndpointSlices."""
 
 from ipaddress import ip_address
-from typing import Any
 
 from sextant.apimachinery.labels import selector_from_set
 from sextant.apimachinery.meta import annotations, labels
@@ -20,8 +19,8 @@ from sextant.controllers.endpoints.desired import (
 )
 from sextant.controllers.endpoints.packing import HEADLESS_LABEL
 from sextant.controllers.endpoints.slices import services_of_pod
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Objects = list[JSONObject]
 
 MAX_ADDRESSES = 1000

@@ -4,7 +4,6 @@ Upstream counterpart: ``pkg/controller/endpointslicemirroring``.
 """
 
 from ipaddress import ip_address
-from typing import Any
 
 from sextant.apimachinery.meta import annotations, labels
 from sextant.apimachinery.status import StatusError
@@ -17,8 +16,8 @@ from sextant.controllers.endpoints.packing import MANAGED_BY_LABEL, SERVICE_LABE
 from sextant.controllers.endpoints.slices import SERVICE_INDEX, by_service
 from sextant.controllers.own_writes import RETRY_SECONDS, OwnWrites
 from sextant.controllers.ownership import controller_reference
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Objects = list[JSONObject]
 
 MANAGER = "endpointslicemirroring-controller.k8s.io"

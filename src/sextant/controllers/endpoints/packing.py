@@ -2,12 +2,11 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any
 
 from sextant.apimachinery.meta import labels
 from sextant.controllers.endpoints.desired import EndpointGroup, is_headless, ports_key
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Objects = list[JSONObject]
 
 MAX_ENDPOINTS = 100

@@ -1,7 +1,6 @@
 """The EndpointSlice controller."""
 
 from collections.abc import Iterable
-from typing import Any
 
 from sextant.apimachinery.labels import Selector, selector_from_set
 from sextant.apimachinery.meta import controller_of, labels
@@ -21,8 +20,8 @@ from sextant.controllers.endpoints.packing import MANAGED_BY_LABEL, MANAGER, SER
 from sextant.controllers.own_writes import RETRY_SECONDS, OwnWrites
 from sextant.controllers.ownership import controller_reference
 from sextant.controllers.selectors import SelectorIndex
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Objects = list[JSONObject]
 
 SERVICE_INDEX = "service"

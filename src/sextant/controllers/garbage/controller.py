@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-from typing import Any
 
 from sextant.apimachinery.field import quote
 from sextant.apimachinery.meta import owner_references
@@ -18,9 +17,8 @@ from sextant.controllers.garbage.monitors import Monitors, wanted_resources
 from sextant.controllers.garbage.verdicts import OwnerState, judge
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
-
-JSONObject = dict[str, Any]
 
 KINDS_PER_SECOND = 300
 RESYNC_SECONDS = 30.0

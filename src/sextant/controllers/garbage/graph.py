@@ -1,9 +1,8 @@
 """Who owns whom, over all kinds of objects. Pure: observations in, what needs attention out."""
 
 from dataclasses import dataclass, field
-from typing import Any
 
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"

@@ -2,16 +2,14 @@
 
 import logging
 from collections.abc import Callable, Iterable
-from typing import Any
 
 from sextant.client.cache.informer import EventHandler, SharedInformer, last_state
 from sextant.client.discovery import APIResource
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.backoff import Backoff
+from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import TaskSet, guard
-
-JSONObject = dict[str, Any]
 
 # Events are many, own nothing and expire by themselves.
 IGNORED = {("", "events"), ("events.k8s.io", "events")}

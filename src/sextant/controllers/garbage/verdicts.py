@@ -2,11 +2,9 @@
 
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Any
 
 from sextant.controllers.garbage.graph import FOREGROUND, ORPHAN
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 
 class OwnerState(Enum):

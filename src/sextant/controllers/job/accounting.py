@@ -1,11 +1,10 @@
 """Counting ended pods exactly once. Pure."""
 
 from dataclasses import dataclass, field
-from typing import Any
 
 from sextant.controllers import pods
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Pods = list[JSONObject]
 
 FINALIZER = "batch.kubernetes.io/job-tracking"

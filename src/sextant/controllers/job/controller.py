@@ -2,7 +2,6 @@
 
 import asyncio
 from dataclasses import dataclass, replace
-from typing import Any
 
 from sextant.apimachinery.meta import controller_of
 from sextant.apimachinery.status import StatusError
@@ -20,8 +19,8 @@ from sextant.controllers.job.perindex import IndexFailures
 from sextant.controllers.own_writes import RETRY_SECONDS, OwnWrites
 from sextant.controllers.ownership import CONTROLLER_INDEX
 from sextant.controllers.podcontrol import PodControl
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Pods = list[JSONObject]
 
 BURST = 500

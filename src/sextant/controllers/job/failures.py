@@ -1,13 +1,12 @@
 """Pod failure policy, back-off and limits: what failures mean for a job. Pure."""
 
 from dataclasses import dataclass, field
-from typing import Any
 
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.controllers import pods
 from sextant.controllers.job.accounting import Ledger, is_failed
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Pods = list[JSONObject]
 
 BACKOFF_SECONDS = 10.0

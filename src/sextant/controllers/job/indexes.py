@@ -1,11 +1,9 @@
 """The completion indexes of Indexed jobs: ``0-2,5`` and back. Pure."""
 
 from collections.abc import Iterable
-from typing import Any
 
 from sextant.apimachinery.meta import annotations
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 ANNOTATION = "batch.kubernetes.io/job-completion-index"
 

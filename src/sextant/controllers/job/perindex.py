@@ -5,15 +5,14 @@ finalizer, until its replacement has taken the count over.
 """
 
 from dataclasses import dataclass, field
-from typing import Any
 
 from sextant.apimachinery.meta import annotations
 from sextant.controllers import pods
 from sextant.controllers.job import indexes
 from sextant.controllers.job.accounting import is_failed
 from sextant.controllers.job.failures import Ending, delay_after, finished_at, matching_rule
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Pods = list[JSONObject]
 
 FAILURES = "batch.kubernetes.io/job-index-failure-count"

@@ -1,7 +1,6 @@
 """What a job needs now: its ending, its pods, its status. Pure."""
 
 from copy import deepcopy
-from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
 from sextant.client.resources import JOBS
@@ -11,8 +10,8 @@ from sextant.controllers.job.accounting import FINALIZER, Ledger, replaces_only_
 from sextant.controllers.job.failures import Ending
 from sextant.controllers.job.perindex import is_per_index
 from sextant.controllers.ownership import controller_reference
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Pods = list[JSONObject]
 
 MAX_GENERATED_PREFIX = 58

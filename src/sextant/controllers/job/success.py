@@ -1,11 +1,8 @@
 """When an indexed job has succeeded although not all its indexes have. Pure."""
 
-from typing import Any
-
 from sextant.controllers.job import indexes
 from sextant.controllers.job.failures import Ending
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 
 def ending_of(job: JSONObject, done: set[int]) -> Ending | None:

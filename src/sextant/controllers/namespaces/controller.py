@@ -1,7 +1,6 @@
 """The namespace controller: deletes the content, pods first, then lets the namespace go."""
 
 import asyncio
-from typing import Any
 
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
@@ -11,8 +10,7 @@ from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions, Selection
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.namespaces.report import DeletionReport, deletion_conditions
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 FINALIZER = "kubernetes"
 # Pods mostly need much less than the grace they are given, and looking again costs one list.

@@ -2,11 +2,9 @@
 
 from collections import Counter
 from dataclasses import dataclass, field
-from typing import Any
 
 from sextant.controllers import conditions
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 
 @dataclass(slots=True)

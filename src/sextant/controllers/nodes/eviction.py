@@ -1,7 +1,6 @@
 """Taint eviction: pods leave nodes whose NoExecute taints they do not tolerate, or not for so long."""
 
 from collections.abc import Callable, Iterable
-from typing import Any
 
 from sextant.apimachinery.meta import key_of, parse_rfc3339
 from sextant.apimachinery.status import StatusError
@@ -13,8 +12,7 @@ from sextant.client.rest import STRATEGIC_PATCH, DeleteOptions
 from sextant.controllers import conditions
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.nodes.lifecycle import NODE_INDEX, by_node
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 FOREVER = float("inf")
 

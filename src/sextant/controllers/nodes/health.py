@@ -1,12 +1,11 @@
 """Judging nodes by when *we* last heard of them, and the taints that follow from their conditions. Pure."""
 
 from dataclasses import dataclass
-from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
 from sextant.controllers import conditions
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Taints = list[JSONObject]
 
 NOT_READY = "node.kubernetes.io/not-ready"

@@ -1,7 +1,5 @@
 """The node lifecycle controller: notices silence, taints nodes, marks their pods as not ready."""
 
-from typing import Any
-
 from sextant.apimachinery.meta import rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.informer import EventHandler, last_state
@@ -12,8 +10,7 @@ from sextant.client.rest import STRATEGIC_PATCH
 from sextant.controllers import conditions, pods
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.nodes.health import Heartbeat, ready_condition, ready_status, silent_conditions, wanted_taints
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 LEASE_NAMESPACE = "kube-node-lease"
 NODE_INDEX = "node"

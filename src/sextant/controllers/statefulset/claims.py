@@ -4,13 +4,11 @@ A claim that the policy lets go belongs to the set while its pod is wanted, and 
 garbage collector deletes it with its owner.
 """
 
-from typing import Any
-
 from sextant.apimachinery.meta import owner_references
 from sextant.client.resources import PODS, STATEFULSETS, ResourceType
 from sextant.controllers.ownership import controller_reference
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 References = list[JSONObject]
 
 

@@ -1,7 +1,5 @@
 """The shell of the stateful set controller."""
 
-from typing import Any
-
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import labels
 from sextant.apimachinery.status import StatusError
@@ -23,8 +21,7 @@ from sextant.controllers.statefulset.planning import (
     next_step,
     ordinal,
 )
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 _STALE_CLAIM_SECONDS = 0.5
 

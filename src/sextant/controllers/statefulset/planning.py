@@ -2,7 +2,6 @@
 
 from copy import deepcopy
 from dataclasses import dataclass, field
-from typing import Any
 
 from sextant.apimachinery.meta import annotations, labels
 from sextant.client.resources import STATEFULSETS
@@ -10,8 +9,8 @@ from sextant.controllers import pods
 from sextant.controllers.history import HASH_LABEL, hash_of, template_of
 from sextant.controllers.ownership import controller_reference
 from sextant.controllers.statefulset.claims import claim_name, owners
+from sextant.foundation.jsonio import JSONObject
 
-JSONObject = dict[str, Any]
 Pods = list[JSONObject]
 
 NAME_LABEL = "statefulset.kubernetes.io/pod-name"

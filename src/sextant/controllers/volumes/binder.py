@@ -1,7 +1,6 @@
 """Binds claims to volumes. Each step is written before the next, so that a crash between two is continued, not repeated."""
 
 from collections.abc import Iterable
-from typing import Any
 
 from sextant.apimachinery.meta import annotations, key_of
 from sextant.apimachinery.status import StatusError
@@ -17,8 +16,7 @@ from sextant.client.resources import (
 from sextant.client.response_status import is_not_found
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.volumes.matching import best_volume, is_reserved_for
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 COMPLETED = "pv.kubernetes.io/bind-completed"
 BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"

@@ -4,15 +4,13 @@ Upstream counterpart: pkg/controller/volume/ephemeral.
 """
 
 from collections.abc import Iterable
-from typing import Any
 
 from sextant.apimachinery.meta import controller_of
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.ownership import controller_reference
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 _KEPT = ("labels", "annotations")
 

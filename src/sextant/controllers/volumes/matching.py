@@ -1,14 +1,12 @@
 """Which volume a claim gets. Pure."""
 
 from collections.abc import Iterable
-from typing import Any
 
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import labels
 from sextant.apimachinery.quantity import Quantity
 from sextant.controllers.daemonset.placement import fits_node
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 
 def is_reserved_for(volume: JSONObject, claim: JSONObject) -> bool:

@@ -3,16 +3,13 @@
 Upstream counterpart: pkg/controller/volume/pvcprotection.
 """
 
-from typing import Any
-
 from sextant.apimachinery.meta import finalizers
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.pods import is_finished
 from sextant.controllers.volumes.binder import claims_of_pod
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 FINALIZER = "kubernetes.io/pvc-protection"
 

@@ -5,8 +5,6 @@ and deletes data and object when the volume is released. Claims are asked for as
 binder will do.
 """
 
-from typing import Any
-
 from sextant.apimachinery.meta import annotations, labels
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
@@ -14,8 +12,7 @@ from sextant.client.resources import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVO
 from sextant.client.response_status import is_already_exists
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.volumes.binder import COMPLETED, PROVISIONER, SELECTED_NODE
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 NAME = "sextant.dev/local"
 DIRECTORY = "sextant.dev/volumes"

@@ -10,12 +10,10 @@ import shutil
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIClient, CRIError
-
-JSONObject = dict[str, Any]
 
 HIGH_SHARE = 0.85
 LOW_SHARE = 0.80

@@ -10,14 +10,13 @@ from pathlib import Path
 from typing import Any
 
 from sextant.apimachinery.quantity import Quantity
+from sextant.foundation.jsonio import JSONMapping
 from sextant.node.cri import CONTAINER_NAME, POD_UID, CRIClient
 from sextant.node.pod.actions import FINAL_PHASES
 from sextant.node.pod.criconfig import log_directory
 from sextant.node.pod.resources import pod_amounts
 from sextant.node.pod.spec import app_containers, sidecars
 from sextant.node.volumes.manager import VolumeManager
-
-JSONObject = Mapping[str, Any]
 
 STORAGE = "ephemeral-storage"
 
@@ -60,14 +59,14 @@ class LocalStorageWatch:
         return found
 
 
-def _is_limited(pod: JSONObject) -> bool:
+def _is_limited(pod: JSONMapping) -> bool:
     is_over = (pod.get("status") or {}).get("phase") in FINAL_PHASES or "deletionTimestamp" in pod["metadata"]
     return not is_over and bool(
         _sized_volumes(pod) or _storage_limits(pod) or STORAGE in pod_amounts(pod["spec"], "limits")
     )
 
 
-def _sized_volumes(pod: JSONObject) -> dict[str, str]:
+def _sized_volumes(pod: JSONMapping) -> dict[str, str]:
     """The limits of emptyDirs on disk; the kernel bounds those in memory."""
     sources = {one["name"]: one.get("emptyDir") or {} for one in pod["spec"].get("volumes") or ()}
     return {
@@ -77,13 +76,13 @@ def _sized_volumes(pod: JSONObject) -> dict[str, str]:
     }
 
 
-def _storage_limits(pod: JSONObject) -> dict[str, str]:
+def _storage_limits(pod: JSONMapping) -> dict[str, str]:
     containers = (*app_containers(pod), *sidecars(pod))
     limits = {one["name"]: ((one.get("resources") or {}).get("limits") or {}).get(STORAGE) for one in containers}
     return {name: limit for name, limit in limits.items() if limit}
 
 
-def excess(pod: JSONObject, volumes: Path, logs: Path, layers: Mapping[str, int]) -> str:
+def excess(pod: JSONMapping, volumes: Path, logs: Path, layers: Mapping[str, int]) -> str:
     """Why a pod must go, "" if it may stay. ``layers`` are the bytes of its containers' writable layers."""
     for name, limit in _sized_volumes(pod).items():
         allowed = Quantity.parse(limit).value()

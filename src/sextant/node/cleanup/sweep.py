@@ -8,10 +8,10 @@ import logging
 import shutil
 from collections.abc import Awaitable, Callable, Collection
 from pathlib import Path
-from typing import Any
 
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.cleanup.imagegc import ImageCollector
 from sextant.node.cleanup.localstorage import LocalStorageWatch
 from sextant.node.cri import POD_NAME, POD_NAMESPACE, POD_UID, CRIClient, CRIError
@@ -20,8 +20,6 @@ from sextant.node.lifecycle.shared import PodServices
 from sextant.node.logs.rotation import LogRotator
 from sextant.node.pod.criconfig import log_directory
 from sextant.node.volumes.manager import VolumeManager, unmount_below
-
-JSONObject = dict[str, Any]
 
 PERIOD_SECONDS = 10.0
 ROUNDS_PER_CLEANUP = 6

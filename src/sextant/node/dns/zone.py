@@ -3,13 +3,11 @@
 A zone is immutable; a change makes a new one. Look-ups are dictionary reads.
 """
 
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable
 
+from sextant.foundation.jsonio import JSONMapping
 from sextant.node.dns import message as dns
 from sextant.node.services.model import SERVICE_NAME_LABEL, Endpoint, endpoints_of, takes_traffic
-
-JSONObject = Mapping[str, Any]
 
 SCHEMA_VERSION = "1.1.0"
 
@@ -65,7 +63,7 @@ class Zone:
             return None
         return dns.address_record(name, address)
 
-    def add_service(self, service: JSONObject, slices: Iterable[JSONObject]) -> None:
+    def add_service(self, service: JSONMapping, slices: Iterable[JSONMapping]) -> None:
         """The names of one service: its own, its ports', and for a headless one its endpoints'."""
         meta, spec = service["metadata"], service["spec"]
         base = f"{meta['name']}.{meta['namespace']}.svc.{self.domain}"
@@ -78,7 +76,7 @@ class Zone:
         else:
             self._add_cluster_address(base, spec)
 
-    def _add_cluster_address(self, base: str, spec: JSONObject) -> None:
+    def _add_cluster_address(self, base: str, spec: JSONMapping) -> None:
         for address in spec.get("clusterIPs") or [spec.get("clusterIP")]:
             if address:
                 self._add(dns.address_record(base, address))
@@ -86,7 +84,7 @@ class Zone:
         for port in spec.get("ports") or ():
             self._add_port(base, port.get("name") or "", port.get("protocol") or "TCP", port["port"], base)
 
-    def _add_headless(self, base: str, spec: JSONObject, slices: list[JSONObject]) -> None:
+    def _add_headless(self, base: str, spec: JSONMapping, slices: list[JSONMapping]) -> None:
         for one in slices:
             for endpoint in one.get("endpoints") or ():
                 if takes_traffic(endpoint) or spec.get("publishNotReadyAddresses"):
@@ -124,9 +122,9 @@ def _endpoint_name(base: str, endpoint: Endpoint) -> str:
     return f"{endpoint.hostname or endpoint.address.replace('.', '-')}.{base}"
 
 
-def build_zone(domain: str, serial: int, services: Iterable[JSONObject], slices: Iterable[JSONObject]) -> Zone:
+def build_zone(domain: str, serial: int, services: Iterable[JSONMapping], slices: Iterable[JSONMapping]) -> Zone:
     """The zone of everything present."""
-    by_service: dict[tuple[str, str], list[JSONObject]] = {}
+    by_service: dict[tuple[str, str], list[JSONMapping]] = {}
     for one in slices:
         meta = one["metadata"]
         service = (meta.get("labels") or {}).get(SERVICE_NAME_LABEL, "")

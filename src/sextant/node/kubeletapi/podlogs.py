@@ -7,6 +7,7 @@ from typing import Any
 
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.foundation.component import Host
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import RUNTIME, CRIClient, CRIError
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.node.logs.reader import LogOptions, log_files, stream_log
@@ -14,8 +15,6 @@ from sextant.node.observed import Container
 from sextant.node.pod.criconfig import log_directory
 from sextant.node.pod.spec import every_container
 from sextant.wire.http.messages import Reply, Response
-
-JSONObject = dict[str, Any]
 
 WATCH_SECONDS = 0.5
 _STATUS_KEYS = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")

@@ -5,7 +5,6 @@ Upstream counterpart: kubelet's ``server``.
 
 import logging
 from collections.abc import Callable
-from typing import Any
 from urllib.parse import unquote
 
 import orjson
@@ -14,6 +13,7 @@ from sextant.cri.carriers import FORWARD_PROTOCOL, TUNNEL_PROTOCOL, is_spdy
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Host
 from sextant.foundation.flows import local_addresses
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, V4, V4_BASE64, Dialect
@@ -30,8 +30,6 @@ from sextant.wire.http.messages import (
 )
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.tls import ServerTLS
-
-JSONObject = dict[str, Any]
 
 ALLOWED_NAMES = frozenset({"kube-apiserver-kubelet-client", "system:kube-apiserver"})
 ALLOWED_GROUP = "system:masters"

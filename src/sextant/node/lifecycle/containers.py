@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from sextant.foundation import tracing
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIError
 from sextant.node.lifecycle.images import ImageError, ImagePending, PresentImage
 from sextant.node.lifecycle.shared import PodServices
@@ -23,8 +24,6 @@ from sextant.node.pod.spec import find_container
 from sextant.node.volumes.claims import read_only_claims
 from sextant.node.volumes.manager import container_mounts
 from sextant.node.volumes.sources import VolumeSourceError
-
-JSONObject = dict[str, Any]
 
 RETRY_SECONDS = 5.0
 

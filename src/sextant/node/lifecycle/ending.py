@@ -9,12 +9,11 @@ from typing import Any, Literal, Protocol
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import flatten
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIClient
 from sextant.node.lifecycle.hooks import run_hook
 from sextant.node.observed import Container, Observed, State
 from sextant.node.pod.spec import every_container, grace_seconds, sidecars
-
-JSONObject = dict[str, Any]
 
 MINIMUM_GRACE_SECONDS = 2
 

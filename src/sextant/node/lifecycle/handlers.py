@@ -5,15 +5,14 @@ Upstream counterpart: ``k8s.io/kubernetes/pkg/probe``.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any
 from urllib.parse import quote, urljoin, urlsplit
 
+from sextant.foundation.jsonio import JSONMapping
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import ClientResponse
 from sextant.wire.tls import ClientTLS
 
-JSONObject = Mapping[str, Any]
 RunCommand = Callable[[list[str]], Awaitable[str]]
 
 MAX_REDIRECTS = 10
@@ -26,7 +25,7 @@ class UnsupportedHandlerError(Exception):
     """The node cannot carry out a handler of this kind: nothing is known of the container by it."""
 
 
-async def attempt(handler: JSONObject, container: JSONObject, address: str, run_command: RunCommand) -> str:
+async def attempt(handler: JSONMapping, container: JSONMapping, address: str, run_command: RunCommand) -> str:
     """Carry out a handler once; returns the reason of its failure, or "".
 
     Raises:
@@ -50,7 +49,7 @@ async def attempt(handler: JSONObject, container: JSONObject, address: str, run_
     raise UnsupportedHandlerError(f"{kind} is not supported by this node (supported: exec, httpGet, tcpSocket, grpc)")
 
 
-def port_number(port: int | str, container: JSONObject) -> int:
+def port_number(port: int | str, container: JSONMapping) -> int:
     """A port given as a number or as the name of one of the container's ports."""
     if isinstance(port, int) or port.isdigit():
         return int(port)
@@ -60,7 +59,7 @@ def port_number(port: int | str, container: JSONObject) -> int:
     raise OSError(f"couldn't find port: {port!r} in container {container['name']}")
 
 
-async def _grpc_health(action: JSONObject, address: str) -> str:
+async def _grpc_health(action: JSONMapping, address: str) -> str:
     """Ask ``grpc.health.v1.Health``. Its messages have one field each: the service's name, and the state as a number."""
     name = (action.get("service") or "").encode()
     length = bytes([len(name)]) if len(name) < 128 else bytes([len(name) & 0x7F | 0x80, len(name) >> 7])
@@ -77,7 +76,7 @@ async def _grpc_health(action: JSONObject, address: str) -> str:
     return "" if state == GRPC_SERVING else f'service unhealthy (responded with "{GRPC_STATES.get(state, state)}")'
 
 
-async def _http_get(action: JSONObject, container: JSONObject, address: str) -> str:
+async def _http_get(action: JSONMapping, container: JSONMapping, address: str) -> str:
     scheme = (action.get("scheme") or "HTTP").lower()
     host = action.get("host") or address
     origin = f"{scheme}://{f'[{host}]' if ':' in host else host}:{port_number(action['port'], container)}"

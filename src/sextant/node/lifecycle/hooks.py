@@ -6,11 +6,11 @@ Upstream counterpart: kubelet's ``lifecycle`` handler runner.
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONMapping
 from sextant.foundation.tasks import TaskSet
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt
@@ -18,7 +18,6 @@ from sextant.node.observed import Container, Observed
 from sextant.node.pod.spec import app_containers, init_containers
 from sextant.wire.http.messages import TransportError
 
-JSONObject = Mapping[str, Any]
 Report = Callable[[str, str], None]
 
 POST_START_SECONDS = 600.0
@@ -27,7 +26,7 @@ logger = logging.getLogger("sextant.node.hooks")
 
 
 async def run_hook(
-    hook: JSONObject, container: JSONObject, run_id: str, address: str, cri: CRIClient, clock: Clock, seconds: float
+    hook: JSONMapping, container: JSONMapping, run_id: str, address: str, cri: CRIClient, clock: Clock, seconds: float
 ) -> str:
     """Carry out a hook; returns the reason of its failure, or ""."""
     if "sleep" in hook:
@@ -63,7 +62,7 @@ class PostStartHooks:
         self.pending: set[str] = set()
         self.failed: set[str] = set()
 
-    def ensure(self, pod: JSONObject, observed: Observed, address: str) -> None:
+    def ensure(self, pod: JSONMapping, observed: Observed, address: str) -> None:
         """Start the hooks of runs that have not had theirs."""
         for container in (*init_containers(pod), *app_containers(pod)):
             hook = (container.get("lifecycle") or {}).get("postStart")
@@ -78,7 +77,7 @@ class PostStartHooks:
     async def stop(self) -> None:
         await self._tasks.cancel()
 
-    async def _run(self, hook: JSONObject, container: JSONObject, run: Container, address: str) -> None:
+    async def _run(self, hook: JSONMapping, container: JSONMapping, run: Container, address: str) -> None:
         error = await run_hook(hook, container, run.id, address, self._cri, self._clock, POST_START_SECONDS)
         if error:
             self._report("FailedPostStartHook", f"PostStartHook failed: {error}")

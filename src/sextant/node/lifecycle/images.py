@@ -15,10 +15,10 @@ import orjson
 
 from sextant.foundation import tracing
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import TaskSet
 from sextant.node.cri import CRIClient, CRIError
 
-JSONObject = dict[str, Any]
 Key = tuple[str, str, int]
 
 FIRST_BACKOFF_SECONDS = 10.0

@@ -9,12 +9,12 @@ Upstream counterpart: kubelet's ``prober``.
 import asyncio
 import logging
 import random
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any
 
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONMapping
 from sextant.foundation.tasks import TaskSet
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt
@@ -22,8 +22,6 @@ from sextant.node.observed import Container, Observed
 from sextant.node.pod.actions import Probes
 from sextant.node.pod.spec import app_containers, init_containers
 from sextant.wire.http.messages import TransportError
-
-JSONObject = Mapping[str, Any]
 
 KINDS = ("startupProbe", "livenessProbe", "readinessProbe")
 EXEC_MARGIN_SECONDS = 5.0
@@ -68,7 +66,7 @@ class ProbeManager:
         self._running: frozenset[str] = frozenset()
         self._tasks = TaskSet(lambda error: logger.error("a probe crashed", exc_info=error))
 
-    def results(self, pod: JSONObject, observed: Observed, address: str) -> Probes:
+    def results(self, pod: JSONMapping, observed: Observed, address: str) -> Probes:
         """The verdicts on what runs now; starts the probes of new runs, ends those of dead ones."""
         awaiting, unready, dead = set(), set(), set()
         runs = [(one, observed.latest(one["name"])) for one in (*app_containers(pod), *init_containers(pod))]
@@ -90,12 +88,12 @@ class ProbeManager:
         await self._tasks.cancel()
         self._verdicts.clear()
 
-    def _passed(self, container: JSONObject, run: Container, kind: str) -> bool | None:
+    def _passed(self, container: JSONMapping, run: Container, kind: str) -> bool | None:
         if not container.get(kind):
             return True
         return self._verdicts[run.id, kind].passed
 
-    def _ensure(self, pod: JSONObject, container: JSONObject, run: Container, address: str) -> None:
+    def _ensure(self, pod: JSONMapping, container: JSONMapping, run: Container, address: str) -> None:
         for kind in KINDS:
             probe = container.get(kind)
             if probe and (run.id, kind) not in self._verdicts:
@@ -104,7 +102,7 @@ class ProbeManager:
                 self._verdicts[run.id, kind] = verdict
                 self._tasks.spawn(self._probe(kind, container, run, address), name=f"{kind} {run.name}")
 
-    async def _probe(self, kind: str, container: JSONObject, run: Container, address: str) -> None:
+    async def _probe(self, kind: str, container: JSONMapping, run: Container, address: str) -> None:
         probe = container[kind]
         period = probe.get("periodSeconds") or 10
         verdict = self._verdicts[run.id, kind]
@@ -122,7 +120,7 @@ class ProbeManager:
                 return
             await self._clock.sleep(period)
 
-    async def _once(self, kind: str, container: JSONObject, run: Container, address: str) -> bool:
+    async def _once(self, kind: str, container: JSONMapping, run: Container, address: str) -> bool:
         """Probe and count; True when there is a verdict."""
         verdict = self._verdicts[run.id, kind]
         try:
@@ -139,14 +137,14 @@ class ProbeManager:
             self._changed()
         return verdict.passed is not None
 
-    async def _await_startup(self, run: Container, container: JSONObject) -> None:
+    async def _await_startup(self, run: Container, container: JSONMapping) -> None:
         if container.get("startupProbe") and self._verdicts[run.id, "startupProbe"].passed is not True:
             await self._start_event(run).wait()
 
     def _start_event(self, run: Container) -> asyncio.Event:
         return self._started.setdefault(run.id, asyncio.Event())
 
-    async def _attempt(self, probe: JSONObject, container: JSONObject, run: Container, address: str) -> str:
+    async def _attempt(self, probe: JSONMapping, container: JSONMapping, run: Container, address: str) -> str:
         """One try: the reason of its failure, or ""."""
         seconds = probe.get("timeoutSeconds") or 1
         try:
@@ -192,7 +190,7 @@ def _title(kind: str) -> str:
     return kind.removesuffix("Probe").capitalize()
 
 
-def _remembered(pod: JSONObject, run: Container, kind: str) -> bool | None:
+def _remembered(pod: JSONMapping, run: Container, kind: str) -> bool | None:
     """What the API says of this very run: None where it says nothing good."""
     status = pod.get("status") or {}
     for one in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):

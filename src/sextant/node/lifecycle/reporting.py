@@ -15,11 +15,10 @@ from sextant.client.resources import PODS
 from sextant.client.response_status import is_conflict, is_not_found
 from sextant.client.rest import STRATEGIC_PATCH, RestClient
 from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.pod.actions import FINAL_PHASES
 from sextant.node.pod.resize import IN_PROGRESS, PENDING
 from sextant.wire.http.messages import TransportError
-
-JSONObject = dict[str, Any]
 
 WRITE_SECONDS = 30.0
 RETRY_SECONDS = 2.0

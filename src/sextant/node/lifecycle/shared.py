@@ -13,6 +13,7 @@ from sextant.client.resources import PODS
 from sextant.client.response_status import is_conflict, is_not_found
 from sextant.client.rest import DeleteOptions, RestClient
 from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.images import ImageManager
@@ -28,8 +29,6 @@ from sextant.node.pod.spec import app_containers, init_containers
 from sextant.node.volumes.manager import VolumeManager
 from sextant.node.volumes.objects import ObjectStore
 from sextant.node.volumes.sources import Context, object_data
-
-JSONObject = dict[str, Any]
 
 DELETE_SECONDS = 30.0
 

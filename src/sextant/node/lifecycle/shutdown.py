@@ -14,6 +14,7 @@ from typing import Any, Literal
 import orjson
 
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import (
     GRACE_SECONDS,
     POD_NAME,
@@ -29,8 +30,6 @@ from sextant.node.cri import (
 from sextant.node.lifecycle.ending import PodEnder
 from sextant.node.observed import State
 from sextant.node.pod.spec import DEFAULT_GRACE_SECONDS
-
-JSONObject = dict[str, Any]
 
 LONGEST_SECONDS = 120
 """However long a pod may take by its own word: the machine's user waits."""

@@ -15,6 +15,7 @@ from sextant.apimachinery.meta import parse_rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.foundation import tracing
 from sextant.foundation.errors import one_sentence
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIError
 from sextant.node.lifecycle.containers import ContainerStarter, StartError
 from sextant.node.lifecycle.ending import PodEnder, finished_before
@@ -35,8 +36,6 @@ from sextant.node.pod.spec import find_container, grace_seconds
 from sextant.node.pod.status import failed_status, pod_status
 from sextant.node.volumes.sources import NotYetError, VolumeSourceError
 from sextant.wire.http.messages import TransportError
-
-JSONObject = dict[str, Any]
 
 REFRESH_SECONDS = 60.0
 RETRY_SECONDS = 5.0

@@ -7,18 +7,16 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable
-from typing import Any
 
 import orjson
 
 from sextant.apimachinery.status import StatusError
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.machine.registration import Health, NodeRegistration, node_status, signature
 from sextant.wire.http.messages import TransportError
-
-JSONObject = dict[str, Any]
 
 STATUS_SECONDS = 300.0
 CHECK_SECONDS = 10.0

@@ -10,7 +10,6 @@ import platform
 import shutil
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import orjson
 
@@ -22,12 +21,11 @@ from sextant.client.response_status import is_already_exists, is_not_found
 from sextant.client.rest import RestClient
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.net.tunnel import ADDRESS_ANNOTATION
 from sextant.node.pod.status import merge_conditions
 from sextant.node.volumes.claims import persistent_directory
 from sextant.wire.http.messages import TransportError
-
-JSONObject = dict[str, Any]
 
 LEASE_NAMESPACE = "kube-node-lease"
 LEASE_SECONDS = 40

@@ -15,6 +15,7 @@ from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.flows import forget_flows, local_addresses
+from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import ProgramError, output_of
 from sextant.foundation.tasks import guard
 from sextant.node.dns.resolvconf import read_resolv_conf
@@ -25,8 +26,6 @@ from sextant.node.net.forwarder import PortForwarder
 from sextant.node.services.model import ServicePort, service_ports
 from sextant.node.services.nft import TABLE, Table, removal, table_from_listing, table_of, transaction
 from sextant.node.services.stale import ServedFlows
-
-JSONObject = dict[str, Any]
 
 SETTLE_SECONDS = 0.05
 RETRY_SECONDS = 10.0

@@ -6,10 +6,9 @@ is never started again, and repeated application comes to rest.
 Upstream counterpart: kubelet's ``computePodActions``.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
 
+from sextant.foundation.jsonio import JSONMapping
 from sextant.node.observed import Container, Observed, State
 from sextant.node.pod.spec import (
     app_containers,
@@ -19,8 +18,6 @@ from sextant.node.pod.spec import (
     is_sidecar,
     restarts_after,
 )
-
-JSONObject = Mapping[str, Any]
 
 FINAL_PHASES = frozenset({"Succeeded", "Failed"})
 FIRST_BACKOFF_SECONDS = 10.0
@@ -86,7 +83,7 @@ class Plan:
         return not (self.kill or self.create_sandbox or self.start or self.finish)
 
 
-def compute(pod: JSONObject, observed: Observed, probes: Probes, now: float, started: float | None = None) -> Plan:
+def compute(pod: JSONMapping, observed: Observed, probes: Probes, now: float, started: float | None = None) -> Plan:
     """The plan for a pod that shall run (not one that is being deleted). ``started`` is when the node took it on."""
     if _is_final(pod) or has_ended(pod, observed):
         return Plan(finish=True)
@@ -102,7 +99,7 @@ def compute(pod: JSONObject, observed: Observed, probes: Probes, now: float, sta
     return planner.plan
 
 
-def has_ended(pod: JSONObject, observed: Observed) -> bool:
+def has_ended(pod: JSONMapping, observed: Observed) -> bool:
     """Whether every app container ended for good, or an init container failed for good."""
     for init in init_containers(pod):
         run = observed.latest(init["name"])
@@ -111,7 +108,7 @@ def has_ended(pod: JSONObject, observed: Observed) -> bool:
     return all(is_done(pod, container, observed.latest(container["name"])) for container in app_containers(pod))
 
 
-def lost_exit_code(pod: JSONObject, name: str) -> int | None:
+def lost_exit_code(pod: JSONMapping, name: str) -> int | None:
     """How the run ended that the API knows of a container and the runtime may have forgotten; None if it knows of none."""
     for one in (pod.get("status") or {}).get("containerStatuses") or ():
         if one["name"] == name and one.get("containerID"):
@@ -122,7 +119,7 @@ def lost_exit_code(pod: JSONObject, name: str) -> int | None:
     return None
 
 
-def is_done(pod: JSONObject, container: JSONObject, run: Container | None) -> bool:
+def is_done(pod: JSONMapping, container: JSONMapping, run: Container | None) -> bool:
     """Whether a container has run and is not to run again, even where only the API remembers."""
     if run is not None:
         return run.is_over and not _restarts(pod, container, run)
@@ -154,11 +151,11 @@ def next_run(last: Container) -> tuple[int, int]:
     return last.attempt + 1, 1 if _was_good(last) else last.streak + 1
 
 
-def _is_final(pod: JSONObject) -> bool:
+def _is_final(pod: JSONMapping) -> bool:
     return (pod.get("status") or {}).get("phase") in FINAL_PHASES
 
 
-def _time_left(pod: JSONObject, now: float, started: float | None) -> float | None:
+def _time_left(pod: JSONMapping, now: float, started: float | None) -> float | None:
     limit = pod["spec"].get("activeDeadlineSeconds")
     return None if limit is None or started is None else float(started + limit - now)
 
@@ -167,7 +164,7 @@ def _was_good(run: Container) -> bool:
     return run.started_at > 0 and run.finished_at - run.started_at >= GOOD_RUN_SECONDS
 
 
-def _restarts(pod: JSONObject, container: JSONObject, run: Container) -> bool:
+def _restarts(pod: JSONMapping, container: JSONMapping, run: Container) -> bool:
     if not run.is_over:
         return True
     if _is_outdated(container, run):
@@ -176,12 +173,12 @@ def _restarts(pod: JSONObject, container: JSONObject, run: Container) -> bool:
     return restarts_after(pod, container, code)
 
 
-def _is_outdated(container: JSONObject, run: Container) -> bool:
+def _is_outdated(container: JSONMapping, run: Container) -> bool:
     """Whether the pod says by now that another image shall run: then the restart policy does not matter."""
     return bool(run.spec_hash) and run.spec_hash != container_hash(container)
 
 
-def _new_sandbox(pod: JSONObject, observed: Observed) -> Plan:
+def _new_sandbox(pod: JSONMapping, observed: Observed) -> Plan:
     """A dead sandbox takes everything with it: all containers go, init containers run again."""
     attempt = observed.sandbox.attempt + 1 if observed.sandbox else 0
     plan = Plan(create_sandbox=True, sandbox_attempt=attempt)
@@ -196,12 +193,12 @@ def _new_sandbox(pod: JSONObject, observed: Observed) -> Plan:
     return plan
 
 
-def _has_post_start(container: JSONObject) -> bool:
+def _has_post_start(container: JSONMapping) -> bool:
     """Whether the next container waits: one after another is started as long as hooks run."""
     return "postStart" in (container.get("lifecycle") or {})
 
 
-def _start(pod: JSONObject, name: str, last: Container | None) -> Start:
+def _start(pod: JSONMapping, name: str, last: Container | None) -> Start:
     """The first run in a sandbox has no back-off behind it: restarts of the machine are not the container's crashes."""
     if last is None:
         return Start(name, _lost_runs(pod, name))
@@ -210,7 +207,7 @@ def _start(pod: JSONObject, name: str, last: Container | None) -> Start:
     return Start(name, last.attempt + 1)
 
 
-def _lost_runs(pod: JSONObject, name: str) -> int:
+def _lost_runs(pod: JSONMapping, name: str) -> int:
     """How many runs the API knows of a container that the runtime knows nothing of, as after its state was wiped."""
     status = pod.get("status") or {}
     for key in ("initContainerStatuses", "containerStatuses"):
@@ -224,7 +221,7 @@ def _lost_runs(pod: JSONObject, name: str) -> int:
 class _Planner:
     """The plan of a pod whose sandbox is well."""
 
-    pod: JSONObject
+    pod: JSONMapping
     observed: Observed
     probes: Probes
     now: float
@@ -254,7 +251,7 @@ class _Planner:
                 return False
         return True
 
-    def _plain_init(self, init: JSONObject) -> bool:
+    def _plain_init(self, init: JSONMapping) -> bool:
         run = self._current(init["name"])
         if run is None or run.state is State.CREATED:
             self.plan.start.append(_start(self.pod, init["name"], self.observed.latest(init["name"])))
@@ -265,7 +262,7 @@ class _Planner:
             self._restart_later(run)
         return False
 
-    def _sidecar(self, init: JSONObject) -> bool:
+    def _sidecar(self, init: JSONMapping) -> bool:
         """A sidecar lets the next container start once it runs and its startup probe has passed."""
         self._step(init)
         run = self._current(init["name"])
@@ -273,7 +270,7 @@ class _Planner:
             return False
         return run.id not in self.probes.awaiting_startup and run.id not in self.probes.in_post_start
 
-    def _step(self, container: JSONObject) -> None:
+    def _step(self, container: JSONMapping) -> None:
         """Start, restart or kill one container that may run now."""
         run = self._current(container["name"])
         last = self.observed.latest(container["name"])
@@ -287,7 +284,7 @@ class _Planner:
         elif _restarts(self.pod, container, run):
             self._restart_later(run)
 
-    def _check(self, container: JSONObject, run: Container) -> None:
+    def _check(self, container: JSONMapping, run: Container) -> None:
         if _is_outdated(container, run):
             self.plan.kill.append(Kill(run.id, run.name, f"Container {run.name} definition changed, will be restarted"))
         elif run.id in self.probes.failed_post_start:

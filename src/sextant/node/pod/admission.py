@@ -5,11 +5,9 @@ Upstream counterpart: kubelet's ``lifecycle`` predicate admit handler.
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
 
+from sextant.foundation.jsonio import JSONMapping
 from sextant.node.pod.resources import amount, pod_amounts
-
-JSONObject = Mapping[str, Any]
 
 _LABELS = {"cpu": "cpu", "memory": "memory", "ephemeral-storage": "ephemeral-storage", "pods": "pods"}
 
@@ -22,7 +20,7 @@ class Rejection:
     message: str
 
 
-def admit(pod: JSONObject, others: Iterable[JSONObject], node: JSONObject) -> Rejection | None:
+def admit(pod: JSONMapping, others: Iterable[JSONMapping], node: JSONMapping) -> Rejection | None:
     """Whether the pod may run beside ``others``, the node's pods that are not over."""
     if (pod["spec"].get("os") or {}).get("name", "linux") != "linux":
         return _rejected("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS")
@@ -35,7 +33,7 @@ def admit(pod: JSONObject, others: Iterable[JSONObject], node: JSONObject) -> Re
     return lacking(pod, others, node)
 
 
-def lacking(pod: JSONObject, others: Sequence[JSONObject], node: JSONObject) -> Rejection | None:
+def lacking(pod: JSONMapping, others: Sequence[JSONMapping], node: JSONMapping) -> Rejection | None:
     allocatable = (node.get("status") or {}).get("allocatable") or {}
     used: dict[str, int] = {"pods": len(others)}
     for other in others:
@@ -50,7 +48,7 @@ def lacking(pod: JSONObject, others: Sequence[JSONObject], node: JSONObject) -> 
     return None
 
 
-def host_ports(pod: JSONObject) -> set[tuple[str, str, int]]:
+def host_ports(pod: JSONMapping) -> set[tuple[str, str, int]]:
     """(address, protocol, port) of everything the pod takes on the host."""
     spec = pod["spec"]
     return {
@@ -65,7 +63,7 @@ def _collides(one: tuple[str, str, int], other: tuple[str, str, int]) -> bool:
     return one[1:] == other[1:] and (one[0] == other[0] or "0.0.0.0" in (one[0], other[0]))  # noqa: S104 - as above
 
 
-def matches_node(spec: JSONObject, node: JSONObject) -> bool:
+def matches_node(spec: JSONMapping, node: JSONMapping) -> bool:
     """Whether the node has the labels that the pod's selector and required affinity ask for."""
     labels = node["metadata"].get("labels") or {}
     if any(labels.get(key) != value for key, value in (spec.get("nodeSelector") or {}).items()):
@@ -83,7 +81,7 @@ def matches_node(spec: JSONObject, node: JSONObject) -> bool:
     )
 
 
-def _holds(requirement: JSONObject, labels: Mapping[str, str]) -> bool:
+def _holds(requirement: JSONMapping, labels: Mapping[str, str]) -> bool:
     key, values = requirement["key"], requirement.get("values") or []
     match requirement["operator"]:
         case "In":

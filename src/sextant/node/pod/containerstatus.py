@@ -8,11 +8,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.observed import Container, Observed, State
 from sextant.node.pod.actions import LOST_EXIT_CODE, NO_PROBES, Plan, Probes, backoff_seconds, has_ended, is_done
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
-
-JSONObject = dict[str, Any]
 
 LOST_REASON = "ContainerStatusUnknown"
 

@@ -10,13 +10,12 @@ from typing import Any
 import orjson
 
 from sextant.apimachinery.quantity import Quantity
+from sextant.foundation.jsonio import JSONObject
 from sextant.node import cri
 from sextant.node.pod.actions import Start
 from sextant.node.pod.dns import DNSSettings, dns_config
 from sextant.node.pod.environment import expand
 from sextant.node.pod.spec import container_hash, every_container, sidecars
-
-JSONObject = dict[str, Any]
 
 MASKED_PATHS = [
     "/proc/acpi",

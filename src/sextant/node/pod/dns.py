@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 CLUSTER_OPTIONS = ("ndots:5",)
 MAX_SERVERS = 3

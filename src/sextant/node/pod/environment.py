@@ -8,8 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from sextant.apimachinery.quantity import Quantity
-
-JSONObject = Mapping[str, Any]
+from sextant.foundation.jsonio import JSONMapping
 
 _REFERENCE = re.compile(r"\$\$|\$\(([^()]*)\)")
 
@@ -34,7 +33,7 @@ def expand(text: str, values: Mapping[str, str]) -> str:
 
 
 def environment(
-    container: JSONObject, pod: JSONObject, source: Source, services: Mapping[str, str], node: JSONObject
+    container: JSONMapping, pod: JSONMapping, source: Source, services: Mapping[str, str], node: JSONMapping
 ) -> dict[str, str]:
     """The variables in order: service variables, ``envFrom``, ``env``; later ones win and may refer to earlier ones.
 
@@ -53,7 +52,7 @@ def environment(
     return {**services, **values}
 
 
-def _from_whole(entry: JSONObject, source: Source) -> Iterable[tuple[str, str]]:
+def _from_whole(entry: JSONMapping, source: Source) -> Iterable[tuple[str, str]]:
     kind, key = ("ConfigMap", "configMapRef") if entry.get("configMapRef") else ("Secret", "secretRef")
     reference = entry.get(key) or {}
     data = source(kind, reference.get("name", ""))
@@ -66,11 +65,11 @@ def _from_whole(entry: JSONObject, source: Source) -> Iterable[tuple[str, str]]:
 
 
 def _value(
-    variable: JSONObject,
-    container: JSONObject,
-    pod: JSONObject,
+    variable: JSONMapping,
+    container: JSONMapping,
+    pod: JSONMapping,
     source: Source,
-    node: JSONObject,
+    node: JSONMapping,
     known: Mapping[str, str],
 ) -> str | None:
     origin = variable.get("valueFrom")
@@ -84,7 +83,7 @@ def _value(
     return _from_key(kind, origin.get(key) or {}, pod, source)
 
 
-def _from_key(kind: str, reference: JSONObject, pod: JSONObject, source: Source) -> str | None:
+def _from_key(kind: str, reference: JSONMapping, pod: JSONMapping, source: Source) -> str | None:
     name, key = reference.get("name", ""), reference.get("key", "")
     data = source(kind, name)
     if data is not None and key in data:
@@ -96,7 +95,7 @@ def _from_key(kind: str, reference: JSONObject, pod: JSONObject, source: Source)
     raise EnvironmentSourceError(f"couldn't find key {key} in {kind} {pod['metadata']['namespace']}/{name}")
 
 
-def field_value(pod: JSONObject, path: str) -> str:
+def field_value(pod: JSONMapping, path: str) -> str:
     """A downward API field of the pod."""
     meta, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
     if match := re.fullmatch(r"metadata\.(labels|annotations)\['(.+)'\]", path):
@@ -124,7 +123,7 @@ def _quoted(value: str) -> str:
     return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
 
 
-def resource_value(reference: JSONObject, container: JSONObject, pod: JSONObject, node: JSONObject) -> str:
+def resource_value(reference: JSONMapping, container: JSONMapping, pod: JSONMapping, node: JSONMapping) -> str:
     """A request or limit in units of the divisor, rounded up; a missing limit is the node's allocatable."""
     if name := reference.get("containerName"):
         every = [*(pod["spec"].get("containers") or ()), *(pod["spec"].get("initContainers") or ())]
@@ -140,7 +139,7 @@ def resource_value(reference: JSONObject, container: JSONObject, pod: JSONObject
     return str(-(-amount.milli_value() // divisor.milli_value()))
 
 
-def service_variables(services: Iterable[JSONObject]) -> dict[str, str]:
+def service_variables(services: Iterable[JSONMapping]) -> dict[str, str]:
     """``NAME_SERVICE_HOST`` and the docker-link style variables of every service with a cluster address."""
     values: dict[str, str] = {}
     for service in services:
@@ -160,7 +159,7 @@ def service_variables(services: Iterable[JSONObject]) -> dict[str, str]:
     return values
 
 
-def _link_variables(prefix: str, address: str, ports: Iterable[JSONObject]) -> Iterable[tuple[str, str]]:
+def _link_variables(prefix: str, address: str, ports: Iterable[JSONMapping]) -> Iterable[tuple[str, str]]:
     for index, port in enumerate(ports):
         protocol = (port.get("protocol") or "TCP").lower()
         url = f"{protocol}://{address}:{port['port']}"

@@ -4,9 +4,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.pod.criconfig import host_domain, hostname, mount
-
-JSONObject = dict[str, Any]
 
 CONTAINER_PATH = "/etc/hosts"
 _HOST_HEADER = "# Kubernetes-managed hosts file (host network)."

@@ -8,7 +8,7 @@ from typing import Any
 
 import orjson
 
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 DOCKER_HUB = "docker.io"
 _HUB_NAMES = frozenset({DOCKER_HUB, "index.docker.io", "registry-1.docker.io"})

@@ -1,12 +1,11 @@
 """Requests and limits of whole pods. Pure. Upstream counterpart: ``component-helpers/resource``."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any
 
 from sextant.apimachinery.quantity import Quantity
+from sextant.foundation.jsonio import JSONMapping
 from sextant.node.pod.spec import is_sidecar
 
-JSONObject = Mapping[str, Any]
 Amounts = dict[str, int]
 
 
@@ -16,7 +15,7 @@ def amount(resource: str, text: str | float) -> int:
     return quantity.milli_value() if resource == "cpu" else quantity.value()
 
 
-def pod_amounts(spec: JSONObject, which: str) -> Amounts:
+def pod_amounts(spec: JSONMapping, which: str) -> Amounts:
     """A pod's requests or limits: containers and sidecars together, or an init container with the sidecars before it.
 
     A limit exists only if every container that runs for long has one.
@@ -41,7 +40,7 @@ def pod_amounts(spec: JSONObject, which: str) -> Amounts:
     return _sum([total, {name: value for name, value in overhead.items() if which == "requests" or name in total}])
 
 
-def _stated(container: JSONObject, which: str) -> Amounts:
+def _stated(container: JSONMapping, which: str) -> Amounts:
     stated = (container.get("resources") or {}).get(which) or {}
     return {name: amount(name, text) for name, text in stated.items()}
 

@@ -1,36 +1,36 @@
 """Reading a pod's spec: its containers in order, which of them are sidecars, what restarts them. Pure."""
 
 import hashlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
 
 import orjson
 
-JSONObject = Mapping[str, Any]
+from sextant.foundation.jsonio import JSONMapping
 
 DEFAULT_GRACE_SECONDS = 30
 
 
-def init_containers(pod: JSONObject) -> list[dict[str, Any]]:
+def init_containers(pod: JSONMapping) -> list[dict[str, Any]]:
     return list(pod["spec"].get("initContainers") or ())
 
 
-def app_containers(pod: JSONObject) -> list[dict[str, Any]]:
+def app_containers(pod: JSONMapping) -> list[dict[str, Any]]:
     return list(pod["spec"]["containers"])
 
 
-def ephemeral_containers(pod: JSONObject) -> list[dict[str, Any]]:
+def ephemeral_containers(pod: JSONMapping) -> list[dict[str, Any]]:
     return list(pod["spec"].get("ephemeralContainers") or ())
 
 
-def every_container(pod: JSONObject) -> Iterator[dict[str, Any]]:
+def every_container(pod: JSONMapping) -> Iterator[dict[str, Any]]:
     """Init, app and ephemeral containers, in the order they may start."""
     yield from init_containers(pod)
     yield from app_containers(pod)
     yield from ephemeral_containers(pod)
 
 
-def find_container(pod: JSONObject, name: str) -> dict[str, Any]:
+def find_container(pod: JSONMapping, name: str) -> dict[str, Any]:
     """The container of that name; ``KeyError`` when the pod has none."""
     for container in every_container(pod):
         if container["name"] == name:
@@ -38,22 +38,22 @@ def find_container(pod: JSONObject, name: str) -> dict[str, Any]:
     raise KeyError(name)
 
 
-def is_sidecar(init: JSONObject) -> bool:
+def is_sidecar(init: JSONMapping) -> bool:
     """Whether an init container goes on beside the app containers."""
     return bool(init.get("restartPolicy") == "Always")
 
 
-def sidecars(pod: JSONObject) -> list[dict[str, Any]]:
+def sidecars(pod: JSONMapping) -> list[dict[str, Any]]:
     return [init for init in init_containers(pod) if is_sidecar(init)]
 
 
-def container_hash(container: JSONObject) -> str:
+def container_hash(container: JSONMapping) -> str:
     """Changes when the container must run anew: only its image may change while a pod lives."""
     kept = {"name": container["name"], "image": container.get("image", "")}
     return hashlib.sha256(orjson.dumps(kept, option=orjson.OPT_SORT_KEYS)).hexdigest()[:16]
 
 
-def restarts_after(pod: JSONObject, container: JSONObject, exit_code: int) -> bool:
+def restarts_after(pod: JSONMapping, container: JSONMapping, exit_code: int) -> bool:
     """Whether a run that ended with ``exit_code`` is to be followed by another.
 
     A container's own rules come before its own policy, and that before the pod's.
@@ -67,7 +67,7 @@ def restarts_after(pod: JSONObject, container: JSONObject, exit_code: int) -> bo
     return bool(policy == "Always" or (policy == "OnFailure" and exit_code != 0))
 
 
-def grace_seconds(pod: JSONObject) -> int:
+def grace_seconds(pod: JSONMapping) -> int:
     """The time the pod's containers have to end: that of its deletion, else that of its spec."""
     for stated in (
         pod["metadata"].get("deletionGracePeriodSeconds"),

@@ -8,13 +8,12 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.observed import State
 from sextant.node.pod.actions import FINAL_PHASES, lost_exit_code
 from sextant.node.pod.containerstatus import View, container_statuses, is_initialized, pod_has_ended
 from sextant.node.pod.resize import IN_PROGRESS, PENDING
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
-
-JSONObject = dict[str, Any]
 
 _KEPT = ("qosClass", "nominatedNodeName", "resize", "reason", "message", "resourceClaimStatuses")
 

@@ -1,11 +1,10 @@
 """Services and their ready endpoints, joined: what both the packet rules and DNS are made of. Pure."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from ipaddress import AddressValueError, IPv4Address
-from typing import Any
 
-JSONObject = Mapping[str, Any]
+from sextant.foundation.jsonio import JSONMapping
 
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 
@@ -43,9 +42,9 @@ class ServicePort:
         return f"{self.namespace}/{self.service}:{self.name}/{self.protocol}"
 
 
-def service_ports(services: Iterable[JSONObject], slices: Iterable[JSONObject], node_name: str) -> list[ServicePort]:
+def service_ports(services: Iterable[JSONMapping], slices: Iterable[JSONMapping], node_name: str) -> list[ServicePort]:
     """Every port of every service that has an address, in a stable order."""
-    by_service: dict[tuple[str, str], list[JSONObject]] = {}
+    by_service: dict[tuple[str, str], list[JSONMapping]] = {}
     for one in slices:
         meta = one["metadata"]
         service = (meta.get("labels") or {}).get(SERVICE_NAME_LABEL, "")
@@ -57,7 +56,7 @@ def service_ports(services: Iterable[JSONObject], slices: Iterable[JSONObject], 
     return sorted(ports, key=lambda port: port.key)
 
 
-def addresses_of(service: JSONObject) -> tuple[str, ...]:
+def addresses_of(service: JSONMapping) -> tuple[str, ...]:
     """The IPv4 addresses that clients may use: cluster, external and load-balancer ones; none for a headless service."""
     spec, status = service["spec"], service.get("status") or {}
     cluster = spec.get("clusterIPs") or [spec.get("clusterIP")]
@@ -76,7 +75,7 @@ def is_ipv4(text: str) -> bool:
 
 
 def endpoints_of(
-    slices: Iterable[JSONObject], port_name: str, protocol: str, wanted: Callable[[JSONObject], bool] | None = None
+    slices: Iterable[JSONMapping], port_name: str, protocol: str, wanted: Callable[[JSONMapping], bool] | None = None
 ) -> Iterator[Endpoint]:
     """Ready endpoints of a named port, or those ``wanted``; a name may stand for another number in another slice."""
     is_wanted = wanted or takes_traffic
@@ -92,24 +91,24 @@ def endpoints_of(
                         )
 
 
-def takes_traffic(endpoint: JSONObject) -> bool:
+def takes_traffic(endpoint: JSONMapping) -> bool:
     """Ready; an endpoint that does not say counts as ready."""
     return (endpoint.get("conditions") or {}).get("ready") is not False
 
 
-def serves_to_the_end(endpoint: JSONObject) -> bool:
+def serves_to_the_end(endpoint: JSONMapping) -> bool:
     """Terminating, but still serving: better than nothing while no endpoint is ready."""
     conditions = endpoint.get("conditions") or {}
     return bool(conditions.get("serving") and conditions.get("terminating"))
 
 
-def _live_endpoints(slices: Iterable[JSONObject], port_name: str, protocol: str) -> list[Endpoint]:
+def _live_endpoints(slices: Iterable[JSONMapping], port_name: str, protocol: str) -> list[Endpoint]:
     slices = list(slices)
     found = set(endpoints_of(slices, port_name, protocol))
     return sorted(found or set(endpoints_of(slices, port_name, protocol, serves_to_the_end)))
 
 
-def _ports_of(service: JSONObject, slices: Iterable[JSONObject], node_name: str) -> Iterator[ServicePort]:
+def _ports_of(service: JSONMapping, slices: Iterable[JSONMapping], node_name: str) -> Iterator[ServicePort]:
     spec, meta = service["spec"], service["metadata"]
     addresses = addresses_of(service)
     if spec.get("type") == "ExternalName" or not addresses:

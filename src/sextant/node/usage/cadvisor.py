@@ -9,12 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from sextant.foundation.cgroups import CgroupTree
+from sextant.foundation.jsonio import JSONMapping
 from sextant.node.pod.criconfig import cgroup_parent, linux_resources
 from sextant.node.pod.spec import every_container
 from sextant.node.usage import counters
 from sextant.node.usage.stats import NANO, NodeUsage, Samples
-
-JSONObject = Mapping[str, Any]
 
 _NETWORK = {
     "rxBytes": "container_network_receive_bytes_total",
@@ -51,7 +50,7 @@ def read_throttling(tree: CgroupTree | None, path: str) -> Throttling | None:
 
 
 def container_metrics(
-    usage: NodeUsage, cpus: int, pods: Iterable[JSONObject], stats: Iterable[JSONObject], tree: CgroupTree | None
+    usage: NodeUsage, cpus: int, pods: Iterable[JSONMapping], stats: Iterable[JSONMapping], tree: CgroupTree | None
 ) -> str:
     """The text of ``/metrics/cadvisor``. ``pods`` are API objects, ``stats`` the runtime's PodSandboxStats."""
     samples = Samples()
@@ -70,7 +69,7 @@ def container_metrics(
     return samples.text()
 
 
-def _add_pod(samples: Samples, pod: JSONObject, linux: JSONObject, memory: int, tree: CgroupTree | None) -> None:
+def _add_pod(samples: Samples, pod: JSONMapping, linux: JSONMapping, memory: int, tree: CgroupTree | None) -> None:
     meta, group = pod["metadata"], cgroup_parent(pod)
     own = {"namespace": meta["namespace"], "pod": meta["name"]}
     labels = {"container": "", "id": group, "image": "", "name": "", **own}
@@ -106,7 +105,7 @@ def _add_all(samples: Samples, labels: Mapping[str, str], readings: Iterable[cou
         samples.add(metric, "counter" if metric.endswith("_total") else "gauge", value, {**labels, **more})
 
 
-def _add_usage(samples: Samples, labels: Mapping[str, str], stats: JSONObject) -> None:
+def _add_usage(samples: Samples, labels: Mapping[str, str], stats: JSONMapping) -> None:
     if cpu := stats.get("cpu"):
         seconds = _value(cpu.get("usageCoreNanoSeconds")) / NANO
         samples.add("container_cpu_usage_seconds_total", "counter", seconds, {**labels, "cpu": "total"})
@@ -128,7 +127,7 @@ def _add_throttling(samples: Samples, labels: Mapping[str, str], found: Throttli
         samples.add("container_cpu_cfs_throttled_seconds_total", "counter", found.seconds, labels)
 
 
-def _limits(pod: JSONObject, container: JSONObject, memory: int) -> Iterator[tuple[str, float]]:
+def _limits(pod: JSONMapping, container: JSONMapping, memory: int) -> Iterator[tuple[str, float]]:
     resources = linux_resources(pod, container, memory)
     yield "container_spec_cpu_shares", resources["cpuShares"]
     yield "container_spec_memory_limit_bytes", resources.get("memoryLimitInBytes") or 0

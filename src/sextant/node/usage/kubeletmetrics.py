@@ -4,21 +4,19 @@ import os
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any
 
 from sextant.foundation.exposition import process_lines
 from sextant.foundation.instruments import PROCESS
+from sextant.foundation.jsonio import JSONMapping
 from sextant.node.operations import OperationCounts
 from sextant.node.usage.stats import Samples
-
-JSONObject = Mapping[str, Any]
 
 _HELP = "How long operations of the container runtime took, in seconds, by type."
 _RUNNING = {"running": "running", "terminated": "exited", "waiting": "created"}
 
 
 def kubelet_metrics(
-    name: str, pods: Iterable[JSONObject], counts: OperationCounts, claims: Iterable[tuple[str, str, Path]]
+    name: str, pods: Iterable[JSONMapping], counts: OperationCounts, claims: Iterable[tuple[str, str, Path]]
 ) -> str:
     """The text of ``/metrics``; ``claims`` are in use: namespace, name and place of each."""
     samples, pods = Samples(), list(pods)

@@ -4,19 +4,17 @@ import asyncio
 import os
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any
 
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.config import NodeConfig
 from sextant.node.cri import CRIClient
 from sextant.node.operations import OperationCounts
 from sextant.node.usage.cadvisor import container_metrics
 from sextant.node.usage.kubeletmetrics import kubelet_metrics
 from sextant.node.usage.stats import read_node_usage, resource_metrics, summary
-
-JSONObject = dict[str, Any]
 
 METRICS = ("", "cadvisor", "resource")
 TEXT_FORMAT = "text/plain; version=0.0.4; charset=utf-8"

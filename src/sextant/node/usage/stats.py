@@ -11,9 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CONTAINER_NAME, POD_NAME, POD_NAMESPACE, POD_UID
-
-JSONObject = dict[str, Any]
 
 CPU_KEYS = ("usageNanoCores", "usageCoreNanoSeconds")
 MEMORY_KEYS = ("availableBytes", "usageBytes", "workingSetBytes", "rssBytes", "pageFaults", "majorPageFaults")

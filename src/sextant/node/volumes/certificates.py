@@ -21,7 +21,6 @@ from sextant.client.rest import RestClient
 from sextant.foundation.clock import Clock
 from sextant.node.volumes.sources import NotYetError, VolumeSourceError
 
-JSONObject = dict[str, Any]
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 
 REQUESTS = ResourceType("certificates.k8s.io", "v1", "podcertificaterequests", "PodCertificateRequest")

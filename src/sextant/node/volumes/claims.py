@@ -2,28 +2,25 @@
 
 import os
 import stat
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
+from sextant.foundation.jsonio import JSONMapping
 from sextant.node.pod.admission import matches_node
 from sextant.node.volumes.sources import Context, NotYetError, VolumeSourceError
-
-JSONObject = Mapping[str, Any]
 
 
 class ClaimError(NotYetError):
     """The claim has no volume yet that could be mounted."""
 
 
-def claim_name(volume: JSONObject, pod: JSONObject) -> str:
+def claim_name(volume: JSONMapping, pod: JSONMapping) -> str:
     """The claim that a pod's volume names or was given, "" for volumes without one."""
     if "ephemeral" in volume:
         return f"{pod['metadata']['name']}-{volume['name']}"
     return str((volume.get("persistentVolumeClaim") or {}).get("claimName") or "")
 
 
-def read_only_claims(pod: JSONObject) -> set[str]:
+def read_only_claims(pod: JSONMapping) -> set[str]:
     """The names of the pod's volumes that no container may write, whatever its mounts say."""
     volumes = pod["spec"].get("volumes") or ()
     return {
@@ -31,7 +28,7 @@ def read_only_claims(pod: JSONObject) -> set[str]:
     }
 
 
-async def bound_volume(volume: JSONObject, context: Context) -> JSONObject:
+async def bound_volume(volume: JSONMapping, context: Context) -> JSONMapping:
     """The persistent volume behind a pod's volume.
 
     Raises:
@@ -58,7 +55,7 @@ async def bound_volume(volume: JSONObject, context: Context) -> JSONObject:
     return found
 
 
-def _check_usable(volume: JSONObject, node: JSONObject) -> None:
+def _check_usable(volume: JSONMapping, node: JSONMapping) -> None:
     name, spec = volume["metadata"]["name"], volume["spec"]
     required = (spec.get("nodeAffinity") or {}).get("required")
     affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}
@@ -75,7 +72,7 @@ def persistent_directory(data_dir: Path) -> Path:
     return data_dir / "volumes"
 
 
-def local_place(volume: JSONObject, own: Path) -> Path:
+def local_place(volume: JSONMapping, own: Path) -> Path:
     """The directory or file of a ``local`` volume; one of the node's own, below ``own``, is made."""
     name, place = volume["metadata"]["name"], Path(volume["spec"]["local"]["path"])
     if place == own / name:
@@ -88,7 +85,7 @@ def local_place(volume: JSONObject, own: Path) -> Path:
     return place
 
 
-def _unsupported(spec: JSONObject) -> str:
+def _unsupported(spec: JSONMapping) -> str:
     kinds = [key for key, value in spec.items() if isinstance(value, dict) and key not in _NO_SOURCES]
     return f"type {', '.join(kinds)!r} is not supported by this node, only csi, hostPath and local are"
 

@@ -13,6 +13,7 @@ from types import MappingProxyType
 from typing import Any
 
 from sextant.apimachinery.quantity import Quantity
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.logs.termination import message_file
 from sextant.node.plugins.drivers import Driver
 from sextant.node.pod.criconfig import mount
@@ -30,8 +31,6 @@ from sextant.node.volumes.csi import CSIVolumes
 from sextant.node.volumes.payload import DATA_LINK, PayloadPathError, write_payload
 from sextant.node.volumes.sources import Context, NotYetError, VolumeSourceError, files_of
 from sextant.node.volumes.subpath import SubPathError, bind, check_sub_path
-
-JSONObject = dict[str, Any]
 
 _HOST_PATH_CHECKS = {
     "Directory": stat.S_ISDIR,

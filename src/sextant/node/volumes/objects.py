@@ -23,11 +23,10 @@ from sextant.client.resources import (
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
 from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.volumes.certificates import PodCertificates
 from sextant.node.volumes.tokens import TokenCache
 from sextant.wire.http.messages import TransportError
-
-JSONObject = dict[str, Any]
 
 TRUST_BUNDLES = ResourceType("certificates.k8s.io", "v1", "clustertrustbundles", "ClusterTrustBundle", namespaced=False)
 GET_SECONDS = 30.0

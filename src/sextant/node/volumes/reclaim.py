@@ -3,7 +3,6 @@
 import asyncio
 import shutil
 from pathlib import Path
-from typing import Any
 
 from sextant.apimachinery.meta import annotations
 from sextant.apimachinery.status import StatusError
@@ -12,8 +11,7 @@ from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import PERSISTENTVOLUMES
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions, RestClient
-
-JSONObject = dict[str, Any]
+from sextant.foundation.jsonio import JSONObject
 
 
 class VolumeReclaimer:

@@ -3,14 +3,14 @@
 import base64
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Protocol
 
 from sextant.apimachinery.labels import SelectorError
+from sextant.foundation.jsonio import JSONMapping
 from sextant.node.pod.environment import field_value, resource_value
 from sextant.node.volumes.payload import PayloadFile
 from sextant.node.volumes.trust import anchors, selected
 
-JSONObject = Mapping[str, Any]
 Files = dict[str, PayloadFile]
 
 DEFAULT_MODE = 0o644
@@ -28,17 +28,17 @@ class NotYetError(VolumeSourceError):
 class Objects(Protocol):
     """Where the objects that volumes name come from."""
 
-    async def get(self, kind: str, namespace: str, name: str) -> JSONObject | None: ...
+    async def get(self, kind: str, namespace: str, name: str) -> JSONMapping | None: ...
 
-    async def trust_bundles(self) -> Iterable[JSONObject]:
+    async def trust_bundles(self) -> Iterable[JSONMapping]:
         """Every ClusterTrustBundle."""
         ...
 
-    async def certificate(self, pod: JSONObject, node: JSONObject, place: tuple[str, int]) -> tuple[bytes, bytes]:
+    async def certificate(self, pod: JSONMapping, node: JSONMapping, place: tuple[str, int]) -> tuple[bytes, bytes]:
         """Key and certificates that a signer issued for the source at ``place``, a volume and an index in it."""
         ...
 
-    async def token(self, pod: JSONObject, audience: str, seconds: int) -> str:
+    async def token(self, pod: JSONMapping, audience: str, seconds: int) -> str:
         """A token of the pod's service account, bound to the pod, good for at least a fifth of its life."""
         ...
 
@@ -47,8 +47,8 @@ class Objects(Protocol):
 class Context:
     """One pod's view of the cluster while its volumes are made. ``volume`` is the name of the one that is made now."""
 
-    pod: JSONObject
-    node: JSONObject
+    pod: JSONMapping
+    node: JSONMapping
     objects: Objects
     volume: str = ""
 
@@ -57,7 +57,7 @@ class Context:
         return str(self.pod["metadata"]["namespace"])
 
 
-async def files_of(volume: JSONObject, context: Context, default_mode: int = DEFAULT_MODE) -> Files | None:
+async def files_of(volume: JSONMapping, context: Context, default_mode: int = DEFAULT_MODE) -> Files | None:
     """The files of a volume, or None for volumes that are not made of files."""
     for key, make in _MAKERS.items():
         if key in volume:
@@ -67,7 +67,7 @@ async def files_of(volume: JSONObject, context: Context, default_mode: int = DEF
     return None
 
 
-def object_data(kind: str, obj: JSONObject) -> dict[str, bytes]:
+def object_data(kind: str, obj: JSONMapping) -> dict[str, bytes]:
     """All keys of a ConfigMap or Secret as bytes."""
     if kind == "Secret":
         return {key: base64.b64decode(value) for key, value in (obj.get("data") or {}).items()}
@@ -75,7 +75,7 @@ def object_data(kind: str, obj: JSONObject) -> dict[str, bytes]:
     return plain | {key: base64.b64decode(value) for key, value in (obj.get("binaryData") or {}).items()}
 
 
-async def _keyed(kind: str, name: str, source: JSONObject, mode: int, context: Context) -> Files:
+async def _keyed(kind: str, name: str, source: JSONMapping, mode: int, context: Context) -> Files:
     """The chosen keys of an object, or all of them."""
     is_optional = bool(source.get("optional"))
     obj = await context.objects.get(kind, context.namespace, name)
@@ -91,7 +91,7 @@ async def _keyed(kind: str, name: str, source: JSONObject, mode: int, context: C
 
 
 def _chosen(
-    items: Iterable[JSONObject], data: Mapping[str, bytes], mode: int, place: str, *, is_optional: bool
+    items: Iterable[JSONMapping], data: Mapping[str, bytes], mode: int, place: str, *, is_optional: bool
 ) -> Iterable[tuple[str, PayloadFile]]:
     for item in items:
         if item["key"] in data:
@@ -101,15 +101,15 @@ def _chosen(
             raise VolumeSourceError(f"references non-existent {place.split(maxsplit=1)[0]} key: {item['key']}")
 
 
-async def _config_map(source: JSONObject, mode: int, context: Context) -> Files:
+async def _config_map(source: JSONMapping, mode: int, context: Context) -> Files:
     return await _keyed("ConfigMap", source.get("name", ""), source, mode, context)
 
 
-async def _secret(source: JSONObject, mode: int, context: Context) -> Files:
+async def _secret(source: JSONMapping, mode: int, context: Context) -> Files:
     return await _keyed("Secret", source.get("secretName") or source.get("name", ""), source, mode, context)
 
 
-async def _downward(source: JSONObject, mode: int, context: Context) -> Files:
+async def _downward(source: JSONMapping, mode: int, context: Context) -> Files:
     files: Files = {}
     for item in source.get("items") or ():
         if "fieldRef" in item:
@@ -121,7 +121,7 @@ async def _downward(source: JSONObject, mode: int, context: Context) -> Files:
     return files
 
 
-async def _projected(source: JSONObject, mode: int, context: Context) -> Files:
+async def _projected(source: JSONMapping, mode: int, context: Context) -> Files:
     files: Files = {}
     for index, part in enumerate(source.get("sources") or ()):
         owned = next((part[kind] for kind in _OWNED if kind in part), None)
@@ -144,7 +144,7 @@ async def _projected(source: JSONObject, mode: int, context: Context) -> Files:
 _OWNED = ("serviceAccountToken", "clusterTrustBundle", "podCertificate")
 
 
-async def _trust_anchors(wanted: JSONObject, context: Context) -> bytes:
+async def _trust_anchors(wanted: JSONMapping, context: Context) -> bytes:
     """The anchors of one bundle, or of those of a signer."""
     is_optional = bool(wanted.get("optional"))
     if name := wanted.get("name"):
@@ -163,13 +163,13 @@ async def _trust_anchors(wanted: JSONObject, context: Context) -> bytes:
     return anchors(found)
 
 
-async def _certificate(wanted: JSONObject, index: int, context: Context) -> dict[str, bytes]:
+async def _certificate(wanted: JSONMapping, index: int, context: Context) -> dict[str, bytes]:
     key, chain = await context.objects.certificate(context.pod, context.node, (context.volume, index))
     files = {"credentialBundlePath": key + chain, "keyPath": key, "certificateChainPath": chain}
     return {wanted[name]: data for name, data in files.items() if wanted.get(name)}
 
 
-def _owned_file(data: bytes, mode: int, pod: JSONObject, user: int | None) -> PayloadFile:
+def _owned_file(data: bytes, mode: int, pod: JSONMapping, user: int | None) -> PayloadFile:
     """Closed to others where it is known who must read it: the one user of all containers, or the pod's group."""
     spec = pod["spec"]
     pod_level = spec.get("securityContext") or {}
@@ -180,7 +180,7 @@ def _owned_file(data: bytes, mode: int, pod: JSONObject, user: int | None) -> Pa
     return PayloadFile(data, 0o600 if is_known else mode, owner)
 
 
-_Maker = Callable[[JSONObject, int, Context], Awaitable[Files]]
+_Maker = Callable[[JSONMapping, int, Context], Awaitable[Files]]
 _MAKERS: dict[str, _Maker] = {
     "configMap": _config_map,
     "secret": _secret,

@@ -10,9 +10,8 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.resources import SERVICEACCOUNTS
 from sextant.client.rest import RestClient
 from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
-
-JSONObject = dict[str, Any]
 
 RENEW_AT = 0.8
 REQUEST_SECONDS = 30.0

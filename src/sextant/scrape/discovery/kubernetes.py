@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from sextant.client.cache.factory import InformerFactory
-from sextant.client.cache.indexer import JSONObject
 from sextant.client.cache.informer import EventHandler, SharedInformer, last_state
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import ClientConfig, KubeconfigError, in_cluster, load_client_config
@@ -25,6 +24,7 @@ from sextant.client.resources import (
 from sextant.client.rest import Selection
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Factory, Stability
 from sextant.scrape.discovery.groups import KIND, Publish, TargetGroup
 from sextant.scrape.discovery.kubernetes_groups import GroupBuilder, Object, source_of

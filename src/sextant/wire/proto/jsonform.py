@@ -9,9 +9,8 @@ import binascii
 from collections.abc import Mapping
 from typing import Any
 
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.proto.codec import MAX_DEPTH, Field, Fields, Kind, Message, ProtoError
-
-JSONObject = dict[str, Any]
 
 _URL_SAFE = str.maketrans("-_", "+/")
 _LIMITS = {

@@ -10,7 +10,7 @@ from sextant.cli import exit_codes
 from sextant.cli.options import Connection, connection_options
 
 if TYPE_CHECKING:
-    from sextant.cli.session import Session
+    from sextant.cli.verbs.session import Session
 
 
 @click.group()
@@ -40,7 +40,7 @@ def catalogue(image: str) -> None:
 @connection_options
 def logs(run: str, connection: Connection) -> int:
     """Print the logs of all steps until the run has ended; fails if the run does."""
-    from sextant.cli import session
+    from sextant.cli.verbs import session
     from sextant.pipelines.logs import Follower
     from sextant.pipelines.model.kinds import PIPELINERUNS, TASKRUNS
     from sextant.pipelines.model.runs import condition_of, has_succeeded

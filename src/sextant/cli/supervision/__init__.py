@@ -1,0 +1,1 @@
+"""The life of a cluster on this machine: checks, start, restarts, readiness and backups."""

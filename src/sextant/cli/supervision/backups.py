@@ -1,0 +1,144 @@
+"""A cluster's state as one archive, and back; and the end of a cluster: all of it for whoever may start one, root or not.
+
+Files that containers made without root belong to ids that only the node's namespaces have: there the work is done anew, as root.
+"""
+
+import os
+import shutil
+import signal
+import subprocess
+import tarfile
+from pathlib import Path
+
+import click
+
+from sextant.cli.cluster import supervisor_pid
+from sextant.cli.invocation import to_type
+from sextant.cli.layout import Layout
+from sextant.cli.supervision.leftovers import leftovers
+from sextant.cli.systems import systems
+from sextant.cli.wiring.defaults import relocate_telemetry
+from sextant.foundation.errors import SextantError
+
+_SETTINGS = (
+    "admission.yaml",
+    "audit-policy.yaml",
+    "authentication.yaml",
+    "encryption.yaml",
+    "scheduler.yaml",
+    "runtime.toml",
+)
+KEPT = ("pki", "store", "node/volumes", "kubeconfig", "metrics", "mesh", "registry", "run/cluster.json", *_SETTINGS)
+"""What cannot be made anew, besides the systems' own configurations."""
+KNOWN = ("runtime", "node", "run", "logs", "telemetry", *KEPT)
+_ORIGIN = "comment"
+"""The archive's header that names the data directory it was made of; every tar passes over this one."""
+
+
+def _configurations() -> list[str]:
+    return [f"{system.name}.yaml" for system in systems()]
+
+
+class BackupError(SextantError):
+    """The archive cannot be made or used, or the cluster not be forgotten."""
+
+
+def require_stopped(layout: Layout) -> None:
+    if supervisor_pid(layout) is not None or leftovers(layout):
+        raise BackupError(f"the cluster in {layout.root} runs: stop it with '{to_type('down', layout=layout)}' first")
+
+
+def save(layout: Layout, archive: Path) -> None:
+    """Write what ``KEPT`` names to an archive that only its owner can read, and that appears when it is whole."""
+    if not layout.store.exists():
+        raise BackupError(f"there is no cluster in {layout.root}")
+    temporary = archive.with_name(f".{archive.name}.part")
+    headers = {_ORIGIN: str(layout.root)}
+    try:
+        with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+            with tarfile.open(
+                fileobj=file, mode="w:gz" if archive.suffix in (".gz", ".tgz") else "w", pax_headers=headers
+            ) as tar:
+                for name in (*KEPT, *_configurations()):
+                    if (layout.root / name).exists():
+                        tar.add(layout.root / name, name)
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.replace(archive)
+    finally:
+        temporary.unlink(missing_ok=True)
+
+
+def restore(layout: Layout, archive: Path) -> None:
+    """Put an archive's content back where no cluster is.
+
+    Raises:
+        BackupError: there is one, or the archive is none of a cluster.
+
+    """
+    if layout.store.exists() and any(layout.store.iterdir()):
+        forget = to_type("forget", layout=layout)
+        raise BackupError(f"there is a cluster in {layout.root}: choose another --data-dir, or '{forget}' first")
+    try:
+        with tarfile.open(archive) as tar:
+            members = tar.getmembers()
+            if "store" not in {member.name for member in members}:
+                raise BackupError(f"{archive} is no backup of a cluster: there is no store in it")
+            layout.create()
+            tar.extraction_filter = staticmethod(lambda member, _path: member)  # owners and modes are part of the data
+            for member in members:
+                _require_inside(layout.root, member, archive)
+                tar.extract(member, layout.root, numeric_owner=True)
+            if origin := tar.pax_headers.get(_ORIGIN):
+                relocate_telemetry(Layout(Path(origin)), layout)
+    except tarfile.TarError as error:
+        raise BackupError(f"{archive} is no backup of a cluster: {error}") from error
+
+
+def _require_inside(root: Path, member: tarfile.TarInfo, archive: Path) -> None:
+    """Refuse what would be written elsewhere: by its name, or through a link that came before it."""
+    target = root / member.name
+    names = [target.parent.resolve(), *([(root / member.linkname).resolve()] if member.islnk() else [])]
+    if ".." in Path(member.name).parts or not all(name.is_relative_to(root.resolve()) for name in names):
+        raise BackupError(f"{archive}: {member.name!r} leads out of the data directory")
+
+
+def forget(layout: Layout) -> None:
+    """Delete everything that is a cluster's; the directory itself stays if there is anything else in it."""
+    mounts = [line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()]
+    if inside := [path for path in mounts if Path(path).is_relative_to(layout.root / "node")]:
+        raise BackupError(f"{inside[0]} is still mounted: '{to_type('down', layout=layout)}' first")
+    for name in (*KNOWN, *_configurations()):
+        path = layout.root / name
+        if path.is_dir() and not path.is_symlink():
+            shutil.rmtree(path)
+        else:
+            path.unlink(missing_ok=True)
+    if not any(layout.root.iterdir()):
+        layout.root.rmdir()
+
+
+def done_as_root(layout: Layout, *words: str) -> bool:
+    """Do ``sextant WORDS`` as root of a node's namespaces, where this user can have such; False where there is no need.
+
+    Raises:
+        BackupError: it failed; the text is the command's own.
+
+    """
+    if os.geteuid() == 0:
+        return False
+    from sextant.cli.rootless.node import ensure_keeper, entering
+    from sextant.cli.rootless.support import missing
+
+    if missing():
+        return False
+    keeper = ensure_keeper(layout.create())
+    try:
+        command = entering(keeper, [*words, "--data-dir", str(layout.root)])
+        done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - our own command
+    finally:
+        os.kill(keeper, signal.SIGKILL)
+    if done.returncode:
+        raise BackupError(done.stderr.strip().removeprefix("error: "))
+    click.echo(done.stderr, err=True, nl=False)
+    return True

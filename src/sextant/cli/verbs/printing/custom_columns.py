@@ -1,0 +1,36 @@
+"""``-o custom-columns=NAME:.metadata.name,IMAGE:.spec.containers[*].image``."""
+
+from collections.abc import Callable
+
+import click
+
+from sextant.apimachinery import jsonpath
+from sextant.cli.tables import Columns
+from sextant.foundation.jsonio import JSONObject
+
+
+def custom_columns(spec: str, *, headers: bool = True) -> Callable[[JSONObject], str]:
+    """A printer of the columns that ``spec`` lists; values that are not there are ``<none>``."""
+    titles: list[str] = []
+    templates: list[jsonpath.Template] = []
+    for part in spec.split(","):
+        title, separator, path = part.partition(":")
+        if not separator or not path:
+            raise click.ClickException(f"unexpected custom-columns spec: {part}, expected <header>:<json-path-expr>")
+        titles.append(title)
+        templates.append(jsonpath.compile_template(path if "{" in path else jsonpath.relaxed(path)))
+    columns = Columns()
+    pending = [titles] if headers else []
+
+    def render(document: JSONObject) -> str:
+        listed = document["items"] if "items" in document and document.get("kind", "").endswith("List") else [document]
+        rows = [*pending, *([_cell(template, obj) for template in templates] for obj in listed)]
+        pending.clear()
+        return columns.format(rows) + "\n" if rows else ""
+
+    return render
+
+
+def _cell(template: jsonpath.Template, obj: JSONObject) -> str:
+    values = [value for found in template.results(obj) for value in found]
+    return ",".join(jsonpath.to_text(value) for value in values) if values else "<none>"

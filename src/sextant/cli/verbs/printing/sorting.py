@@ -1,0 +1,33 @@
+"""``--sort-by``: rows and objects in the order of what a path finds in them."""
+
+import re
+from collections.abc import Callable
+
+import click
+
+from sextant.apimachinery import jsonpath
+from sextant.foundation.jsonio import JSONObject
+
+Key = tuple[int, float, list[tuple[int, int | str]]]
+
+
+def sort_key(path: str) -> Callable[[JSONObject], Key]:
+    """A key function: numbers by value, texts with their numbers by value, what lacks the field first."""
+    try:
+        template = jsonpath.compile_template(path if "{" in path else jsonpath.relaxed(path))
+    except jsonpath.JSONPathError as error:
+        raise click.ClickException(f"--sort-by: {error}") from error
+
+    def key(obj: JSONObject) -> Key:
+        values = [value for found in template.results(obj) for value in found]
+        if not values or values[0] is None:
+            return (0, 0.0, [])
+        if isinstance(values[0], int | float):
+            return (1, float(values[0]), [])
+        return (2, 0.0, _natural(jsonpath.to_text(values[0])))
+
+    return key
+
+
+def _natural(text: str) -> list[tuple[int, int | str]]:
+    return [(0, int(part)) if part.isdigit() else (1, part) for part in re.split(r"(\d+)", text) if part]

@@ -1,0 +1,1 @@
+"""From a cluster's settings and flags to each system's configuration and credentials."""

@@ -1,0 +1,78 @@
+"""The credentials of a machine that has joined another's cluster: getting them, and keeping them fresh."""
+
+import asyncio
+import logging
+import os
+import signal
+import threading
+from collections.abc import AsyncIterator, Collection
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import msgspec
+
+from sextant.cli.cluster import ClusterSettings
+from sextant.cli.layout import Layout
+from sextant.cli.wiring.identity import node_kubeconfig
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import ClientConfig, load_file, single_user, write
+from sextant.client.rest import RestClient
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError
+from sextant.foundation.files import make_dir, write_atomic
+from sextant.node.machine.enrolment import claim_range, discover_authority, renewal_time, request_certificate
+
+_RETRY_SECONDS = 3600.0
+
+logger = logging.getLogger("sextant.join")
+
+
+async def enrol(layout: Layout, settings: ClusterSettings, token: str, pins: Collection[str]) -> ClusterSettings:
+    """Get the node's certificates and pod range; returns ``settings`` with that."""
+    async with _connected(ClientConfig(settings.joined, insecure=True)) as stranger:
+        authority = await discover_authority(stranger, pins)
+    return await _certify(layout, settings, ClientConfig(settings.joined, ca_data=authority, token=token))
+
+
+def keep_certificates(layout: Layout, settings: ClusterSettings) -> None:
+    """Renew them if they are due, and end this process when they are next: its supervisor starts it again."""
+
+    def seconds_left() -> float:
+        return renewal_time(load_file(node_kubeconfig(layout)).client_config().cert_data or b"") - SystemClock().now()
+
+    if seconds_left() <= 0:
+        try:
+            asyncio.run(_certify(layout, settings, load_file(node_kubeconfig(layout)).client_config()))
+        except (SextantError, OSError) as error:
+            logger.warning("the node's certificates were not renewed: %s", error)
+    timer = threading.Timer(max(seconds_left(), _RETRY_SECONDS), os.kill, (os.getpid(), signal.SIGTERM))
+    timer.daemon = True
+    timer.start()
+
+
+async def _certify(layout: Layout, settings: ClusterSettings, requester: ClientConfig) -> ClusterSettings:
+    name, authority = settings.effective_node_name, requester.ca_data or b""
+    async with _connected(requester) as client:
+        own = await request_certificate(client, name)
+    async with _connected(replace(requester, token="", cert_data=own.certificate, key_data=own.key)) as node:
+        settings = msgspec.structs.replace(settings, pod_cidr=await claim_range(node, name, settings.advertise_address))
+        serving = await request_certificate(node, name, settings.gateway)
+    make_dir(layout.pki)
+    for file, data in (
+        ("ca.crt", authority),
+        (f"node-{name}.key", serving.key),
+        (f"node-{name}.crt", serving.certificate),
+    ):
+        write_atomic(layout.pki / file, data)
+    for path in (layout.kubeconfig, node_kubeconfig(layout)):
+        write(path, single_user(settings.joined, f"system:node:{name}", authority, *own))
+    return msgspec.structs.replace(settings, node_address=settings.gateway)
+
+
+@asynccontextmanager
+async def _connected(config: ClientConfig) -> AsyncIterator[RestClient]:
+    client = connect(config, user_agent="sextant-join")
+    try:
+        yield client
+    finally:
+        await client.close()
