@@ -174,3 +174,13 @@ def test_labels_in_yaml_are_texts_as_written():
     text = b"- {targets: [a], labels: {port: 9100, version: 1.10, live: yes}}"
     (group,) = read_groups(text, is_yaml=True, source=str, labels={})
     assert group.labels == {"port": "9100", "version": "1.10", "live": "yes"}
+
+
+def test_a_kind_that_is_not_carried_out_leaves_the_others() -> None:
+    registry = Registry(BUILTIN)
+    text = "scrape_configs: [{job_name: a, consul_sd_configs: [{server: 'x:1'}], file_sd_configs: [{files: [a.yml]}]}]"
+    (job,) = load(text, ScrapePart, sections(registry)).scrape_configs
+    found = discoverers(job.discovery, registry)
+    assert next(found)[0] == "file/0"
+    with pytest.raises(NotCarriedOutError):
+        next(found)

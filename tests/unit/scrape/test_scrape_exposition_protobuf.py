@@ -165,3 +165,29 @@ def test_a_large_family_is_decoded_in_pieces():
     assert dict(columns.series[-1])["__name__"] == "large"
     with pytest.raises(ExpositionError, match="a single metric of more than"):
         read(ProtobufReader(), delimited({"name": "large", "metric": [{"label": [{"name": "n" * (3 << 20)}]}]}))
+
+
+@pytest.mark.parametrize("text", [b"200", b"code", b"rpc", b"Requests.", b"trace_id"])
+def test_text_must_be_utf8(text: bytes) -> None:
+    with pytest.raises(ExpositionError, match="malformed"):
+        read(ProtobufReader(), BODY.replace(text, b"\xff" * len(text)))
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        {"schema": 2**31 - 1},
+        {"schema": -53},
+        {"positive_delta": [1, -2, 3]},
+        {"positive_span": [{"offset": 0, "length": 2}, {"offset": -1, "length": 1}]},
+    ],
+)
+def test_an_invalid_histogram_fails_the_scrape(fault) -> None:
+    with pytest.raises(ExpositionError, match=r"invalid schema|negative"):
+        read(ProtobufReader(), delimited({"name": "h", "type": 4, "metric": [{"histogram": NATIVE | fault}]}))
+
+
+def test_classic_series_are_kept_of_a_histogram_without_buckets() -> None:
+    body = delimited({"name": "h", "type": 4, "metric": [{"histogram": {"sample_count": 1}}]})
+    columns = read(ProtobufReader(grouping=Grouping(custom_buckets=True, keep_classic=True)), body)
+    assert {dict(labels)["__name__"] for labels in columns.series} == {"h", "h_count", "h_sum", "h_bucket"}

@@ -188,6 +188,7 @@ async def test_a_real_api_server_is_watched(tasks) -> None:
         await until(lambda: groups[source].targets[0].get(META + "pod_label_a") == "b")
         await client.delete(ENDPOINTSLICES, "web-x", "default", options=DeleteOptions())
         await until(lambda: not groups[source].targets)
+        assert not discoverer._needed_by
 
 
 def test_the_api_server_is_reached_as_the_settings_say(tmp_path: Path) -> None:

@@ -41,14 +41,18 @@ def discoverers(found: FoundKinds, registry: Registry) -> Iterator[tuple[str, Di
     """Yield what finds the targets of a job, with a name for each that tells its groups from others'.
 
     Raises:
-        NotCarriedOutError: the job uses a kind that is only read.
+        NotCarriedOutError: the job uses a kind that is only read; the others are yielded first.
 
     """
+    problems: list[str] = []
     for key, all_settings in found.by_key.items():
         if key == STATIC:
             continue
         kind = key.removesuffix(_SUFFIX)
         for place, settings in enumerate(all_settings):
             if isinstance(settings, Elsewhere):
-                raise NotCarriedOutError(settings.instead)
+                problems.append(settings.instead)
+                continue
             yield f"{kind}/{place}", registry.get(KIND, kind).create(settings, {})
+    if problems:
+        raise NotCarriedOutError("; ".join(dict.fromkeys(problems)))

@@ -35,13 +35,11 @@ class Finder:
             targets = [{ADDRESS: address} for address in group.targets]
             self._take("static", [TargetGroup(str(place), targets, group.labels)])
         try:
-            found = list(discoverers(self._sections, self._registry))
+            for name, discoverer in discoverers(self._sections, self._registry):
+                self._tasks.spawn(self._run(name, discoverer), name=f"{self._name} {name}")
         except NotCarriedOutError as error:
             self.problem = str(error)
             self._logger.error("%s: %s", self._name, error)  # noqa: TRY400 - the configuration is the reason
-            return
-        for name, discoverer in found:
-            self._tasks.spawn(self._run(name, discoverer), name=f"{self._name} {name}")
 
     async def stop(self) -> None:
         await self._tasks.cancel()

@@ -58,6 +58,8 @@ class KubernetesDiscoverer:
         self._others: dict[str, list[SharedInformer]] = {}
         self._needed_by: dict[tuple[str, str], set[str]] = {}
         """By the kind and key of an object the keys of those that refer to it."""
+        self._needs: dict[str, set[tuple[str, str]]] = {}
+        """The reverse of it."""
         self._asking = ""
         self._changed: set[str] = set()
         self._wake = asyncio.Event()
@@ -72,6 +74,10 @@ class KubernetesDiscoverer:
         names = self._settings.namespaces.names or [""]
         if self._settings.namespaces.own_namespace:
             names = [*self._settings.namespaces.names, config.namespace]
+        # after a failure, what the last run saw is out of date
+        self._primary, self._others = [], {}
+        for key in self._published:
+            self._mark(key)
         self._watch(factory, dict.fromkeys(names))
         try:
             async with asyncio.TaskGroup() as group:
@@ -126,7 +132,7 @@ class KubernetesDiscoverer:
 
     def _marker(self, kind: str) -> "Any":
         def changed(key: str) -> None:
-            for needing in self._needed_by.pop((kind, key), ()):
+            for needing in self._needed_by.get((kind, key), ()):
                 self._mark(needing)
 
         return changed
@@ -134,14 +140,22 @@ class KubernetesDiscoverer:
     def _find(self, kind: str, key: str) -> Object | None:
         """Return an object that another refers to, and remember who asked."""
         self._needed_by.setdefault((kind, key), set()).add(self._asking)
+        self._needs.setdefault(self._asking, set()).add((kind, key))
         found = (informer.store.get(key) for informer in self._others.get(kind, ()))
         return next((obj for obj in found if obj is not None), None)
+
+    def _forget_needs(self, key: str) -> None:
+        for needed in self._needs.pop(key, ()):
+            self._needed_by[needed].remove(key)
+            if not self._needed_by[needed]:
+                del self._needed_by[needed]
 
     def _publish(self, publish: Publish) -> None:
         changed, self._changed = self._changed, set()
         groups: list[TargetGroup] = []
         for key in sorted(changed):
             self._asking = key
+            self._forget_needs(key)
             objects = (informer.store.get(key) for informer in self._primary)
             obj = next((obj for obj in objects if obj is not None), None)
             group = TargetGroup(source_of(self._settings.role, key)) if obj is None else self._builder.build(key, obj)

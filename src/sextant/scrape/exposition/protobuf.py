@@ -31,6 +31,7 @@ METRICS_BETWEEN_PAUSES: Final = 200
 MOST_BUCKETS: Final = 100_000
 """Of one native histogram."""
 
+_SCHEMAS: Final = range(-4, 53)
 _TYPES: Final = ("counter", "gauge", "summary", "untyped", "histogram", "gaugehistogram")
 _COUNTER, _GAUGE, _SUMMARY, _UNTYPED, _HISTOGRAM, _GAUGE_HISTOGRAM = range(6)
 
@@ -203,7 +204,7 @@ class ProtobufReader:
             converted = _native_histogram(str(base[0]), source, is_gauge=is_gauge)
         elif grouping.custom_buckets:
             converted = _custom_histogram(source, is_gauge=is_gauge)
-        if converted is None or (source.bucket and grouping.keep_classic):
+        if converted is None or (grouping.keep_classic and (source.bucket or not is_native)):
             _add_classic(base, source, found)
         if converted is not None:
             place = len(found.keys)
@@ -250,14 +251,14 @@ def _add_classic(base: Key, source: Any, found: _Found) -> None:
     count = source.sample_count_float or source.sample_count
     _add(found, (*base, "_count", ""), count)
     _add(found, (*base, "_sum", ""), source.sample_sum)
-    bound = -math.inf
     for bucket in source.bucket:
         bound = bucket.upper_bound
         if bucket.HasField("exemplar"):
             found.exemplars[len(found.keys)] = tuple(_exemplars([bucket.exemplar]))
         _add(found, (*base, "_bucket", bound), bucket.cumulative_count_float or bucket.cumulative_count)
-    if bound != math.inf:
-        _add(found, (*base, "_bucket", math.inf), count)
+        if bound == math.inf:
+            return
+    _add(found, (*base, "_bucket", math.inf), count)
 
 
 def _labels_of_key(key: Key) -> Labels:
@@ -296,6 +297,10 @@ def _custom_histogram(source: Any, *, is_gauge: bool) -> Histogram | None:
 
 
 def _native_histogram(name: str, source: Any, *, is_gauge: bool) -> Histogram:
+    if source.schema not in _SCHEMAS:
+        raise ExpositionError(f'histogram "{name}": invalid schema {source.schema}')
+    if source.sample_count_float < 0 or source.zero_count_float < 0:
+        raise ExpositionError(f'histogram "{name}": observation count is negative')
     has_floats = bool(
         source.sample_count_float > 0 or source.zero_count_float > 0 or source.positive_count or source.negative_count
     )
@@ -321,6 +326,10 @@ def _buckets(side: str, spans: Any, counts: Sequence[float]) -> dict[int, float]
     wanted = sum(span.length for span in spans)
     if wanted != len(counts) or wanted > MOST_BUCKETS:
         raise ExpositionError(f"{side}: spans require {wanted} buckets, have {len(counts)}")
+    if min(counts, default=0) < 0:
+        raise ExpositionError(f"{side}: observation count is negative")
+    if any(span.offset < 0 for span in spans[1:]):
+        raise ExpositionError(f"{side}: a span's offset is negative")
     indices: list[int] = []
     at = 0
     for span in spans:

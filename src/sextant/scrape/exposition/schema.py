@@ -13,8 +13,13 @@ _FIELD: Final = descriptor_pb2.FieldDescriptorProto
 
 
 def messages(package: str, table: str) -> Mapping[str, Any]:
-    """Return the message classes of ``table`` by name. Fields have presence, as in proto2; repeated numbers may come packed or not."""
-    file = descriptor_pb2.FileDescriptorProto(name=f"{package}.proto", package=package, syntax="proto2")
+    """Return the message classes of ``table`` by name.
+
+    Fields have presence, repeated numbers may come packed or not, and a string that is not UTF-8 is a ``DecodeError``.
+    """
+    file = descriptor_pb2.FileDescriptorProto(
+        name=f"{package}.proto", package=package, syntax="editions", edition=descriptor_pb2.EDITION_2023
+    )
     rows = [line.partition(":") for line in table.strip().splitlines()]
     for name, _, fields in rows:
         message = file.message_type.add(name=name.strip())
@@ -37,8 +42,6 @@ def _add_field(message: descriptor_pb2.DescriptorProto, item: str, package: str)
     scalar = f"TYPE_{kind.upper()}"
     if kind.islower():
         field.type = _FIELD.Type.Value(scalar)
-        if is_repeated and kind not in {"string", "bytes"}:
-            field.options.packed = True
     else:
         field.type = _FIELD.TYPE_MESSAGE
         field.type_name = f".{package}.{kind}"
