@@ -69,7 +69,7 @@ class MetricsServer:
         self.storage = Storage(Path(flags.text(f"storage.{name}.path")), storage_options(flags, None))
         has_zeros = flags.has_feature("created-timestamp-zero-ingestion")
         self._heard = HeardStorage(ZeroingStorage(self.storage) if has_zeros else self.storage)
-        self._joint = JointStorage(self.storage, lambda: self.storage.figures().oldest_time)
+        self._joint = JointStorage(self.storage, self.storage.complete_since)
         self.scrapes = ScrapeManager(
             self._heard,
             registry,

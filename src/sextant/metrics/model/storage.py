@@ -1,6 +1,6 @@
 """What a storage of samples offers to those who read it and to those who write it. Times are milliseconds since 1970."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Protocol
@@ -9,6 +9,17 @@ from sextant.metrics.model.samples import SeriesGroup
 from sextant.scrape.batch import Exemplar, Metadata
 from sextant.scrape.histogram import Histogram
 from sextant.scrape.labels import Labels, Matcher
+
+
+@dataclass(frozen=True, slots=True)
+class Incomplete:
+    """What ``Queryable.select`` returns when a part of the storage did not answer."""
+
+    groups: Iterable[SeriesGroup]
+    warnings: Sequence[str]
+
+    def __iter__(self) -> Iterator[SeriesGroup]:
+        return iter(self.groups)
 
 
 class Queryable(Protocol):

@@ -84,7 +84,7 @@ class _Run:
             frame.values,
             frame.present,
             _by_row(frame),
-            warnings=self._notes.warnings(self._query),
+            warnings=(*sorted(self._reader.warnings), *self._notes.warnings(self._query)),
             infos=self._notes.infos(self._query),
             samples=self._reader.guard.read,
             peak_samples=self._reader.guard.peak,

@@ -12,7 +12,7 @@ from sextant.foundation.component import Host, Status
 from sextant.foundation.errors import one_sentence
 from sextant.metrics.config.sections import RemoteRead
 from sextant.metrics.model.samples import SeriesGroup
-from sextant.metrics.model.storage import Queryable
+from sextant.metrics.model.storage import Incomplete, Queryable
 from sextant.metrics.remote.answers import SAMPLES, STREAMED_CHUNKS, read_result, read_stream
 from sextant.metrics.remote.bodies import pack, unpack
 from sextant.metrics.remote.messages import V1
@@ -110,7 +110,7 @@ class JointStorage:
     """Implements ``Queryable``: what ``local`` has, and samples that only others have.
 
     Names and values of labels are those of the local storage. Where one of the others does not answer, its samples are missing
-    and a warning is logged. To be queried from other threads than the event loop's.
+    and the query gets a warning. To be queried from other threads than the event loop's.
     """
 
     def __init__(self, local: Queryable, oldest: Callable[[], int]) -> None:
@@ -150,28 +150,40 @@ class JointStorage:
             return self._local.select(matchers, start, end)
         answers = asyncio.run_coroutine_threadsafe(self._ask(readers, matchers, start, end), loop)
         local = self._local.select(matchers, start, end)
-        return joined(local, answers.result())
+        others, warnings = answers.result()
+        groups = joined(local, others)
+        return Incomplete(groups, warnings) if warnings else groups
 
     async def _ask(
         self, readers: Sequence[RemoteReader], matchers: Sequence[Matcher], start: int, end: int
-    ) -> list[SeriesGroup]:
+    ) -> tuple[list[SeriesGroup], list[str]]:
         answers = await asyncio.gather(
             *(reader.select(matchers, start, end) for reader in readers), return_exceptions=True
         )
         found: list[SeriesGroup] = []
+        warnings: list[str] = []
         for reader, answer in zip(readers, answers, strict=True):
             if isinstance(answer, RequestError):
                 reader.last_error = one_sentence(answer)
+                warnings.append(f"remote_read: {reader.last_error}")
                 self._logger.warning("remote_read: %s", answer)
             elif isinstance(answer, BaseException):
                 raise answer
             else:
                 reader.last_error = ""
                 found += answer
-        return found
+        return found, warnings
 
     def series(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[Labels]:
-        return self._local.series(matcher_sets, start, end, limit)
+        local = self._local.series(matcher_sets, start, end, limit)
+        readers, loop = self.readers, self._loop
+        if not readers or loop is None:
+            return local
+        found = set(local)
+        for matchers in matcher_sets:
+            others, _ = asyncio.run_coroutine_threadsafe(self._ask(readers, matchers, start, end), loop).result()
+            found.update(labels for group in others for labels in group.labels)
+        return sorted(found)[: limit or None]
 
     def label_names(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[str]:
         return self._local.label_names(matcher_sets, start, end, limit)

@@ -9,6 +9,7 @@ import numpy as np
 
 from sextant.metrics.model.samples import STALE, is_stale
 from sextant.scrape.histogram import Histogram, ResetHint
+from sextant.scrape.resolution import FINEST, limited
 
 MOST_BUCKETS: Final = 100_000
 _RANGES: Final = range(-53, 53)
@@ -54,7 +55,7 @@ def value_of(message: Any) -> Histogram | float:
 
 
 def from_message(message: Any) -> Histogram:
-    """Return the histogram of a message.
+    """Return the histogram of a message, with buckets no finer than queries know.
 
     Raises:
         HistogramError: spans and counts do not fit, or it has a schema that there is not.
@@ -63,7 +64,7 @@ def from_message(message: Any) -> Histogram:
     if message.schema not in _RANGES:
         raise HistogramError(f"invalid histogram schema {message.schema}")
     has_floats = message.HasField("count_float")
-    return Histogram(
+    histogram = Histogram(
         schema=message.schema,
         count=message.count_float if has_floats else float(message.count_int),
         sum=message.sum,
@@ -78,6 +79,7 @@ def from_message(message: Any) -> Histogram:
         custom_values=tuple(message.custom_values),
         reset_hint=ResetHint(message.reset_hint) if 0 <= message.reset_hint <= ResetHint.GAUGE else ResetHint.UNKNOWN,
     )
+    return limited(histogram, 0, FINEST)
 
 
 def _buckets(spans: Sequence[Any], counts: Any) -> Mapping[int, float]:

@@ -7,6 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.samples import SeriesGroup, is_absent
+from sextant.metrics.tsdb.core.resets import rechecked
 from sextant.scrape.histogram import Histogram
 from sextant.scrape.labels import Labels
 
@@ -27,7 +28,7 @@ class Row:
         values = np.concatenate([self.values, other.values])[first]
         own = set(self.times.tolist()) if other.histograms else set()
         added = {time: histogram for time, histogram in other.histograms.items() if time not in own}
-        return Row(times, values, {**added, **self.histograms})
+        return Row(times, values, rechecked({**added, **self.histograms}))
 
 
 def row_of(group: SeriesGroup, place: int) -> Row:

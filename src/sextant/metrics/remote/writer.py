@@ -15,6 +15,7 @@ from sextant.foundation.tasks import TaskSet, guard
 from sextant.metrics.config.sections import WRITE_2, RemoteWrite
 from sextant.metrics.model.storage import Queryable, Sample
 from sextant.metrics.remote import history
+from sextant.metrics.remote.backlog import Backlog
 from sextant.metrics.remote.bodies import pack
 from sextant.metrics.remote.endpoint import Endpoint
 from sextant.metrics.remote.lanes import Lanes
@@ -25,10 +26,6 @@ from sextant.scrape.histogram import Histogram
 
 IDLE_SECONDS: Final = 30.0
 """A sender beyond the smallest number ends when there was nothing to do for so long."""
-SLICE_MILLISECONDS: Final = 60_000
-"""How much of the past is read at once."""
-NEAR_MILLISECONDS: Final = 5_000
-"""So close to the present, what is stored is queued again."""
 LOOK_SECONDS: Final = 0.1
 _SAMPLES: Final = "samples"
 
@@ -59,10 +56,7 @@ class RemoteWriter:
         self._idle = 0
         self._wake = asyncio.Condition()
         self._is_flushing = False
-        self._missed_since: int | None = None
-        """The time of the first samples that were not queued."""
-        self._held: list[tuple[Hashable, Batch]] | None = None
-        """What comes while the last of the past is sent."""
+        self._backlog: Backlog | None = None
         self._logger = logging.getLogger("sextant.metrics.remote")
         self._tasks = TaskSet(self._on_failure)
 
@@ -70,18 +64,18 @@ class RemoteWriter:
 
     def hear_batch(self, source: Hashable, batch: Batch) -> None:
         """Queue a batch."""
-        self.latest = max(self.latest, batch.time)
-        if self._held is not None:
-            self._held.append((source, batch))
-        elif self._missed_since is not None:
-            self._miss(batch)
-        elif self._lanes.samples > self._most:
-            self._missed_since = batch.time
-            self._miss(batch)
+        if self._backlog is None and self._lanes.samples > self._most:
+            # all up to the latest time is queued, or will be held
+            self._backlog = Backlog(min(self.latest, self._now()) + 1, self._most)
             self._logger.warning("remote storage cannot keep up", extra={"url": str(self.settings.url)})
-            self._tasks.spawn(self._catch_up(), name="remote write of the past")
-        else:
+            self._tasks.spawn(self._catch_up(self._backlog), name="remote write of the past")
+        self.latest = max(self.latest, batch.time)
+        if self._backlog is None:
             self._add(source, batch)
+        elif self._past is None:
+            self.endpoint.statistics.dropped += len(batch.series)
+        else:
+            self._backlog.add(source, batch)
 
     def hear_samples(self, samples: Sequence[Sample]) -> None:
         """Queue samples of rules and others."""
@@ -115,7 +109,7 @@ class RemoteWriter:
         """Send what waits, if the receiver takes it in time."""
         self._is_flushing = True
         deadline = self._clock.monotonic() + flush_seconds
-        while (self._lanes.samples or self._idle < self._senders) and self._clock.monotonic() < deadline:
+        while (self._is_busy() or self._backlog is not None) and self._clock.monotonic() < deadline:
             await self._notify()
             await self._clock.sleep(LOOK_SECONDS)
         await self._tasks.cancel()
@@ -142,10 +136,6 @@ class RemoteWriter:
         self._lanes.add(source, list(self._makers[source].parts(batch)), self._clock.monotonic())
         if not batch.series and batch.vanished:
             del self._makers[source]  # the target is gone
-
-    def _miss(self, batch: Batch) -> None:
-        if self._past is None:
-            self.endpoint.statistics.dropped += len(batch.series)
 
     def _begin_sender(self) -> None:
         self._senders += 1
@@ -183,7 +173,8 @@ class RemoteWriter:
         if oldest is None:
             return False
         is_late = self._clock.monotonic() - oldest >= self._queue.batch_send_deadline
-        return self._is_flushing or is_late or self._lanes.samples >= self._queue.max_samples_per_send
+        is_urgent = self._is_flushing or self._backlog is not None
+        return is_urgent or is_late or self._lanes.samples >= self._queue.max_samples_per_send
 
     async def _notify(self) -> None:
         async with self._wake:
@@ -197,37 +188,36 @@ class RemoteWriter:
 
     # the past
 
-    async def _catch_up(self) -> None:
+    async def _catch_up(self, backlog: Backlog) -> None:
         """Send what was missed, slice by slice, until the present is near; then go on with what is queued."""
-        while self._lanes.samples or self._idle < self._senders:
-            await self._clock.sleep(LOOK_SECONDS)
-        start, past = self._missed_since, self._past
-        while past is not None and start is not None:
-            now = int(self._clock.now() * 1000)
-            end = min(start + SLICE_MILLISECONDS, now)
-            is_last = now - end < NEAR_MILLISECONDS
-            if is_last:
-                self._held = []
-                end = now
-            await self._send_past(past, start, end)
-            start = end + 1
-            if is_last:
-                break
-        held, self._held, self._missed_since = self._held or [], None, None
-        for source, batch in held:
-            # also those older than ``start``: a scrape has the time at which it began
-            self.hear_batch(source, batch)
+        try:
+            await self._send_all(())
+            while self._past is not None and not backlog.is_read:
+                held = backlog.take_held()
+                stored = history.batches(self._past, *backlog.take_slice(self._now()))
+                found: list[tuple[int, Batch]] = await asyncio.to_thread(list, stored)
+                await self._send_all(held)
+                await self._send_all(found)
+        finally:
+            self._backlog = None
+        for source, batch in backlog.take_held():
+            self._add(source, batch)
 
-    async def _send_past(self, past: Queryable, start: int, end: int) -> None:
-        found = await asyncio.to_thread(lambda: list(history.batches(past, start, end)))
-        for number, batch in found:
-            self._add(("past", number), batch)
+    async def _send_all(self, batches: Sequence[tuple[Hashable, Batch]]) -> None:
+        """Queue batches, and return when nothing waits or is under way."""
+        for source, batch in batches:
+            self._add(source, batch)
             while self._lanes.samples > self._most:
                 await self._clock.sleep(LOOK_SECONDS)
-        while self._lanes.samples or self._idle < self._senders:
+        while self._is_busy():
             await self._clock.sleep(LOOK_SECONDS)
-        for source in [source for source in self._makers if isinstance(source, tuple) and source[0] == "past"]:
-            del self._makers[source]
+        self._makers.clear()
+
+    def _is_busy(self) -> bool:
+        return bool(self._lanes.samples) or self._idle < self._senders
+
+    def _now(self) -> int:
+        return int(self._clock.now() * 1000)
 
     # metadata, which 1.0 sends apart from samples
 

@@ -135,6 +135,8 @@ class Group:
                 continue
             known = candidates.pop(0)
             rule.reported = known.reported
+            if str(rule.expr) == str(known.expr):
+                rule.status = known.status
             if isinstance(rule, AlertingRule) and isinstance(known, AlertingRule):
                 rule.active = dict(known.active)
                 rule.is_restored = known.is_restored

@@ -36,6 +36,18 @@ class ManagerOptions:
 class _Running:
     group: Group
     tasks: TaskSet
+    is_evaluating: bool = False
+    has_ended: bool = False
+    successor: Group | None = None
+
+    def can_go_on_with(self, group: Group) -> bool:
+        return not self.has_ended and (self.is_evaluating or self.group.interval == group.interval)
+
+    def hand_over(self) -> None:
+        """Put the successor in the group's place, unless an evaluation is under way."""
+        if self.successor is not None and not self.is_evaluating:
+            self.successor.take_over(self.group)
+            self.group, self.successor = self.successor, None
 
 
 class RuleManager:
@@ -91,13 +103,18 @@ class RuleManager:
         self._host = None
 
     async def update(self, groups: Sequence[Group]) -> None:
-        """Evaluate these groups from now on; what stayed the same goes on, and alerts keep their state."""
+        """Evaluate these groups from now on; those that stay finish a running evaluation, and alerts keep their state."""
         if self._host is None:
             self._waiting = list(groups)
             return
         old, self._running = self._running, {}
         for group in groups:
             known = old.pop(group.key, None)
+            if known is not None and known.can_go_on_with(group):
+                known.successor = group
+                known.hand_over()
+                self._running[group.key] = known
+                continue
             if known is not None:
                 await known.tasks.cancel()
                 group.take_over(known.group)
@@ -105,7 +122,7 @@ class RuleManager:
                 for rule in group.alerting_rules:
                     rule.is_restored = False
             running = self._running[group.key] = _Running(group, TaskSet(self._crashed))
-            running.tasks.spawn(self._run(group), name=f"rules {group.name}")
+            running.tasks.spawn(self._run(running), name=f"rules {group.name}")
         for gone in old.values():
             await gone.tasks.cancel()
             self._cleaning.spawn(self._clean(gone.group), name=f"end series of {gone.group.name}")
@@ -116,15 +133,23 @@ class RuleManager:
         if self._host is not None:
             self._host.report(Status.DEGRADED, f"rules are no longer evaluated: {error}")
 
-    async def _run(self, group: Group) -> None:
+    async def _run(self, running: _Running) -> None:
+        try:
+            await self._repeat(running)
+        finally:
+            running.has_ended = True
+
+    async def _repeat(self, running: _Running) -> None:
         """Evaluate a group for ever. After a start its alerts get their old state with the second evaluation."""
         assert self._host is not None
         clock = self._host.clock
-        slot = group.slot(clock.now()) + group.interval
+        slot = running.group.slot(clock.now()) + running.group.interval
         evaluations = 0
         while True:
             await clock.sleep(max(slot - clock.now(), 0.0))
+            group, running.is_evaluating = running.group, True
             await self._evaluate(group, slot)
+            running.is_evaluating = False
             evaluations += 1
             if evaluations == 2:
                 self._restore(group)
@@ -134,6 +159,9 @@ class RuleManager:
                 missing = {"group": group.name, "missed": int(missed)}
                 self._logger.warning("rules take longer than their interval", extra=missing)
             slot += (missed + 1) * group.interval
+            running.hand_over()
+            if running.group.interval != group.interval:
+                slot = running.group.slot(clock.now()) + running.group.interval
 
     async def _evaluate(self, group: Group, time: float) -> None:
         assert self._host is not None

@@ -19,6 +19,7 @@ from sextant.metrics.tsdb.core.pieces import Source
 from sextant.metrics.tsdb.core.querying import Queries
 from sextant.metrics.tsdb.disk.meta import BlockMeta
 from sextant.metrics.tsdb.figures import Figures
+from sextant.metrics.tsdb.heads.earlier import Earlier
 from sextant.metrics.tsdb.heads.exemplars import Exemplars
 from sextant.metrics.tsdb.heads.head import Head
 from sextant.metrics.tsdb.targets import TargetWriter
@@ -49,7 +50,8 @@ class Storage(Queries):
         self.exemplars = Exemplars(self.options.max_exemplars)
         self.damages: list[Damage] = []
         """What cannot be read of the files; all else is served."""
-        self._writer = Writer(self.options, self.exemplars)
+        earlier = Earlier(lambda since: self.sources(since, self._writer.newest))
+        self._writer = Writer(self.options, self.exemplars, earlier)
         self._upkeep = Upkeep(directory, self.options, self._writer, self._report)
         self._lock = LockFile(directory / "lock")
         self._logger = logging.getLogger(__name__)
@@ -187,6 +189,11 @@ class Storage(Queries):
     def blocks(self) -> list[BlockMeta]:
         """Return what is known of the blocks, in the order of time."""
         return sorted((block.meta for block in self._upkeep.blocks.all), key=lambda meta: (meta.start, meta.ulid))
+
+    def complete_since(self) -> int:
+        """Return from when on remote read need not ask others: as in Prometheus, two blocks' time after the oldest sample."""
+        sources: list[Source] = [*self._heads(), *self._upkeep.blocks.all]
+        return min(source.first_time for source in sources) + 2 * self.options.min_block_duration
 
     def cardinality(self, limit: int = 10) -> Cardinality:
         """Return which labels make how many of the series in memory."""

@@ -13,6 +13,7 @@ from sextant.metrics.tsdb.core.errors import LimitError
 from sextant.metrics.tsdb.core.options import Options
 from sextant.metrics.tsdb.core.pieces import Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs
+from sextant.metrics.tsdb.heads.earlier import Earlier
 from sextant.metrics.tsdb.heads.exemplars import Exemplars
 from sextant.metrics.tsdb.heads.head import NEVER, Head
 from sextant.metrics.tsdb.heads.index import UNKNOWN, Addition
@@ -30,7 +31,7 @@ MOST_METADATA: Final = 100_000
 class Writer:
     """The one way into the head. What is in memory and not in the log yet, as definitions of series, waits for the next record."""
 
-    def __init__(self, options: Options, exemplars: Exemplars) -> None:
+    def __init__(self, options: Options, exemplars: Exemplars, earlier: Earlier) -> None:
         self.options = options
         self.exemplars = exemplars
         self.metadata: dict[str, Metadata] = {}
@@ -43,6 +44,7 @@ class Writer:
         """Why the last sample could not be logged; empty if it was."""
         self.is_held = False
         """Whether samples are refused for lack of room."""
+        self._earlier = earlier
         self._log: LogWriter | None = None
         self._waiting: list[bytes] = []
 
@@ -60,6 +62,7 @@ class Writer:
         log = LogWriter(path)
         before = self.head, self._log
         self.head, self._log, self._waiting = Head(), log, []
+        self._earlier.forget()
         return before
 
     # series
@@ -121,8 +124,8 @@ class Writer:
 
         """
         unique = np.unique(refs)
-        known_times, known_values = self.head.newest(unique)
         least = self._least_time()
+        known_times, known_values = self._newest(unique, max(min(times, default=least), least))
         if len(unique) == len(refs):
             # mostly each series has one sample, newer than those before
             before = known_times[np.searchsorted(unique, refs)]
@@ -152,6 +155,17 @@ class Writer:
         if taken:
             self._add_taken(refs, times, values, histograms, taken, late)
         return refusals
+
+    def _newest(self, refs: Refs, since: int) -> tuple[Times, Values]:
+        """Return the newest sample of each series; outside the head, only those from ``since`` on are looked for."""
+        times, values = self.head.newest(refs)
+        new = np.flatnonzero(times == NEVER)
+        if len(new):
+            for at, (time, value, histogram) in self._earlier.last_samples(self.head, refs[new], since).items():
+                times[new[at]], values[new[at]] = time, value
+                if histogram is not None:
+                    self.head.last_histograms.remember(int(refs[new[at]]), histogram)
+        return times, values
 
     def _add_taken(
         self,

@@ -90,4 +90,4 @@ def test_a_huge_value_before_a_reset_leaves_later_windows_exact():
 
 def test_corners_of_the_language():
     outcome = run_script(Path(__file__).with_name("corners.test").read_text())
-    assert (outcome.failures, outcome.passed) == ([], 26)
+    assert (outcome.failures, outcome.passed) == ([], 27)

@@ -13,7 +13,7 @@ from sextant.metrics.config.document import parse
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import is_stale
 from sextant.metrics.model.storage import Sample
-from sextant.metrics.remote.otlp.receiving import OtlpReceiver
+from sextant.metrics.remote.otlp.receiving import OtlpReceiver, from_json
 from sextant.metrics.remote.otlp.translating import MOST_INFOS, translate
 from sextant.scrape.batch import Exemplar, Metadata
 from sextant.scrape.histogram import CUSTOM_BUCKETS, Histogram
@@ -212,3 +212,14 @@ async def test_bad_requests(body: bytes, headers: dict[str, str], status: int, w
     reply = await post(body, **headers)
     assert reply.status == status
     assert words in reply.body.decode()
+
+
+def test_an_attribute_named_job_identifies_a_target() -> None:
+    assert series("target_info", job="shop") in translated(request(COUNTER, job="shop"))
+    assert len(translated(request(COUNTER, host="h"))) == 1
+
+
+@pytest.mark.parametrize("body", [b"5", b"[]", b'"text"'])
+def test_json_must_be_an_object(body: bytes) -> None:
+    with pytest.raises(ValueError, match="not a JSON object"):
+        from_json(body)

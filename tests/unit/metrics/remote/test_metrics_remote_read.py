@@ -14,13 +14,16 @@ from sextant.metrics.config.document import parse
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import ABSENT, STALE, SeriesGroup, is_absent
 from sextant.metrics.model.storage import Sample
+from sextant.metrics.promql import Engine
 from sextant.metrics.remote.answers import encode_result, read_result, read_stream, stream
 from sextant.metrics.remote.asking import JointStorage
 from sextant.metrics.remote.bodies import pack, unpack
 from sextant.metrics.remote.frames import FrameError, frame, frames
+from sextant.metrics.remote.histograms import from_message, to_message
 from sextant.metrics.remote.messages import V1
 from sextant.metrics.remote.reading import ReadHandler
 from sextant.metrics.remote.rows import Row, grouped, row_of
+from sextant.metrics.web.form import FIRST, LAST
 from sextant.scrape.histogram import Histogram
 from sextant.scrape.labels import Labels, Matcher, MatchOp, labels_of
 from sextant.wire.http.messages import Request, Response
@@ -262,3 +265,22 @@ def test_a_stream_is_sorted_and_its_frames_are_bounded() -> None:
 def test_damaged_frames_are_refused(damage, words: str) -> None:
     with pytest.raises(FrameError, match=words):
         list(frames(damage(frame(b"hello")), 1000))
+
+
+async def test_series_are_listed_and_a_failure_is_a_warning_of_the_query() -> None:
+    async with reading("read_recent: true") as (storage, local, other):
+        local.append(samples("here", 1))
+        other.storage.append(samples("there", 1))
+        found = await asyncio.to_thread(storage.series, [EVERYTHING], FIRST, LAST)
+        assert [labels[0][1] for labels in found] == ["here", "there"]
+        other.refusal = Response(500, [], b"broken")
+        result = await asyncio.to_thread(Engine().instant, "here + here", storage, NOW)
+        (warning,) = result.warnings
+        assert "broken" in warning
+        assert len(result.labels) == 1
+
+
+def test_buckets_that_are_too_fine_are_merged() -> None:
+    message = V1["Histogram"]()
+    to_message(Histogram(schema=9, count=3, positive={1: 1, 2: 1, 3: 1}), NOW, message)
+    assert from_message(message) == Histogram(schema=8, count=3, positive={1: 2, 2: 1})

@@ -183,7 +183,7 @@ async def test_what_a_receiver_missed_is_read_from_the_storage() -> None:
         await until(lambda: len({(s.labels, s.time) for s in receiver.storage.samples}) == 1500)
         assert writers.writers[0].endpoint.statistics.dropped == 0
         later = int(SystemClock().now() * 1000)
-        await until(lambda: writers.writers[0]._missed_since is None)
+        await until(lambda: writers.writers[0]._backlog is None)
         target.write(Batch(later, layout, np.full(10, -1.0)))
         await until(lambda: receiver.storage.samples[-1].value == -1.0)
 
@@ -211,3 +211,20 @@ async def test_a_success_without_counts_is_a_failure_of_the_second_version() -> 
         statistics = writers.writers[0].endpoint.statistics
         await until(lambda: statistics.dropped == 1)
         assert "confirms no sample" in statistics.last_error
+
+
+@pytest.mark.parametrize("late", [3, 80])
+async def test_catching_up_sends_samples_of_any_time(late: int) -> None:
+    now = int(SystemClock().now() * 1000)
+    text = "queue_config: {capacity: 50, max_shards: 1, batch_send_deadline: 10ms}"
+    async with writing(text, has_past=True) as (storage, receiver, _, store):
+        for step in range(70):
+            storage.append([Sample(series("x"), now - 1000 + step, 1.0)])
+        storage.append([Sample(series("late"), now - 90_000 + step, 1.0) for step in range(late)])
+        layout = (series("plain"), series("behind"), series("ahead"))
+        storage.target(()).write(Batch(now, layout, np.ones(3), times={1: now - 30_000, 2: now + 300_000}))
+    sent, stored = ([(s.labels[0], s.time) for s in one.samples] for one in (receiver.storage, store))
+    assert set(sent) == set(stored)
+    (kept,) = receiver.storage.select([Matcher("__name__", MatchOp.EQUAL, "late")], 0, 2 * now)
+    assert len(kept.times) == late
+    assert late > 50 or len(sent) == len(stored)

@@ -1,6 +1,7 @@
 """Groups of rules over time: intervals, reloads, restarts, notifications."""
 
 import asyncio
+import threading
 from contextlib import asynccontextmanager
 
 import pytest
@@ -137,3 +138,27 @@ async def test_a_fault_in_one_rule_leaves_its_group_running(tmp_path, monkeypatc
     async with running(storage, loaded) as run:
         await run.step(2)
         assert [rule.status.health for rule in loaded[0].rules] == ["err", "ok"]
+
+
+@pytest.mark.parametrize("interval", ["1m", "30s"])
+async def test_a_reload_lets_an_evaluation_finish(tmp_path, monkeypatch, interval):
+    storage, rule = MemoryStorage(), "{record: n, expr: absent(nothing)}"
+    has_begun, may_end = threading.Event(), threading.Event()
+
+    def slowly(*_):
+        has_begun.set()
+        may_end.wait(60)
+        return []
+
+    monkeypatch.setattr(storage, "select", slowly)
+    async with running(storage, groups(tmp_path / "r.yml", rule)) as run, asyncio.timeout(60):
+        await run.clock.advance(60)
+        assert await asyncio.to_thread(has_begun.wait, 60)
+        (new,) = groups(tmp_path / "r.yml", rule, interval=interval)
+        await run.manager.update([new])
+        may_end.set()
+        while run.manager.groups[0] is not new:
+            await SystemClock().sleep(0.002)
+        assert new.rules[0].status.health == "ok"
+        assert new.rules[0].reported == {labels_of({"__name__": "n"})}
+        await run.step()

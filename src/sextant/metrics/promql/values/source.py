@@ -1,11 +1,11 @@
 """How an evaluation reads its storage, and how far it may go."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from sextant.metrics.model.samples import SeriesGroup
-from sextant.metrics.model.storage import Queryable
+from sextant.metrics.model.storage import Incomplete, Queryable
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.syntax.errors import (
     CostLimitError,
@@ -109,6 +109,8 @@ class Reader:
     guard: Guard
     of_totals: frozenset[Span] = frozenset()
     """The selectors that need no buckets of native histograms."""
+    warnings: set[str] = field(default_factory=set)
+    """Why samples may be missing."""
 
     def batches(
         self, matchers: tuple[Matcher, ...], first: int, last: int, steps: int, *, keeps_stale: bool, span: Span | None
@@ -116,7 +118,10 @@ class Reader:
         """Yield the samples between two times, both included, some series at a time."""
         waiting: list[SeriesGroup] = []
         size = rows = 0
-        for group in self.source.select(matchers, first, last):
+        groups = self.source.select(matchers, first, last)
+        if isinstance(groups, Incomplete):
+            self.warnings.update(groups.warnings)
+        for group in groups:
             self.guard.check()
             waiting.append(group)
             size += group.values.size

@@ -185,8 +185,12 @@ def _histogram_change(window: Window, *, is_counter: bool) -> Histogram | None:
     if not is_counter and {left.reset_hint, right.reset_hint} != {ResetHint.GAUGE}:
         window.warn(not_a_gauge(window.metric))
     result = window.subtracted(right, left)
-    for lost in _lost_histograms(window, used, left, right) if is_counter else ():
-        result = None if result is None else window.added(result, lost)
+    if is_counter and (lost := _lost_histograms(window, used, left, right)):
+        # summed apart, as Prometheus does: the order shows in rounding and overflow
+        correction: Histogram | None = lost[0]
+        for more in lost[1:]:
+            correction = None if correction is None else window.added(correction, more)
+        result = None if result is None or correction is None else window.added(result, correction)
     return None if result is None else replace(result, reset_hint=ResetHint.GAUGE)
 
 

@@ -85,13 +85,13 @@ class LabelMaker:
 
     def target_info(self, resource: Resource) -> Labels | None:
         """Return the series that tells the resource's attributes; None if there is nothing to tell."""
-        if not any(resource.identity.values()) or not resource.attributes.keys() - set(IDENTITY):
+        if not resource.attributes.keys() - set(IDENTITY):
             return None
         is_kept = self._settings.keep_identifying_resource_attributes
         told = {key: value for key, value in resource.attributes.items() if is_kept or key not in IDENTITY}
         labels = self._translated(told)
         labels.update((name, value) for name, value in resource.identity.items() if value)
-        return labels_of({**labels, NAME: "target_info"})
+        return labels_of({**labels, NAME: "target_info"}) if any(map(labels.get, resource.identity)) else None
 
     def _translated(self, attributes: Mapping[str, str]) -> dict[str, str]:
         """Return attributes as labels; values of attributes that get the same name are joined."""

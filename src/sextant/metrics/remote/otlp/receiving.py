@@ -71,6 +71,8 @@ def from_json(body: bytes) -> Any:
 
     """
     document = json.loads(body, object_hook=_with_usual_ids)
+    if not isinstance(document, dict):
+        raise ValueError("the request is not a JSON object")  # noqa: TRY004 - the input is at fault
     try:
         return json_format.ParseDict(
             document, ExportMetricsServiceRequest(), ignore_unknown_fields=True, max_recursion_depth=_DEEPEST

@@ -8,6 +8,7 @@ from numpy.typing import NDArray
 
 from sextant.metrics.model.samples import ABSENT
 from sextant.metrics.tsdb.core.pieces import Histograms, Piece, Times, Values
+from sextant.metrics.tsdb.core.resets import rechecked
 from sextant.metrics.tsdb.core.shapes import Refs
 
 
@@ -47,7 +48,7 @@ class MaskedPiece:
             gone = np.flatnonzero(np.isin(self.refs[places], deletion.refs))
             values[gone, first:last] = ABSENT
             for series in set(gone.tolist()) & left.keys():
-                left[series] = {at: value for at, value in left[series].items() if not first <= at < last}
+                left[series] = rechecked({at: value for at, value in left[series].items() if not first <= at < last})
         return values, {series: by_time for series, by_time in left.items() if by_time}
 
 

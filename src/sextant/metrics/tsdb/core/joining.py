@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 
 from sextant.metrics.model.samples import ABSENT, SeriesGroup, is_absent
 from sextant.metrics.tsdb.core.pieces import Histograms, Piece, Source, Times, Values
+from sextant.metrics.tsdb.core.resets import rechecked
 from sextant.metrics.tsdb.core.shapes import Refs, fingerprints, mix
 from sextant.scrape.histogram import Histogram
 from sextant.scrape.labels import Labels, Matcher
@@ -39,7 +40,7 @@ class Found:
         self.count = 0
         if not self.sources:
             return
-        prints = np.concatenate([_prints(source, refs) for source, refs in zip(self.sources, self.refs, strict=True)])
+        prints = np.concatenate([prints_of(source, refs) for source, refs in zip(self.sources, self.refs, strict=True)])
         _, first, numbers = np.unique(prints, return_index=True, return_inverse=True)
         # numbered as they come: neighbours in a scrape stay neighbours
         order = np.argsort(first)
@@ -127,7 +128,7 @@ def _selected(source: Source, matcher_sets: Sequence[Sequence[Matcher]]) -> Refs
     return found[0] if len(found) == 1 else np.unique(np.concatenate(found))
 
 
-def _prints(source: Source, refs: Refs) -> NDArray[np.uint64]:
+def prints_of(source: Source, refs: Refs) -> NDArray[np.uint64]:
     """Return 64 bits for each series, the same wherever it is stored."""
     result = np.zeros(len(refs), np.uint64)
     hashes = source.symbols.hashes()
@@ -180,9 +181,16 @@ def _join(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> Joined:
     first = 0
     for part, (_, found) in zip(in_order, read, strict=True):
         for series, by_time in found.items():
-            histograms.setdefault(series, {}).update({first + place: value for place, value in by_time.items()})
+            _extend(histograms.setdefault(series, {}), {first + place: value for place, value in by_time.items()})
         first += len(part.piece.times)
     return _without_empty(Joined(numbers, times, values, histograms))
+
+
+def _extend(histograms: dict[int, Histogram], later: dict[int, Histogram]) -> None:
+    """Append to the histograms of a series, which stay in order, and check the hint at the seam."""
+    seam = (next(reversed(histograms)), min(later)) if histograms and later else ()
+    histograms.update(sorted(later.items()))
+    histograms.update(rechecked({at: histograms[at] for at in seam}))
 
 
 def _merge(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> Joined:
@@ -202,7 +210,7 @@ def _merge(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> Joined:
             for place, histogram in by_place.items():
                 histograms.setdefault(series, {})[int(at[place])] = histogram
                 values[series, at[place]] = ABSENT
-    return Joined(numbers, times, values, histograms)
+    return Joined(numbers, times, values, {series: rechecked(found) for series, found in histograms.items()})
 
 
 def _without_empty(joined: Joined) -> Joined:

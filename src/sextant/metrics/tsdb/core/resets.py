@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
+from itertools import pairwise
 
 from sextant.metrics.tsdb.core.shapes import Refs
 from sextant.scrape.histogram import Histogram, ResetHint
@@ -19,6 +20,18 @@ def continues(before: Histogram, after: Histogram) -> bool:
     )
 
 
+def rechecked(histograms: Mapping[int, Histogram]) -> dict[int, Histogram]:
+    """Return a series' histograms, keyed by time or place, with "no reset" only where it is true of these neighbours.
+
+    A hint speaks of the histogram written before, which is another one after a late sample, a deletion or a merge.
+    """
+    checked = dict(sorted(histograms.items()))
+    for (_, before), (at, after) in pairwise(list(checked.items())):
+        if after.reset_hint is ResetHint.NO_RESET and not continues(before, after):
+            checked[at] = replace(after, reset_hint=ResetHint.UNKNOWN)
+    return checked
+
+
 def _form(histogram: Histogram) -> tuple[object, ...]:
     is_gauge = histogram.reset_hint is ResetHint.GAUGE
     return histogram.schema, histogram.zero_threshold, histogram.custom_values, is_gauge
@@ -34,6 +47,10 @@ class LastHistograms:
         """Whether a histogram is the newest of its series, whatever it says of the one before."""
         last = self._last.get(ref)
         return last is not None and replace(histogram, reset_hint=last.reset_hint) == last
+
+    def remember(self, ref: int, histogram: Histogram) -> None:
+        """Note the newest histogram of a series that is stored elsewhere."""
+        self._last[ref] = histogram
 
     def forget(self, refs: Refs) -> None:
         """Series have ended, or go on with floats."""

@@ -88,11 +88,11 @@ class Head:
         self._cover(time, time)
 
     def add_loose(self, refs: Refs, times: Times, values: Values, histograms: Mapping[int, Histogram]) -> None:
-        """Add single samples; of those of one series the newest comes last."""
+        """Add single samples, in any order."""
         self._reserve()
-        is_newer = times >= self._loose_times[refs]
-        self._loose_times[refs[is_newer]] = times[is_newer]
-        self._loose_values[refs[is_newer]] = values[is_newer]
+        np.maximum.at(self._loose_times, refs, times)
+        is_newest = times == self._loose_times[refs]
+        self._loose_values[refs[is_newest]] = values[is_newest]
         self.loose.add(refs, times, values, histograms)
         self.sample_count += len(refs)
         self._cover(int(times.min()), int(times.max()))

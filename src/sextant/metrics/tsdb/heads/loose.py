@@ -7,6 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.tsdb.core.pieces import Histograms, Piece, Times, Values
+from sextant.metrics.tsdb.core.resets import rechecked
 from sextant.metrics.tsdb.core.shapes import Refs, mix
 from sextant.scrape.histogram import Histogram
 
@@ -69,7 +70,7 @@ class LoosePiece:
         times = self.times.tolist()
         for place, ref in enumerate(self.run.refs[firsts].tolist()):
             mine = {at: self.histograms[ref, time] for at, time in enumerate(times) if (ref, time) in self.histograms}
-            found.update({place: mine} if mine else {})
+            found.update({place: rechecked(mine)} if mine else {})
         return values, found
 
 

@@ -1,0 +1,77 @@
+"""What a receiver of remote write has missed and is still to get. Pure."""
+
+from collections.abc import Hashable, Mapping
+from typing import Any, Final
+
+from sextant.scrape.batch import Batch
+
+SLICE_MILLISECONDS: Final = 60_000
+"""How much of the past is read at once."""
+NEAR_MILLISECONDS: Final = 5_000
+"""A slice that ends so close to the present is the last."""
+LAG_MILLISECONDS: Final = 3_600_000
+"""How far before its scrape a sample with a time of its own is looked for in the storage."""
+
+
+class Backlog:
+    """Samples from ``since`` on are left to the storage. Older ones, which no slice to come would find, are held.
+
+    When more than ``most`` are held, ``since`` goes back instead, and some samples are sent twice.
+    """
+
+    def __init__(self, since: int, most: int) -> None:
+        self.is_read = False
+        """Whether the last slice was given out: all that comes is held."""
+        self._since = self._newest = since
+        self._most = most
+        self._held: list[tuple[Hashable, Batch]] = []
+        self._size = 0
+
+    def add(self, source: Hashable, batch: Batch) -> None:
+        """Note a batch that was stored and not queued."""
+        self._newest = max([self._newest, batch.time, *batch.times.values()])
+        if not self.is_read:
+            if _oldest(batch) >= self._since:
+                return
+            batch = _before(batch, self._since)
+        self._held.append((source, batch))
+        self._size += len(batch.series) + len(batch.vanished)
+        if self._size > self._most:
+            oldest = min(max(_oldest(held), held.time - LAG_MILLISECONDS) for _, held in self.take_held())
+            self._since, self.is_read = min(self._since, oldest), False
+
+    def take_held(self) -> list[tuple[Hashable, Batch]]:
+        """Return what is to be sent before the next slice."""
+        held, self._held, self._size = self._held, [], 0
+        return held
+
+    def take_slice(self, now: int) -> tuple[int, int]:
+        """Return the range of time, both ends included, that is to be read next."""
+        start, end = self._since, self._since + SLICE_MILLISECONDS
+        if end + NEAR_MILLISECONDS >= min(now, self._newest):
+            end, self.is_read = self._newest, True
+        self._since = end + 1
+        return start, end
+
+
+def _oldest(batch: Batch) -> int:
+    return min([batch.time, *batch.times.values()])
+
+
+def _before(batch: Batch, end: int) -> Batch:
+    """Return the part of a batch that is older than ``end``."""
+    kept = [place for place in range(len(batch.series)) if batch.times.get(place, batch.time) < end]
+
+    def moved(by_place: Mapping[int, Any]) -> dict[int, Any]:
+        return {new: by_place[old] for new, old in enumerate(kept) if old in by_place}
+
+    return Batch(
+        batch.time,
+        tuple(batch.series[place] for place in kept),
+        batch.values[kept],
+        batch.vanished if batch.time < end else (),
+        histograms=moved(batch.histograms),
+        times=moved(batch.times),
+        start_times=moved(batch.start_times),
+        exemplars=moved(batch.exemplars),
+    )
