@@ -75,7 +75,11 @@ async def test_an_api_service_from_registration_to_deletion(tmp_path):
             assert merged["definitions"]["Buoy"] != merged["definitions"][POD] != {}
             assert "/api/v1/mine" not in merged["paths"]
 
-            forged = [("X-Remote-Group", "forged"), ("Authorization", "Bearer forged")]
+            forged = [
+                ("X-Remote-Group", "forged"),
+                ("Authorization", "Bearer forged"),
+                ("Proxy-Authorization", "forged"),
+            ]
             reply = await client.transport.request("GET", f"{ROOT}/buoys/a", headers=forged)
             assert b"forged" not in reply.body
             assert orjson.loads(reply.body)["proxy"] == "front-proxy-client"
@@ -84,6 +88,10 @@ async def test_an_api_service_from_registration_to_deletion(tmp_path):
             await stream.close()
             remote = connect(load_file(cluster.kubeconfig).client_config())
             assert await (await remote.websocket(f"{ROOT}/buoys/a/exec")).receive() == "kubernetes-admin"
+            reply = await remote.transport.request("GET", f"{ROOT}/buoys/a", headers=[("x-forwarded-for", "192.0.2.1")])
+            assert ["x-forwarded-for", "192.0.2.1, 127.0.0.1"] in orjson.loads(reply.body)["headers"]
+            for path in ("buoys/a%2Fexec", "namespaces/a%2Fships/buoys", "buoys/%2E%2E/ships"):
+                assert (await remote.transport.request("GET", f"{ROOT}/{path}")).status == 400
             await remote.close()
             assert (await client.transport.request("GET", f"{ROOT}/buoys/moved")).status == 502
             with pytest.raises(StatusError, match="cannot get resource"):

@@ -1,17 +1,20 @@
 """What is refused of expressions before they run, what updates may keep, and a conversion webhook that fails."""
 
+import asyncio
 import base64
+import threading
 
 import orjson
 import pytest
 
-from apiservers import bare_cluster, eventually, https_server
-from sextant.apimachinery.cel import CostLimitError, compile_expression
+from apiservers import CLOCK, bare_cluster, eventually, https_server
+from sextant.apimachinery.cel import Budget, CostLimitError, EvaluationError, compile_expression
 from sextant.apimachinery.field import Path
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.crd.rulechecks import check_definition
 from sextant.apiserver.crd.serving import CompiledVersion
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
+from sextant.apiserver.objects.pacing import paced
+from sextant.client.resources import CONFIGMAPS, CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
 from sextant.wire.http.messages import Response
 
 TEXT, SHORT = {"type": "string"}, {"type": "string", "maxLength": 2}
@@ -155,3 +158,74 @@ async def test_a_failing_conversion_webhook_costs_only_its_kind_and_only_while_i
         await client.patch(first, "w", {"metadata": {"labels": {"a": "b"}}})
         assert [event.type async for batch in watch.batches() for event in batch] == ["ADDED"]
         await eventually(client.list, first)
+
+
+async def test_costly_work_lets_others_run_and_ends_with_its_caller():
+    program = compile_expression("lists.range(100).all(a, lists.range(100).all(b, a + b >= 0))", {})
+    budget = Budget()
+    task = asyncio.ensure_future(paced(lambda: program.evaluate({}, budget)))
+    await CLOCK.sleep(0)
+    assert 0 < Budget().left - budget.left < 20_000
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    assert not [one for one in threading.enumerate() if one.name.startswith("cel")]
+    assert await paced(lambda: program.evaluate({})) is True
+    with pytest.raises(CostLimitError):
+        await paced(lambda: program.evaluate({}, Budget(20_000)))
+
+
+async def enforce(client, source, rule, **constraints):
+    spec = {"matchConstraints": {"resourceRules": [rule], **constraints}, "validations": [{"expression": source}]}
+    for plural, one in (("policies", spec), ("policybindings", {"policyName": "p", "validationActions": ["Deny"]})):
+        path = f"{ADMISSION}/validatingadmission{plural}"
+        await client.call("POST", path, body={"metadata": {"name": "p"}, "spec": one})
+        await client.call("GET", path)
+
+
+async def test_others_are_answered_while_a_policy_works_through_a_large_object():
+    def create(keys):
+        data = {str(key): "" for key in range(keys)}
+        return client.create(CONFIGMAPS, {"metadata": {"name": f"c{keys}"}, "data": data}, "default")
+
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["configmaps"]}
+    source = "object.data.all(a, object.data.all(b, a + b != '')) && authorizer.path('/a').check('get').allowed()"
+    async with bare_cluster() as cluster:
+        client, answered = cluster.client(), 0
+        await enforce(client, source, rule)
+        await create(50)
+        bomb = asyncio.ensure_future(create(1000))
+        while not bomb.done():
+            await client.request("GET", "/livez")
+            await CLOCK.sleep(0)
+            answered += 1
+        assert "cost limit exceeded" in str(bomb.exception())
+        assert answered > 20
+
+
+async def test_what_a_policy_excludes_is_excluded_in_every_version():
+    def create(name):
+        spec = {"maxReplicas": 1, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}}
+        path = "/apis/autoscaling/v1/namespaces/default/horizontalpodautoscalers"
+        return cluster.client().call("POST", path, body={"metadata": {"name": name}, "spec": spec})
+
+    rule = {"apiGroups": ["autoscaling"], "apiVersions": ["v2"], "operations": ["*"], "resources": ["*"]}
+    async with bare_cluster() as cluster:
+        await enforce(cluster.client(), "false", rule, excludeResourceRules=[{**rule, "resourceNames": ["spared"]}])
+        await create("spared")
+        with pytest.raises(StatusError, match="failed expression"):
+            await create("other")
+
+
+def test_a_stored_rule_that_does_not_compile_refuses_only_changes_of_its_field():
+    schema = {"type": "object", "properties": {"a": ruled(TEXT, "(("), "b": TEXT}}
+    version = CompiledVersion({"schema": {"openAPIV3Schema": schema}})
+    assert version.broken_rules({"a": "x", "b": "y"}, {"a": "x"}, []) == []
+    (error,) = version.broken_rules({"a": "y"}, {"a": "x"}, [])
+    assert error.detail.startswith("rule compile error: ")
+
+
+@pytest.mark.parametrize("source", ["[1][dyn(double('NaN'))]", "[1][dyn(1.0 / 0.0)]", "{dyn([1]): 2}"])
+def test_what_is_no_key_is_an_error_of_the_expression(source):
+    with pytest.raises(EvaluationError):
+        compile_expression(source, {}).evaluate({})

@@ -13,8 +13,10 @@ from apiservers import CLOCK, https_server
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.audit.log import AuditConfig, AuditLog
 from sextant.apiserver.authn import jws
+from sextant.apiserver.configfiles import read_section
 from sextant.apiserver.factory import CompleteApiServer
 from sextant.apiserver.flowcontrol.seats import RejectedError, Seats
+from sextant.apiserver.persistence.ciphers import EncryptionConfig
 from sextant.apiserver.pki.certificates import new_key
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.cli.kubeapiserver.flags import Flags
@@ -22,6 +24,7 @@ from sextant.cli.kubeapiserver.settings import systems
 from sextant.client.endpoint import connect
 from sextant.client.resources import NAMESPACES, NODES, PODS, SECRETS, SERVICES
 from sextant.foundation.clock import VirtualClock
+from sextant.foundation.config import ConfigError
 from sextant.foundation.lifecycle import running
 from sextant.store.engine import RangeRequest
 from sextant.store.local import local_engine
@@ -113,7 +116,12 @@ def test_the_audit_log_keeps_its_newest_backups(tmp_path):
 async def test_a_key_is_rotated_by_writing_secrets_back_unchanged(tmp_path):
     def encrypted(*names):
         providers = [
-            {one: {"keys": [{"name": "k", "secret": base64.b64encode(one.encode() * 4).decode()}]}} for one in names
+            {
+                one: {}
+                if one == "identity"
+                else {"keys": [{"name": "k", "secret": base64.b64encode(one.encode() * 4).decode()}]}
+            }
+            for one in names
         ]
         file = {"kind": "EncryptionConfiguration", "resources": [{"resources": ["secrets"], "providers": providers}]}
         return serving(tmp_path, encryption_provider_config=file)
@@ -132,6 +140,22 @@ async def test_a_key_is_rotated_by_writing_secrets_back_unchanged(tmp_path):
         assert made != rotated == await client.update(SECRETS, rotated)
     async with encrypted("aesgcm") as (client, _):
         assert (await client.list(SECRETS))["items"] == [rotated]
+    async with serving(tmp_path) as (client, _):
+        for read in (client.list, lambda kind: client.get(kind, "s", "default")):
+            with pytest.raises(StatusError, match="a key that is not configured"):
+                await read(SECRETS)
+    async with encrypted("identity", "aesgcm") as (client, _):
+        plain = await client.update(SECRETS, rotated)
+    async with serving(tmp_path) as (client, _):
+        assert (await client.list(SECRETS))["items"] == [plain]
+
+
+@pytest.mark.parametrize("wildcard", ["*.*", "*."])
+def test_a_resource_behind_its_wildcard_is_refused(wildcard):
+    entries = [{"resources": [name], "providers": [{"identity": {}}]} for name in ("secrets", wildcard)]
+    read_section({"resources": entries}, EncryptionConfig, "file")
+    with pytest.raises(ConfigError, match='"secrets" is masked by earlier rule'):
+        read_section({"resources": entries[::-1]}, EncryptionConfig, "file")
 
 
 @pytest.mark.parametrize("by_file", [False, True])
@@ -234,3 +258,43 @@ async def test_pod_security_and_the_plugins_that_flags_enable(tmp_path):
         ):
             with pytest.raises(StatusError, match=message):
                 await client.create(kind, obj, "default")
+
+
+async def test_a_resize_needs_a_node_with_the_feature_and_the_room(tmp_path):
+    def first(cpu):
+        return [{"name": "first", "image": "i", "resources": {"requests": {"cpu": cpu}}}]
+
+    async def resize(name, cpu):
+        body = pod(name, initContainers=first(cpu), nodeName=name)
+        return await client.call("PUT", f"{PODS.path('default', name)}/resize", body=body)
+
+    feature = "InPlacePodVerticalScalingInitContainers"
+    async with serving(tmp_path) as (client, _):
+        for name, features in (("old", []), ("new", [feature])):
+            status = {"declaredFeatures": features, "allocatable": {"cpu": "2"}}
+            await client.create(NODES, {"metadata": {"name": name}, "status": status})
+            await client.create(PODS, pod(name, initContainers=first("1"), nodeName=name), "default")
+        with pytest.raises(StatusError, match=f'requires features {feature} which are not available on node "old"'):
+            await resize("old", "2")
+        with pytest.raises(StatusError, match="cpu, requested: 3000, allocatable: 2000"):
+            await resize("new", "3")
+        assert (await resize("new", "2"))["spec"]["initContainers"][0]["resources"] == {"requests": {"cpu": "2"}}
+
+
+async def test_what_passes_through_a_proxy_stays_out_of_the_audit_log(tmp_path):
+    async def kubelet(request):
+        return Response(body=await request.body(100))
+
+    log, policy = tmp_path / "audit.log", {"kind": "Policy", "rules": [{"level": "RequestResponse"}]}
+    async with (
+        https_server(tmp_path, kubelet) as node,
+        serving(tmp_path, f"--audit-log-path={log}", audit_policy_file=policy) as (client, _),
+    ):
+        status = {
+            "addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": node.port}},
+        }
+        await client.create(NODES, {"metadata": {"name": "n"}, "status": status})
+        assert await client.call("POST", "/api/v1/nodes/n/proxy/login", body={"a": "hidden"}) == {"a": "hidden"}
+    assert "proxy/login" in log.read_text()
+    assert "hidden" not in log.read_text()

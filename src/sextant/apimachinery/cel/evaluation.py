@@ -6,6 +6,7 @@ No text of an expression becomes Python code. What is evaluated is paid from a `
 import base64
 import binascii
 from collections.abc import Callable, Mapping, Sequence
+from contextvars import ContextVar
 from functools import partial
 from typing import Any, Final
 
@@ -24,6 +25,9 @@ from sextant.apimachinery.cel.values import (
 
 PER_CALL: Final = 1_000_000
 """What one evaluation may cost, as in Kubernetes."""
+SLICE: Final = 5_000
+AFTER_SLICE: Final[ContextVar[Callable[[], None] | None]] = ContextVar("after_slice", default=None)
+"""Called whenever a budget has paid another ``SLICE``, which takes some milliseconds."""
 
 
 class CostLimitError(EvaluationError):
@@ -33,15 +37,21 @@ class CostLimitError(EvaluationError):
 class Budget:
     """What evaluations may cost together; a step costs 1."""
 
-    __slots__ = ("left",)
+    __slots__ = ("_slice_left", "left")
 
     def __init__(self, limit: int = PER_CALL) -> None:
         self.left = limit
+        self._slice_left = SLICE
 
     def spend(self, cost: int) -> None:
         self.left -= cost
         if self.left < 0:
             raise CostLimitError("operation cancelled: actual cost limit exceeded")
+        self._slice_left -= cost
+        if self._slice_left < 0:
+            self._slice_left = SLICE
+            if (pause := AFTER_SLICE.get()) is not None:
+                pause()
 
 
 class Scope:
@@ -220,6 +230,8 @@ class Maker:
                 name, one = key(scope), value(scope)
                 if is_optional and not one.has_value:
                     continue
+                if isinstance(name, list | dict):
+                    raise no_overload("map key", name)
                 if name in found:
                     raise EvaluationError(f"Failed with repeated key: {name}")
                 found[name] = one.value if is_optional else one
@@ -411,7 +423,7 @@ class _MissingError(EvaluationError):
 
 def _at(held: Any, key: Any, read: Callable[[Any], Any] | None) -> Any:
     if isinstance(held, list):
-        place = int(key) if isinstance(key, int | float) and not isinstance(key, bool) and key == int(key) else None
+        place = int(key) if isinstance(key, int | float) and not isinstance(key, bool) and key % 1 == 0 else None
         if place is None:
             raise no_overload("_[_]", held, key)
         if not 0 <= place < len(held):

@@ -10,7 +10,12 @@ from sextant.apiserver.admission.plugins.expansion import PersistentVolumeClaimR
 from sextant.apiserver.admission.plugins.limits import LimitRanger
 from sextant.apiserver.admission.plugins.namespace import NamespaceLifecycle
 from sextant.apiserver.admission.plugins.nodes import DefaultTolerationSeconds, TaintNodesByCondition
-from sextant.apiserver.admission.plugins.placement import PodNodeSelector, PodResizeValidator, PodTopologyLabels
+from sextant.apiserver.admission.plugins.placement import (
+    NodeDeclaredFeatureValidator,
+    PodNodeSelector,
+    PodResizeValidator,
+    PodTopologyLabels,
+)
 from sextant.apiserver.admission.plugins.priority import Priority
 from sextant.apiserver.admission.plugins.protection import StorageObjectInUseProtection
 from sextant.apiserver.admission.plugins.quota import ResourceQuota
@@ -38,6 +43,7 @@ def built_in_plugins(registry: ResourceRegistry, clock: Clock) -> list[Admission
         CertificateRequester(),
         DefaultIngressClass(live),
         PodTopologyLabels(live),
+        NodeDeclaredFeatureValidator(live),
         PodResizeValidator(live),
         ResourceQuota(live, registry, clock),
     ]

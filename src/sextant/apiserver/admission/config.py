@@ -18,7 +18,7 @@ _ALWAYS_ON = frozenset(
     {"CertificateApproval", "CertificateSigning", "CertificateSubjectRestriction", "ClusterTrustBundleAttest"}
     | {"CertificateRequester", "RBACEscalation"}
 )
-_ABSENT = frozenset({"AlwaysAdmit", "NodeDeclaredFeatureValidator", "PodGroupProtection"})
+_ABSENT = frozenset({"AlwaysAdmit", "PodGroupProtection"})
 
 
 @dataclass(frozen=True, slots=True)

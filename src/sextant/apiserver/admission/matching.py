@@ -39,6 +39,8 @@ class Matcher:
         found = self._resource(wanted, request, rules)
         if found is None or not _selects_object(wanted.get("objectSelector"), request):
             return None
+        if wanted.get("excludeResourceRules") and self._resource(wanted, request, "excludeResourceRules"):
+            return None
         return found if await self._selects_namespace(wanted.get("namespaceSelector"), request) else None
 
     async def namespace(self, request: AdmissionRequest) -> JSONObject | None:
@@ -67,11 +69,6 @@ class Matcher:
         if namespace is None:
             raise status.not_found(GroupResource("", "namespaces"), name)
         return found.matches(_labels(namespace))
-
-
-def excluded(wanted: JSONObject, request: AdmissionRequest) -> bool:
-    """Whether ``excludeResourceRules`` take the write out."""
-    return _covered(wanted.get("excludeResourceRules") or [], request, request.registered)
 
 
 def _namespace(request: AdmissionRequest) -> str:

@@ -42,7 +42,12 @@ class Backend:
     async def handle(self, context: RequestContext) -> Reply:
         if not self.is_available:
             raise status.service_unavailable("service unavailable")
-        request = context.request
+        request, info = context.request, context.info
+        if any("/" in part or part in {".", ".."} for part in (info.namespace, *info.parts[:3])):
+            # The backend would take the path apart in another way than authorization did.
+            raise status.bad_request(f"a name in {request.path} contains '/', or is '.' or '..'")
+        caller = (request.peer.address.rpartition(":")[0] or request.peer.address).strip("[]")
+        request.headers.set("x-forwarded-for", ", ".join([*request.headers.get_all("x-forwarded-for"), caller]))
         for name in {name for name, _ in request.headers if self._proxy.is_identity_header(name)}:
             request.headers.remove(name)
         request.headers.set("audit-id", context.audit_id)

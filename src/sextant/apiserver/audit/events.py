@@ -39,6 +39,8 @@ class _Trail:
         self._rule = rule
         self._log = log
         self._user = context.user
+        # What passes through a proxy is an application's traffic, with its passwords, and no object of the API.
+        self._has_objects = context.info.is_resource and context.info.subresource != "proxy"
         self._event = _event(context, rule.level)
 
     def record(self, stage: Stage) -> None:
@@ -52,7 +54,7 @@ class _Trail:
         event |= {"responseStatus": {"metadata": {}, "code": code}, "annotations": context.audit_annotations}
         if context.user is not self._user:
             event["impersonatedUser"] = user_document(context.user)
-        if context.info.is_resource and context.body:
+        if self._has_objects and context.body:
             self._note_request()
         if isinstance(reply, Response) and isinstance(reply.body, bytes):
             self._note_answer(reply, reply.body)
@@ -69,7 +71,7 @@ class _Trail:
             self._event["requestObject"] = sent
 
     def _note_answer(self, reply: Response, body: bytes) -> None:
-        is_wanted = self._rule.level == "RequestResponse" and self._context.info.is_resource
+        is_wanted = self._rule.level == "RequestResponse" and self._has_objects
         if not is_wanted and reply.status < 400:
             return
         answer = self._document(

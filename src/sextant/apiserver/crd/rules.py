@@ -63,7 +63,7 @@ def compile_rule(raw: Schema, held: Type) -> Rule:
     """
     old = optional_of(held) if raw.get("optionalOldSelf") else held
     variables = {"self": held, "oldSelf": old}
-    program = compile_expression(str(raw["rule"]), variables)
+    program = compile_expression(str(raw.get("rule", "")), variables)
     if program.type.name not in ("bool", "dyn"):
         raise CompileError(program.source, [(0, "must evaluate to a bool")])
     wording = raw.get("messageExpression")
@@ -84,22 +84,24 @@ class Node:
     """What holds for every item of a list and every value of a map."""
     others: list["Node"] = attribute(default_factory=list)
     """The rules of ``allOf``, for the same value."""
+    faults: list[str] = attribute(default_factory=list)
+    """Why rules do not compile. Only a definition stored before rules were checked has such ones."""
 
     @property
     def is_empty(self) -> bool:
-        return not (self.rules or self.properties or self.each or self.others)
+        return not (self.rules or self.faults or self.properties or self.each or self.others)
 
 
 def compile_rules(schema: Schema, *, is_root: bool = True, carrier: Schema | None = None) -> Node | None:
-    """Return the rules of a schema; None: it has none. ``carrier`` has the types where ``schema`` is a part of an ``allOf``.
-
-    Raises:
-        CompileError: a rule is none; definitions with such ones are refused.
-
-    """
+    """Return the rules of a schema; None: it has none. ``carrier`` has the types where ``schema`` is a part of an ``allOf``."""
     typed = carrier if carrier is not None else schema
-    held = type_of_schema(typed, is_root=is_root) if schema.get(RULES) else None
-    node = Node([compile_rule(raw, held) for raw in schema.get(RULES) or [] if held is not None], typed)
+    node = Node([], typed)
+    if schema.get(RULES) and (held := type_of_schema(typed, is_root=is_root)) is not None:
+        for raw in schema[RULES]:
+            try:
+                node.rules.append(compile_rule(raw, held))
+            except CompileError as error:
+                node.faults.append(str(error))
     for name, one in (schema.get("properties") or {}).items():
         below = (typed.get("properties") or {}).get(name)
         if below is not None and (found := _below(one, below)) is not None:
@@ -150,6 +152,8 @@ class _Check:
             old = ABSENT
         elif old is not ABSENT:
             is_same = bool(value == old)
+        for fault in () if is_same else node.faults:
+            yield field.invalid(path, str(node.schema.get("type") or ""), f"rule compile error: {fault}")
         for rule in node.rules:
             yield from self._rule(rule, value, old, path, node.schema, is_same=is_same)
         for other in node.others:

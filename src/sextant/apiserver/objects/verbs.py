@@ -7,6 +7,7 @@ change nothing writes nothing. Upstream counterpart: apiserver/pkg/registry/gene
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
 import orjson
@@ -31,6 +32,7 @@ from sextant.apiserver.objects.contract import (
     WriteOptions,
     Written,
 )
+from sextant.apiserver.objects.pacing import paced
 from sextant.apiserver.persistence.encoded import Stored, copy
 from sextant.apiserver.persistence.versionview import VersionView
 from sextant.foundation import tracing
@@ -173,7 +175,7 @@ class GenericStore:
         await rules.hooks.begin(obj, None, dry_run=options.dry_run)
         written = False
         try:
-            self._validate(obj, None, "")
+            await self._validate(obj, None, "")
             self._warn(obj, options)
             await options.admission.validate(obj, None)
             created = await self._insert(obj, options)
@@ -244,7 +246,7 @@ class GenericStore:
             await rules.hooks.begin(new, old, dry_run=options.dry_run)
         happened = False
         try:
-            self._validate(new, old, subresource)
+            await self._validate(new, old, subresource)
             self._warn(new, options)
             await options.admission.validate(new, old)
             written = await self._store(found, new, options)
@@ -359,8 +361,9 @@ class GenericStore:
             subresource=subresource,
         )
 
-    def _validate(self, new: JSONObject, old: JSONObject | None, subresource: str) -> None:
-        errors = _violations(self.rules, new, old, subresource)
+    async def _validate(self, new: JSONObject, old: JSONObject | None, subresource: str) -> None:
+        check = partial(_violations, self.rules, new, old, subresource)
+        errors = check() if self.rules.expressions is None else await paced(check)
         if errors:
             raise status.invalid(self.rules.group_kind, meta.name(new), errors)
 

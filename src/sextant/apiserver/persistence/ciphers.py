@@ -122,6 +122,13 @@ class _Entry(Section):
 class EncryptionConfig(ConfigFile):
     resources: Annotated[list[_Entry], _SOME]
 
+    def __post_init__(self) -> None:
+        earlier: set[str] = set()
+        for name in (name for entry in self.resources for name in entry.resources):
+            if masks := earlier & {"*.*", f"*.{name.partition('.')[2]}"}:
+                raise ValueError(f'resource "{name}" is masked by earlier rule "{min(masks)}"')
+            earlier.add(name)
+
     def ciphers_of(self, group: str, plural: str) -> list[Cipher]:
         """The first writes, all read; none for a resource that the file does not name."""
         for names in ({f"{plural}.{group}", f"{plural}.{group}".rstrip(".")}, {f"*.{group}"}, {"*.*"}):

@@ -10,7 +10,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.apiserver.admission.chain import AdmissionRequest
 from sextant.apiserver.admission.expressions import Conditions, variables_of
 from sextant.apiserver.admission.followed import Followed
-from sextant.apiserver.admission.matching import Matcher, excluded
+from sextant.apiserver.admission.matching import Matcher
 from sextant.apiserver.admission.versions import Versions
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.policies.compiled import Compiled, Policies
@@ -46,12 +46,12 @@ class Asking:
             bindings.setdefault(str(binding["spec"].get("policyName")), []).append(binding)
         for raw in self.configured[f"{kind}admissionpolicies"].all() if bindings else ():
             bound = bindings.get(meta.name(raw))
-            if not bound:
+            if not bound or not raw.get("spec"):
                 continue
             constraints = raw["spec"].get("matchConstraints") or {}
             policy = policies.of(raw)
             try:
-                seen = None if excluded(constraints, request) else await self._seen(constraints, request)
+                seen = await self._seen(constraints, request)
             except (StatusError, SelectorError) as error:
                 yield Asked(policy, None, request.registered, problem=f"failed to configure policy: {error}")
                 continue
@@ -80,8 +80,6 @@ class Asking:
 
     async def _is_within(self, narrowed: JSONObject, request: AdmissionRequest) -> bool:
         """Whether a binding is about the write; one without rules is about all that its policy is."""
-        if excluded(narrowed, request):
-            return False
         everything = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"]}
         rules: Sequence[JSONObject] = narrowed.get("resourceRules") or [everything]
         return await self.matcher.match({**narrowed, "resourceRules": rules}, request, "resourceRules") is not None

@@ -12,6 +12,7 @@ from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
 from sextant.apiserver.admission.matching import is_exempt
 from sextant.apiserver.admission.rounds import Rounds
 from sextant.apiserver.admission.shaping import replaced, shaped
+from sextant.apiserver.objects.pacing import paced
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
 from sextant.apiserver.policies.asking import Asked, Asking, applies
@@ -57,17 +58,21 @@ class MutatingPolicies(PassivePlugin):
         assert request.new is not None
         before = await self._asking.versions.convert(request.new, request.registered, asked.registered)
         assert before is not None
-        budget, new = Budget(BUDGET), before
-        values = asked.policy.values(await self._asking.values(asked, request, new), budget)
-        if not applies(asked.policy, values):
-            return False
-        for mutation in asked.policy.spec.get("mutations") or []:
-            values = asked.policy.values({**values, "object": new}, budget)
-            new = shaped(_mutated(asked, mutation, new, values, budget), asked.registered)
+        variables = await self._asking.values(asked, request, before)
+        new = await paced(lambda: _after_policy(asked, before, variables))
         if new == before:
             return False
         await replaced(request, new, asked.registered, self._asking.versions)
         return True
+
+
+def _after_policy(asked: Asked, obj: JSONObject, variables: dict[str, Any]) -> JSONObject:
+    budget = Budget(BUDGET)
+    if applies(asked.policy, asked.policy.values(variables, budget)):
+        for mutation in asked.policy.spec.get("mutations") or []:
+            values = asked.policy.values({**variables, "object": obj}, budget)
+            obj = shaped(_mutated(asked, mutation, obj, values, budget), asked.registered)
+    return obj
 
 
 def _mutated(asked: Asked, mutation: JSONObject, obj: JSONObject, values: dict[str, Any], budget: Budget) -> JSONObject:
@@ -80,7 +85,8 @@ def _mutated(asked: Asked, mutation: JSONObject, obj: JSONObject, values: dict[s
             if str(error).endswith("test failed"):
                 return obj
             raise
-        assert isinstance(found, dict), "a patch of an object leaves one, or fails"
+        if not isinstance(found, dict):
+            raise EvaluationError("the patch leaves no object")
         return found
     source = str(mutation["applyConfiguration"]["expression"])
     applied = asked.policy.program(source).evaluate(values, budget)

@@ -10,6 +10,7 @@ from sextant.apimachinery.cel import Budget, CompileError, EvaluationError
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
 from sextant.apiserver.admission.matching import is_exempt
+from sextant.apiserver.objects.pacing import paced
 from sextant.apiserver.policies.asking import Asked, Asking, applies
 from sextant.apiserver.policies.compiled import BUDGET, Compiled, Policies, worded
 
@@ -68,14 +69,19 @@ class ValidatingPolicies(PassivePlugin):
         if asked.problem:
             return [Finding(asked.problem)] if policy.is_needed else []
         new = await self._asking.versions.convert(request.new, request.registered, asked.registered)
-        budget = Budget(BUDGET)
-        values = policy.values(await self._asking.values(asked, request, new), budget)
-        try:
-            if not applies(policy, values):
-                return []
-        except (EvaluationError, CompileError) as error:
-            return [Finding(str(error))] if policy.is_needed else []
-        return [*_broken(policy, values, budget), *_annotate(policy, values, budget, request.audit_annotations)]
+        variables = await self._asking.values(asked, request, new)
+        return await paced(lambda: _judged(policy, variables, request.audit_annotations))
+
+
+def _judged(policy: Compiled, variables: dict[str, Any], notes: dict[str, str]) -> list[Finding]:
+    budget = Budget(BUDGET)
+    values = policy.values(variables, budget)
+    try:
+        if not applies(policy, values):
+            return []
+    except (EvaluationError, CompileError) as error:
+        return [Finding(str(error))] if policy.is_needed else []
+    return [*_broken(policy, values, budget), *_annotate(policy, values, budget, notes)]
 
 
 def _annotate(policy: Compiled, values: dict[str, Any], budget: Budget, notes: dict[str, str]) -> Iterator[Finding]:

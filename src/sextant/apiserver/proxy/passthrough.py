@@ -29,7 +29,7 @@ _TOKEN_PROTOCOL = "base64url.bearer.authorization.k8s.io."  # noqa: S105 - a pro
 # Belong to one connection or to the conversation with this server; never passed on.
 _HOP_BY_HOP = frozenset(
     {"connection", "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade", "host"}
-    | {"content-length", "authorization", "cookie", "expect"}
+    | {"content-length", "authorization", "proxy-authorization", "cookie", "expect"}
 )
 _PRIVATE_PREFIXES = ("impersonate-", "x-remote-")
 _UPGRADE_FIELDS = ("upgrade", "sec-websocket-key", "sec-websocket-version", "sec-websocket-extensions")

@@ -49,5 +49,6 @@ def _options(ctx: RequestContext) -> JSONObject:
         if not all(port.isascii() and port.isdecimal() and len(port) <= 5 for port in ports):
             raise status.bad_request(f"ports must be numbers, not {ports}")
         return {"ports": [int(port) for port in ports]}
-    streams = {name: is_true(ctx.param(name)) for name in ("stdin", "stdout", "stderr", "tty")}
+    implied = {"stdout": "true", "stderr": "true"} if ctx.info.subresource == "attach" else {}
+    streams = {name: is_true(ctx.param(name, implied.get(name, ""))) for name in ("stdin", "stdout", "stderr", "tty")}
     return {**streams, "container": ctx.param("container"), "command": ctx.query.get("command")}

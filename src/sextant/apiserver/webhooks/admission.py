@@ -18,6 +18,7 @@ from sextant.apiserver.admission.matching import Matcher, is_exempt
 from sextant.apiserver.admission.rounds import Rounds
 from sextant.apiserver.admission.shaping import replaced, shaped
 from sextant.apiserver.admission.versions import Versions
+from sextant.apiserver.objects.pacing import paced
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
 from sextant.apiserver.request.authorization import Authorizer
@@ -71,7 +72,7 @@ class Webhooks:
         if not conditions.rows:
             return seen
         try:
-            holds = conditions.hold(variables_of(request, registered, new, old, self.authorizer))
+            holds = await paced(lambda: conditions.hold(variables_of(request, registered, new, old, self.authorizer)))
         except EvaluationError as error:
             if not hook.is_needed:
                 return None

@@ -1,5 +1,7 @@
 """Plug-ins about a pod and its node."""
 
+from collections.abc import Iterator
+
 from sextant.api.podresources import parse_list, pod_resources
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import ZERO, Quantity
@@ -46,9 +48,7 @@ class PodResizeValidator(PassivePlugin):
         spec = request.spec()
         if not spec.get("nodeName") or spec == request.old["spec"]:
             return
-        node = await self._live.find("", "nodes", "", spec["nodeName"])
-        if node is None:
-            raise status.forbidden(request.group_resource, request.name, f'node "{spec["nodeName"]}" not found')
+        node = await _node_of(request, self._live)
         wanted, offered = pod_resources(spec, "requests"), parse_list((node.get("status") or {}).get("allocatable"))
         units = (("cpu", Quantity.milli_value), ("memory", Quantity.value))
         amounts = ((name, unit(wanted.get(name, ZERO)), unit(offered.get(name, ZERO))) for name, unit in units)
@@ -59,6 +59,46 @@ class PodResizeValidator(PassivePlugin):
             error = status.forbidden(request.group_resource, request.name, text)
             error.status["details"]["causes"] = [{"reason": "NodeCapacity"}]
             raise error
+
+
+class NodeDeclaredFeatureValidator(PassivePlugin):
+    """Refuses a resize of a kind that the pod's node does not say it can do."""
+
+    name = "NodeDeclaredFeatureValidator"
+
+    def __init__(self, live: LiveObjects) -> None:
+        self._live = live
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        if not request.concerns("", "pods", subresource="resize") or request.old is None:
+            return
+        needed = set(_needed_features(request.spec(), request.old["spec"]))
+        if not needed or not request.spec().get("nodeName"):
+            return
+        node = await _node_of(request, self._live)
+        if lacking := ", ".join(sorted(needed.difference((node.get("status") or {}).get("declaredFeatures") or ()))):
+            text = f'pod update requires features {lacking} which are not available on node "{meta.name(node)}"'
+            raise status.forbidden(request.group_resource, request.name, text)
+
+
+def _needed_features(new: JSONObject, old: JSONObject) -> Iterator[str]:
+    if _sizes(new) != _sizes(old):
+        yield "InPlacePodLevelResourcesVerticalScaling"
+    for after, before in zip(new.get("initContainers") or (), old.get("initContainers") or (), strict=True):
+        if before.get("restartPolicy") != "Always" and _sizes(after) != _sizes(before):
+            yield "InPlacePodVerticalScalingInitContainers"
+
+
+def _sizes(holder: JSONObject) -> list[dict[str, Quantity]]:
+    return [parse_list((holder.get("resources") or {}).get(key)) for key in ("requests", "limits")]
+
+
+async def _node_of(request: AdmissionRequest, live: LiveObjects) -> JSONObject:
+    name = request.spec()["nodeName"]
+    node = await live.find("", "nodes", "", name)
+    if node is None:
+        raise status.forbidden(request.group_resource, request.name, f'node "{name}" not found')
+    return node
 
 
 class _SelectorSettings(Section):

@@ -1,0 +1,64 @@
+"""Costly CEL in slices, between which the server answers others.
+
+A thread serves only as a stack that can be put aside: the event loop stands still while it runs, so nothing needs a lock.
+"""
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from queue import SimpleQueue
+from typing import TypeVar
+
+from sextant.apimachinery.cel.evaluation import AFTER_SLICE
+
+Result = TypeVar("Result")
+
+
+class _Abandoned(BaseException):
+    """Ends an attempt, past every handler of errors."""
+
+
+async def paced(work: Callable[[], Result]) -> Result:
+    """Return what ``work`` returns. It must bear being begun twice: the first attempt ends after one slice."""
+    token = AFTER_SLICE.set(_abandon)
+    try:
+        with suppress(_Abandoned):
+            return work()
+    finally:
+        AFTER_SLICE.reset(token)
+    return await _in_slices(work)
+
+
+def _abandon() -> None:
+    raise _Abandoned
+
+
+async def _in_slices(work: Callable[[], Result]) -> Result:
+    has_more: SimpleQueue[bool] = SimpleQueue()
+    may_go_on: SimpleQueue[bool] = SimpleQueue()
+    loop = asyncio.get_running_loop()
+
+    def pause() -> None:
+        has_more.put(item=True)
+        if not may_go_on.get():
+            _abandon()
+
+    def run() -> Result:
+        AFTER_SLICE.set(pause)
+        asyncio._set_running_loop(loop)  # noqa: SLF001 - `authorizer` runs code that expects its loop
+        try:
+            return work()
+        finally:
+            asyncio._set_running_loop(None)  # noqa: SLF001
+            has_more.put(item=False)
+
+    with ThreadPoolExecutor(1, "cel") as thread:
+        outcome = thread.submit(run)
+        try:
+            while has_more.get():
+                await asyncio.sleep(0)  # noqa: TID251 - no time passes
+                may_go_on.put(item=True)
+        finally:
+            may_go_on.put(item=False)
+    return outcome.result()
