@@ -23,7 +23,16 @@ PIP_PYTHON = sys.executable if importlib.util.find_spec("pip") else str(Path(sys
 EXTENT = os.environ.get("SEXTANT_INSTALL")
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 TEST_TOOLS = ("pytest", "hypothesis", "hpack", "grpcio", "kubernetes")
-QUICK = ["tests/unit/wire", "tests/unit/foundation", "tests/unit/apimachinery", "tests/unit/client"]
+QUICK = [
+    *(f"tests/unit/wire/test_wire_{name}.py" for name in ("tls", "server", "client", "h1", "grpc")),
+    *(f"tests/unit/foundation/test_foundation_{name}.py" for name in ("config", "yamlio")),
+    *(f"tests/unit/client/test_client_{name}.py" for name in ("kubeconfig", "rest")),
+    *(f"tests/unit/metrics/tsdb/test_metrics_{name}.py" for name in ("format", "database")),
+    "tests/unit/telemetry/core/test_telemetry_collector.py",
+    "tests/unit/scheduler/test_scheduler_cycle.py",
+    "tests/unit/images/test_images_policy.py",
+]
+"""Where the dependencies are met."""
 MANIFEST = '{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"b": "c"}}'
 
 pytestmark = [
@@ -45,7 +54,7 @@ class Installed:
 
     def pip(self, *words: str) -> None:
         done = subprocess.run(
-            [PIP_PYTHON, "-m", "pip", "--python", self.python, "install", "-q", *words],
+            [PIP_PYTHON, "-m", "pip", "--python", self.python, "install", "-q", "--no-compile", *words],
             capture_output=True,
             text=True,
             check=False,
@@ -85,7 +94,7 @@ def works(installed: Installed, data: Path) -> None:
     finally:
         installed.run(sextant, "down", *where)
     chosen = ["tests/unit"] if EXTENT == "full" else QUICK
-    pytest_words = ["-m", "pytest", "-q", "-m", "not slow", "-p", "no:cacheprovider", "-n", "2"]
+    pytest_words = ["-m", "pytest", "-q", "-m", "not slow", "-p", "no:cacheprovider"]
     assert "passed" in installed.run(installed.python, *pytest_words, *chosen)
 
 
