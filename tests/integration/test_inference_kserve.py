@@ -1,8 +1,10 @@
 """InferenceServices on a real API server."""
 
+import json
 import shutil
 import zipfile
 from collections import Counter
+from urllib.parse import unquote
 
 import pytest
 
@@ -108,3 +110,22 @@ def test_an_archive_stays_within_its_folder_and_its_limit(tmp_path, name, cause)
         archive.writestr(name, bytes(10))
     with pytest.raises(InferenceError, match=cause):
         unpack((tmp_path / "a.zip").read_bytes(), tmp_path / "folder", 9)
+
+
+async def test_a_public_bucket(monkeypatch):
+    objects = {"a/m/": b"", "a/m/1/model.onnx": b"old", "a/m/2/model.onnx": times(2), "ab/x": b"", "c/../x": b""}
+
+    async def bucket(request):
+        if request.path != "/storage/v1/b/models/o":
+            return Response(200, [], objects[unquote(request.path.partition("/o/")[2])])
+        items = [{"name": name} for name in objects if name.startswith(request.query()["prefix"][0])]
+        return Response(200, [], json.dumps({"items": items}).encode())
+
+    site = HttpServer(bucket, [TCPListener()])
+    async with running({"site": site}):
+        monkeypatch.setenv("STORAGE_EMULATOR_HOST", f"http://127.0.0.1:{site.addresses[0][1]}")
+        for path in ("a", "a/m/", "a/m/2/model.onnx"):
+            assert list((await load_model(f"gs://models/{path}", None, "default", "")).inputs) == ["x"]
+        for path, cause in {"c": "leads out", "d": "no model found"}.items():
+            with pytest.raises(InferenceError, match=cause):
+                await load_model(f"gs://models/{path}", None, "default", "")

@@ -104,6 +104,10 @@ class Ingest:
             self._path.unlink()
             raise ImageError(f"content is {actual} with {self.offset} bytes, expected {digest} with {size} bytes")
         self._file.flush()
+        # a write that fails on a full disk can leave bytes behind that were never hashed
+        if (stored := os.fstat(self._file.fileno()).st_size) != size:
+            self._path.unlink()
+            raise ImageError(f"{stored} bytes were stored for {digest}, which has {size}")
         os.fsync(self._file.fileno())
         self._path.replace(self._store.path(digest))
         fsync_dir(self._store.blobs)

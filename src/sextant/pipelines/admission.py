@@ -2,10 +2,8 @@
 
 from sextant.apimachinery.admission import DeniedError, Review, admission_rule
 from sextant.pipelines.model.kinds import MANAGED_BY, MANAGER, PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
-from sextant.pipelines.model.runs import RunError
+from sextant.pipelines.model.runs import RunError, is_same_work
 from sextant.pipelines.model.validation import check_pipeline, check_run, check_task
-
-_CHANGEABLE = {"status": "", "statusMessage": ""}
 
 
 @admission_rule(*(one.group_resource for one in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS)), name="pipelines")
@@ -16,7 +14,7 @@ async def validate(review: Review[object]) -> None:
         return
     spec, old = review.object["spec"], review.old
     if old and old.get("status", {}).get("startTime"):
-        if old["spec"] | _CHANGEABLE != spec | _CHANGEABLE or spec.get("status", "").endswith("Pending"):
+        if not is_same_work(old["spec"], spec) or spec.get("status", "").endswith("Pending"):
             raise DeniedError("once a run has started, it can only be cancelled or stopped by spec.status")
         return
     try:

@@ -170,7 +170,9 @@ spec:
         import pathlib, re, subprocess, sys
         manifest, namespace, condition, *images = sys.argv[1:]
         text = pathlib.Path(manifest).read_text()
-        for image in images:
+        for image in map(str.strip, images):
+            if not re.fullmatch(r"[\w.:/\[\]-]+@sha256:[0-9a-f]{64}", image):
+                sys.exit(f"{image!r} is not NAME@DIGEST")
             name = re.escape(image.partition("@")[0])
             text, uses = re.subn(rf"(?<![\w.-]){name}(:[\w.-]+)?(@sha256:\w+)?(?![\w./-])", lambda _: image, text)
             if not uses:

@@ -126,6 +126,14 @@ async def test_an_image_that_is_attested_again_and_again_still_passes(served, fo
     assert (await served.verify(image, policy(BY_KEY), latest)).passed == ["p", "q"]
 
 
+async def test_a_broken_attachment_does_not_hide_a_good_one(served):
+    image = await served.push(key=OTHER_KEY)
+    async with served.open(image) as repository:
+        (broken,) = await repository.referrers(image.digest)
+    (served.directory / "blobs" / broken.digest.replace(":", "/")).write_bytes(b"{}")
+    assert (await served.verify(await served.push(key=KEY), policy(BY_KEY))).passed == ["p"]
+
+
 async def test_too_much_evidence_and_an_outage_refuse(tmp_path, monkeypatch):
     monkeypatch.setattr(evidence, "MAX_BYTES", 100)
     async with serving(tmp_path) as served:
@@ -167,6 +175,8 @@ async def test_an_artifact_is_verified_and_a_lie_in_any_part_is_noticed(served):
         ("example.com/**", "exampleXcom.org/app", False),
         ("index.docker.io/library/busybox*", "busybox", True),
         ("busybox", "registry-1.docker.io/library/busybox", True),
+        ("docker.io/busybox", "docker.io/busybox", True),
+        ("team/app", "docker.io/library/team/app", False),
         ("*/*", "example.com/app", False),
         ("localhost:5000**", "localhost:5000/app", True),
     ],

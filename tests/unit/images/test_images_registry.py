@@ -45,6 +45,14 @@ async def test_a_blob_in_chunks_ranges_and_mounts(served):
     assert page.headers.get("link") == '</v2/_catalog?n=1&last=a%2Fblobs>; rel="next"'
 
 
+async def test_the_rest_of_a_failed_write_does_not_replace_a_good_blob(served):
+    blob = (await ask(served, "POST", f"/v2/a/blobs/uploads/?digest={DIGEST}", b"0123456789")).headers.get("location")
+    place = (await ask(served, "POST", "/v2/a/blobs/uploads/")).headers.get("location")
+    (served.directory / "ingest" / place.rpartition("/")[2]).write_bytes(b"012")
+    assert (await ask(served, "PUT", f"{place}?digest={DIGEST}", b"0123456789")).status == 400
+    assert (await ask(served, "GET", blob)).body == b"0123456789"
+
+
 async def test_refusals_leave_nothing_behind(served):
     manifest = json.dumps({"config": {"digest": DIGEST, "size": 10}, "layers": []}).encode()
     for method, path, body, code in [

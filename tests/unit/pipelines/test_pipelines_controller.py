@@ -3,10 +3,12 @@
 import base64
 import gzip
 import json
+from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
-from registries import serving, sextant
+from registries import BY_KEY, KEY, policy, serving, sextant
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import PODS, SECRETS, SERVICEACCOUNTS
 from sextant.foundation import yamlio
@@ -14,12 +16,15 @@ from sextant.foundation.lifecycle import running
 from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from sextant.images.oci.manifest import OCI_LAYER, Descriptor
 from sextant.images.signing.attach import append_layer
+from sextant.pipelines.chains.signer import SIGNED, Signer
 from sextant.pipelines.controller import Pipelines, PipelinesConfig
-from sextant.pipelines.model.kinds import PIPELINERUNS, TASKRUNS, TASKS
+from sextant.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
 from sextant.pipelines.model.params import as_pairs
-from sextant.pipelines.model.runs import condition_of
+from sextant.pipelines.model.runs import condition_of, is_done
+from sextant.pipelines.taskrun.reconciler import TaskRuns
 from sextant.testing.cluster import Cluster, ClusterOptions
 
+EXAMPLE = Path(__file__).parents[3] / "examples/supply-chain/pipeline.yaml"
 TASK = {"steps": [{"image": "localhost/unused", "script": "true"}]}
 
 
@@ -104,3 +109,75 @@ async def test_the_catalogue_is_valid_and_a_broken_task_is_not(cluster):
             assert (await create(cluster, TASKS, "", **task))["spec"] == task["spec"]
         with pytest.raises(StatusError, match=r"steps\[0\]: missing field image"):
             await create(cluster, TASKS, "t", spec={"steps": [{"script": "true"}]})
+
+
+async def play_node(cluster, resource, name, last_code=0):
+    """End every pod until the run has ended."""
+    client = cluster.client()
+    while not is_done(run := await client.get(resource, name, "default")):
+        for pod in (await client.list(PODS))["items"]:
+            status = {
+                f"{group}Statuses": [
+                    {"name": one["name"], "state": {"terminated": {"exitCode": code}}}
+                    for one in pod["spec"].get(f"{group}s", ())
+                ]
+                for group, code in (("initContainer", 0), ("container", last_code))
+            }
+            if "containerStatuses" not in pod["status"]:
+                await client.update_status(PODS, pod | {"status": pod["status"] | status})
+        await client.clock.sleep(0.05)
+    return condition_of(run)["reason"]
+
+
+def log_result(monkeypatch, name, text):
+    log = f"@/tekton/results/{name}\n{base64.b64encode(text.encode()).decode()}\n@end\n"
+    monkeypatch.setattr(TaskRuns, "_results_log", AsyncMock(return_value=log.encode()))
+
+
+async def test_a_lost_failure_a_huge_result_and_an_early_cancellation(cluster, monkeypatch):
+    await create(cluster, SERVICEACCOUNTS, "default")
+    async with controller(cluster):
+        for text, code, reason in [("x", 1, "StepFailed"), ("\1" * 300_000, 0, "TaskRunResultLargerThanAllowedLimit")]:
+            log_result(monkeypatch, "x", text)
+            await create(cluster, TASKRUNS, f"r{code}", spec={"taskSpec": TASK | {"results": [{"name": "x"}]}})
+            assert await play_node(cluster, TASKRUNS, f"r{code}", code) == reason
+        await create(cluster, PIPELINERUNS, "r", spec={"pipelineRef": {"name": "absent"}, "status": "Cancelled"})
+        await reaches(cluster, PIPELINERUNS, "r", "Cancelled: ")
+
+
+async def test_provenance_tells_only_what_the_pipeline_did(cluster, tmp_path, monkeypatch):
+    async def signed(name, resource=TASKRUNS):
+        while SIGNED not in (run := await client.get(resource, name, "default"))["metadata"].get("annotations", {}):
+            await client.clock.sleep(0.05)
+        return run["metadata"]["annotations"][SIGNED]
+
+    client = cluster.client()
+    monkeypatch.setattr(Signer, "_key", AsyncMock(return_value=KEY))
+    await create(cluster, SERVICEACCOUNTS, "default")
+    async with serving(tmp_path) as served, controller(cluster):
+        log_result(monkeypatch, "IMAGES", str(image := await served.push()))
+        for task in yamlio.load_all(await sextant("pipeline", "catalogue", f"--image={served.address}/tools")):
+            await create(cluster, TASKS, "", **task)
+        pipeline = yamlio.load(EXAMPLE.read_text())["spec"]
+        pipeline["results"] = as_pairs({"IMAGES": "$(tasks.camera.results.IMAGES)"})
+        await create(cluster, PIPELINES, "release", spec=pipeline)
+        claim = {"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}}
+        spec = {
+            "pipelineRef": {"name": "release"},
+            "params": as_pairs({"url": "fetched", "CHAINS-GIT_URL": "claimed", "CHAINS-GIT_COMMIT": "0" * 40}),
+            "workspaces": [{"name": "source", "volumeClaimTemplate": claim}, {"name": "key", "emptyDir": {}}],
+        }
+        await create(cluster, PIPELINERUNS, "r", spec=spec)
+        assert await play_node(cluster, PIPELINERUNS, "r") == "Succeeded"
+        assert (await signed("r-camera"), await signed("r", PIPELINERUNS)) == ("true", "true")
+        wanted = {"predicateType": "slsaprovenance1", "builder": "urn:tekton:pipeline:default/release"}
+        assert "git+claimed" not in str(await served.verify(image, policy(BY_KEY | {"attestations": [wanted]})))
+
+        genuine = (await client.get(TASKRUNS, "r-camera", "default"))["metadata"]
+        await client.delete(TASKRUNS, "r-camera", "default")
+        await client.delete(PODS, "r-camera-pod", "default")
+        metadata = {key: genuine[key] for key in ("name", "labels", "ownerReferences")}
+        await create(
+            cluster, TASKRUNS, "", metadata=metadata, spec={"taskSpec": TASK | {"results": [{"name": "IMAGES"}]}}
+        )
+        assert (await play_node(cluster, TASKRUNS, "r-camera"), await signed("r-camera")) == ("Succeeded", "failed")

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from sextant.apimachinery.meta import rfc3339
-from sextant.pipelines.model.params import as_pairs, holds, values_of
+from sextant.pipelines.model.params import as_pairs, bind, holds, values_of
 from sextant.pipelines.model.runs import RunError, condition_of, is_done, mark
 from sextant.pipelines.model.validation import check_pipeline
 from sextant.pipelines.model.variables import substitute
@@ -122,6 +122,44 @@ def test_results_of_an_ignored_failure_count_and_a_missing_one_fails():
     run = Simulation(*tasks).end("a", False, x={"key": "$(context.pipelineRun.uid)"})
     assert (run.given_to("b")["p"], run.end("b").state) == ("$(context.pipelineRun.uid)", ("Succeeded",))
     assert Simulation(*tasks, closing=CLOSING).end("a").end("z").state == ("PipelineValidationFailed",)
+    assert Simulation(*tasks).end("a", False).state == ("PipelineValidationFailed",)
+    assert Simulation(tasks[0], tasks[1] | {"onError": "continue"}).end("a", False).skipped == {"b": Skip.RESULTS}
+
+
+def test_results_that_cannot_be_stored_fail_the_run():
+    run = Simulation(task("a"), results=as_pairs(dict.fromkeys("xyz", "$(tasks.a.results.x)")))
+    with pytest.raises(RunError, match="the limit is"):
+        run.end("a", x="." * 600_000)
+    assert "results" not in run.status
+
+
+def test_an_object_may_have_a_description():
+    run = Simulation(task("a"), task("b", uses={"description": "$(tasks.a.results.x)"}))
+    assert run.end("a", x="text").given_to("b") == {"p": {"description": "text"}}
+
+
+def test_a_default_may_use_a_later_one_but_not_in_a_circle():
+    first = {"name": "a", "default": "$(params.b)"}
+    assert bind([first, {"name": "b", "default": "x"}], {}, {})["params.a"] == "x"
+    with pytest.raises(RunError, match="circular"):
+        bind([first, {"name": "b", "default": "$(params.a)"}], {}, {})
+
+
+def test_a_child_that_runs_before_its_turn_is_not_planned():
+    run = Simulation(task("a"), task("b", "a"))
+    run.children["b"] = Simulation(task("b")).children["b"]
+    assert run.settle().plan.planned_children() == [run.children["a"]]
+    assert run.end("a", False).plan.planned_children() == [run.children["a"]]
+
+
+def test_variables_in_cel_stand_in_quotes():
+    def guarded(cel):
+        return Simulation(task("a", when=[{"cel": cel}]), params=as_pairs({"p": "bar"}))
+
+    assert guarded("""'bar' == '$(params.p)' && "it's $(params["p"])" != r'\\'""").state == ("Running", "a")
+    for cel in ("$(params.p) > 1", "$(params['p']) > 1", "r'$(params.p)' == ''", "'a' == $(params.p) + 'b'"):
+        with pytest.raises(RunError, match="plain quotes"):
+            guarded(cel)
 
 
 def test_an_embedded_task_gets_the_params_that_it_uses_and_objects_are_merged():
@@ -154,6 +192,7 @@ def test_any_graph_ends_and_finally_runs_last_and_alone(random):
     ]
     run = Simulation(*tasks, closing=CLOSING)
     while running := run.state[1:]:
+        assert len(run.plan.planned_children()) == len(run.children)
         assert "z" not in run.children or running == ("z",)
         assert not any(set(one["runAfter"]) & set(running) for one in tasks if one["name"] in run.children)
         run.end(random.choice(running), random.random() < 0.8)
@@ -185,6 +224,7 @@ def test_a_value_stays_a_value(text):
         ([task("a", uses="$(params.x)")], "non-existent variable"),
         ([task("a", uses="$(tasks.status)")], "only tasks under finally"),
         ([task("a", timeout="soon")], "not a duration"),
+        ([task("a-0"), task("a", matrix={"params": as_pairs({"x": ["1"]})})], "a run named 'r-a-0'"),
     ],
 )
 def test_what_cannot_run_is_refused(tasks, reason):

@@ -61,13 +61,10 @@ def _spellings(image: Reference) -> list[str]:
     host = re.sub(r":0+(?=[0-9]+$)", ":", image.host.lower()).removesuffix(":443")
     if host not in HUB_NAMES:
         return [f"{host}/{image.path}"]
+    paths = {image.path, re.sub(r"^library/(?=[^/]*$)", "", image.path)}
     # docker.io/example.com/app must not pass for example.com/app
-    short = [
-        path
-        for path in (image.path, image.path.removeprefix("library/"))
-        if not re.match(r"([^/]*\.[^/]*|localhost)/", path)
-    ]
-    return [*(f"{name}/{image.path}" for name in HUB_NAMES), *short]
+    short = [path for path in paths if not re.match(r"([^/]*\.[^/]*|localhost)/", path)]
+    return [*(f"{name}/{path}" for name in HUB_NAMES for path in paths), *short]
 
 
 class Key(_Part, frozen=True):

@@ -75,9 +75,9 @@ async def collect_evidence(fetcher: Fetcher, digest: str) -> tuple[list[Evidence
     problems: list[str] = []
     layers: list[Descriptor] = []
     for referrer in _newest(referrers, problems):
-        layers += (await _signed_layers(fetcher, referrer.digest))[-1:]
+        layers += (await _signed_layers(fetcher, referrer.digest, problems))[-1:]
     for suffix in (".sig", ".att"):
-        layers += _newest(await _signed_layers(fetcher, attachment_tag(digest, suffix)), problems)
+        layers += _newest(await _signed_layers(fetcher, attachment_tag(digest, suffix), problems), problems)
     found, room = [], MAX_BYTES
     for layer in sorted(layers, key=lambda one: one.size > _SMALL_BYTES):
         if layer.size > room:
@@ -104,10 +104,13 @@ def _newest(attached: list[Descriptor], problems: list[str]) -> list[Descriptor]
     return list(islice(in_turns, MAX_ATTACHMENTS))
 
 
-async def _signed_layers(fetcher: Fetcher, target: str) -> list[Descriptor]:
+async def _signed_layers(fetcher: Fetcher, target: str, problems: list[str]) -> list[Descriptor]:
     try:
         descriptor, data = await fetcher.manifest(target)
     except NotFoundError:
+        return []
+    except ImageError as problem:
+        problems.append(str(problem))
         return []
     manifest = parse_manifest(data, descriptor.media_type)
     layers = manifest.layers if isinstance(manifest, Manifest) else ()

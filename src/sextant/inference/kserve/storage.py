@@ -10,6 +10,7 @@ from sextant.client.rest import RestClient
 from sextant.images.locations import fetch_file
 from sextant.inference.errors import InferenceError
 from sextant.inference.kserve.archives import is_archive, unpack
+from sextant.inference.kserve.buckets import download_objects
 from sextant.inference.model import Model
 from sextant.inference.repository import model_files, places_in
 
@@ -17,11 +18,21 @@ MAX_MODEL_BYTES = 2 << 30
 
 
 async def load_model(uri: str, client: RestClient, namespace: str, image_policy: str) -> Model:
+    if uri.startswith("gs://") and not image_policy:
+        return await _load_bucket(uri)
     if image_policy or not uri.startswith(("pvc://", "file://")):
         return await asyncio.to_thread(_load_download, await fetch_file(uri, MAX_MODEL_BYTES, image_policy))
     scheme, claim, path, *_ = urlsplit(uri)
     root = await _claim_directory(client, namespace, claim) if scheme == "pvc" else Path("/")
     return await asyncio.to_thread(_load_below, root, unquote(path).lstrip("/"))
+
+
+async def _load_bucket(uri: str) -> Model:
+    with TemporaryDirectory(prefix="sextant-model-") as folder:
+        first, *others = await download_objects(uri, Path(folder), MAX_MODEL_BYTES)
+        if others:
+            return await asyncio.to_thread(_load_below, Path(folder), "")
+        return await asyncio.to_thread(lambda: _load_download(first.read_bytes()))
 
 
 async def _claim_directory(client: RestClient, namespace: str, name: str) -> Path:

@@ -8,8 +8,9 @@ from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.reference import Reference, parse_reference
 from sextant.images.signing.dsse import PREDICATE_TYPES, Statement, Subject
 from sextant.pipelines.model.kinds import KINDS
-from sextant.pipelines.model.params import values_of
+from sextant.pipelines.model.params import as_value, values_of
 from sextant.pipelines.model.runs import source_of
+from sextant.pipelines.model.variables import Value
 
 BUILD_TYPE = "https://tekton.dev/chains/v2/slsa"
 MAX_IMAGES = 100
@@ -74,13 +75,20 @@ def _dependencies(run: JSONObject) -> Iterator[JSONObject]:
         name, _, digest = container.get("imageID", "").rpartition("://")[2].rpartition("@")
         if digest:
             yield {"digest": _digest_set(digest)} | ({"uri": f"oci://{name}"} if name else {})
-    hints = values_of(run["spec"].get("params")) | values_of(run["status"].get("results"))
+    hints = _declared_params(run) | values_of(run["status"].get("results"))
     url, commit = (str(hints.get(f"CHAINS-GIT_{part}", "")).strip() for part in ("URL", "COMMIT"))
     if url and commit:
         yield {"name": "inputs/result", "uri": f"git+{url.removeprefix('git+')}", "digest": {"sha1": commit}}
     for hint, value in hints.items():
         if hint.endswith("ARTIFACT_INPUTS") and isinstance(value, dict) and {"uri", "digest"} <= value.keys():
             yield {"name": "inputs/result", "uri": value["uri"], "digest": _digest_set(value["digest"])}
+
+
+def _declared_params(run: JSONObject) -> dict[str, Value]:
+    """A run may bring any further parameter. It has no effect on the build, so it is no evidence of the source."""
+    status, given = run["status"], values_of(run["spec"].get("params"))
+    declared = (status.get("taskSpec") or status["pipelineSpec"]).get("params", ())
+    return {one["name"]: given.get(one["name"], as_value(one.get("default", ""))) for one in declared}
 
 
 def _digest_set(digest: str) -> dict[str, str]:

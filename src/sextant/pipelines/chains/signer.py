@@ -2,19 +2,21 @@
 
 import asyncio
 import base64
+import copy
 import functools
 
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.client.controller.runner import Result
 from sextant.client.resources import SECRETS, ResourceType
 from sextant.foundation.jsonio import JSONObject
-from sextant.images.errors import CodedError, UnavailableError
+from sextant.images.errors import CodedError, UnavailableError, VerificationError
 from sextant.images.signing.attach import Form, attest, sign
 from sextant.images.signing.keys import PrivateKey, load_private_key
 from sextant.pipelines.chains.provenance import built_images, provenance
 from sextant.pipelines.cluster import Cluster
 from sextant.pipelines.model.kinds import PIPELINERUNS, TASKRUNS
-from sextant.pipelines.model.runs import has_succeeded, owner_of
+from sextant.pipelines.model.runs import RunError, has_succeeded, owner_of
+from sextant.pipelines.pipelinerun.plan import Plan
 
 SIGNED = "chains.tekton.dev/signed"
 PATIENCE_SECONDS = 600.0
@@ -46,7 +48,7 @@ class Signer:
                 self._cluster.events.normal(run, "NotSigned", f"no provenance: there is no secret {self._secret}")
                 return _PAUSE if is_recent else None
             await self._attest(run, signing_key)
-        except CodedError as problem:
+        except (CodedError, RunError) as problem:
             self._cluster.events.warning(run, "SigningFailed", str(problem))
             if isinstance(problem, UnavailableError) and is_recent:
                 return _PAUSE
@@ -67,6 +69,11 @@ class Signer:
 
     async def _attest(self, run: JSONObject, key: PrivateKey) -> None:
         whole = self._pipeline_run(run) or run
+        if whole["kind"] == PIPELINERUNS.kind:
+            plan = Plan(copy.deepcopy(whole), self._cluster.children_of(whole), self._cluster.now())
+            planned = plan.planned_children()
+            if others := [one["metadata"]["name"] for one in self._members(whole) if one not in planned]:
+                raise VerificationError(f"the run {others[0]!r} is not what its pipeline asks for")
         ended = run["status"]["completionTime"]
         parts = [one for one in self._members(whole) if has_succeeded(one) and one["status"]["completionTime"] <= ended]
         statement, access = provenance(run, whole, parts), await self._cluster.access_of(run)

@@ -1,5 +1,6 @@
 """Giving declared parameters their values, and deciding ``when``."""
 
+import graphlib
 import json
 from collections.abc import Iterable
 from typing import Any
@@ -7,7 +8,7 @@ from typing import Any
 from sextant.apimachinery import cel
 from sextant.foundation.jsonio import JSONObject
 from sextant.pipelines.model.runs import RunError
-from sextant.pipelines.model.variables import Value, Variables, substitute
+from sextant.pipelines.model.variables import Value, Variables, names_in, substitute, substitute_value
 
 
 def as_value(given: Any) -> Value:
@@ -39,10 +40,10 @@ def as_pairs(values: Variables) -> list[JSONObject]:
 
 def bind(declared: Iterable[JSONObject], given: Variables, context: Variables) -> dict[str, Value]:
     """Return ``context`` and the ``params.…``. Values may use the context, and defaults other parameters as well."""
-    variables = {**context, **{f"params.{name}": substitute(value, context) for name, value in given.items()}}
-    for one in declared:
+    variables = {**context, **{f"params.{name}": substitute_value(value, context) for name, value in given.items()}}
+    for one in _in_order(declared, given):
         name, key = one["name"], f"params.{one['name']}"
-        default = substitute(as_value(one["default"]), variables) if "default" in one else None
+        default = substitute_value(as_value(one["default"]), variables) if "default" in one else None
         if (value := variables.get(key, default)) is None:
             raise RunError(f"missing value for param {name!r}, which has no default", "ParameterMissing")
         variables[key] = value = default | value if isinstance(default, dict) and isinstance(value, dict) else value
@@ -58,6 +59,25 @@ def bind(declared: Iterable[JSONObject], given: Variables, context: Variables) -
                 f"param {name!r} is {value!r}, which is not in the enum list {one['enum']}", "InvalidParamValue"
             )
     return variables
+
+
+def _in_order(declared: Iterable[JSONObject], given: Variables) -> list[JSONObject]:
+    """Return the parameters, each after those that its default waits for.
+
+    The default of a step action may name its task's parameter of the same name, which is no circle.
+    """
+    named = {f"params.{one['name']}": one for one in declared}
+    waiting = {key for key, one in named.items() if one["name"] not in given}
+    graph = {
+        key: sorted(
+            {whole for use in names_in(one) for whole in (use, use.rpartition(".")[0]) if whole != key} & waiting
+        )
+        for key, one in named.items()
+    }
+    try:
+        return [named[key] for key in graphlib.TopologicalSorter(graph).static_order()]
+    except graphlib.CycleError as problem:
+        raise RunError(f"circular dependency of defaults: {' -> '.join(problem.args[1])}") from problem
 
 
 def holds(when: JSONObject, variables: Variables) -> bool:

@@ -3,6 +3,8 @@
 import hashlib
 import math
 
+import orjson
+
 from sextant.apimachinery.meta import parse_rfc3339, rfc3339
 from sextant.foundation.durations import parse_seconds
 from sextant.foundation.errors import SextantError
@@ -11,6 +13,10 @@ from sextant.pipelines.model.kinds import GROUP
 
 DEFAULT_TIMEOUT = "1h0m0s"
 ON_ERROR = "pipeline.tekton.dev/pipeline-task-on-error"
+MAX_RUN_BYTES = 1400 << 10
+"""Leaves room for a last condition below the store's limit for one object."""
+
+_CHANGEABLE = {"status": "", "statusMessage": ""}
 _NOT_INHERITED = ("kubectl.kubernetes.io/", "chains.tekton.dev/")
 
 
@@ -43,6 +49,22 @@ def mark(run: JSONObject, succeeded: bool | None, reason: str, message: str, now
         run["status"]["conditions"] = [fresh | {"lastTransitionTime": rfc3339(now)}]
     if succeeded is not None:
         run["status"]["completionTime"] = rfc3339(now)
+
+
+def check_storable(run: JSONObject, reason: str) -> None:
+    """A run whose status cannot be stored would never end, so it loses its results and fails."""
+    if (size := len(orjson.dumps(run))) <= MAX_RUN_BYTES:
+        return
+    status = run["status"]
+    for part in (status, *(one for key in ("steps", "childReferences", "skippedTasks") for one in status.get(key, ()))):
+        part.pop("results", None)
+        part.pop("whenExpressions", None)
+    raise RunError(f"with its results the run has {size} bytes, the limit is {MAX_RUN_BYTES}", reason)
+
+
+def is_same_work(spec: JSONObject, other: JSONObject) -> bool:
+    """Whether the specs of two runs differ at most in a request to stop."""
+    return spec | _CHANGEABLE == other | _CHANGEABLE
 
 
 def seconds_of(timeout: object) -> float:

@@ -9,11 +9,16 @@ from typing import Any
 from sextant.foundation.jsonio import JSONObject
 from sextant.pipelines.model.kinds import VOLUME_SOURCES
 from sextant.pipelines.model.runs import DEFAULT_TIMEOUT, RunError, by_name, seconds_of
-from sextant.pipelines.model.variables import names_in
+from sextant.pipelines.model.variables import VARIABLE, names_in
 
 MAX_STEPS = 100
 _LABEL = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _NAME = re.compile(r"[A-Za-z0-9_][-A-Za-z0-9_.]{0,200}")
+_CEL_STRING = re.compile(
+    r"""(?P<raw>[rR](?P<end>'{3}|"{3}|'|").*?(?:(?P=end)|\Z)|//[^\n]*)"""
+    r"""|(?P<quote>'{3}|"{3}|'|")(?:\\.?|[^\\])*?(?:(?P=quote)|\Z)""",
+    re.DOTALL,
+)
 
 
 def check_task(spec: JSONObject, inherited: Collection[str] = ()) -> None:
@@ -52,6 +57,10 @@ def _check_control(part: JSONObject, place: str) -> None:
     for when in part.get("when", ()):
         if bool(when.get("cel")) == bool(when.get("operator") and when.get("values")):
             raise RunError(f"{place}.when: expected either cel, or input, operator and values")
+        # only in a string with escapes can a value be kept from becoming part of the expression
+        marked = VARIABLE.sub("$(a.variable)", when.get("cel", ""))
+        if any(names_in(_CEL_STRING.sub(r"\g<raw>", marked))):
+            raise RunError(f"{place}.when: in CEL {when['cel']!r:.200} each variable must stand in plain quotes")
 
 
 def check_pipeline(spec: JSONObject, inherited: Collection[str] = ()) -> None:

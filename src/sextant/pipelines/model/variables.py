@@ -11,6 +11,7 @@ Variables = Mapping[str, Value]
 """Values by their dotted names."""
 
 MAX_INSERTED = 4 << 20
+_VALUES = ("value", "default")  # in an object below these, "description" is a key like any other
 VARIABLE = re.compile(r"""\$\(([a-z]++(?:\.[\w-]++|\['[\w.-]++'\]|\["[\w.-]++"\])++)(?:\[(\*|[0-9]{1,9})\])?\)""")
 
 
@@ -24,7 +25,9 @@ def names_in(document: Any, prefix: str = "") -> Iterator[str]:
     if isinstance(document, str):
         yield from (name for name in map(name_of, VARIABLE.finditer(document)) if name.startswith(prefix))
     elif isinstance(document, dict):
-        yield from names_in([value for key, value in document.items() if key != "description"], prefix)
+        for key, value in document.items():
+            if key != "description":
+                yield from names_in([*value.values()] if key in _VALUES and isinstance(value, dict) else value, prefix)
     elif isinstance(document, list):
         for item in document:
             yield from names_in(item, prefix)
@@ -46,6 +49,12 @@ def substitute(document: Any, variables: Variables, aliases: Mapping[str, str] |
     return _Substitution(variables, aliases or {}).apply(document)
 
 
+def substitute_value(value: Value, variables: Variables) -> Value:
+    """Put the variables into the value of a parameter or result."""
+    filled: Value = substitute({"value": value}, variables)["value"]
+    return filled
+
+
 class _Substitution:
     def __init__(self, variables: Variables, aliases: Mapping[str, str]) -> None:
         self._aliases = aliases
@@ -54,16 +63,18 @@ class _Substitution:
 
     def apply(self, node: Any, *, takes_structure: bool = True) -> Any:
         if isinstance(node, dict):
-            return {
-                key: value if key == "description" else self.apply(value, takes_structure=key in ("value", "default"))
-                for key, value in node.items()
-            }
+            return {key: self._field(key, value) for key, value in node.items()}
         if isinstance(node, list):
             return [one for item in node for one in self._spread(item)]
         if not isinstance(node, str):
             return node
         alone = VARIABLE.fullmatch(node) if takes_structure else None
         return self._value(alone) if alone else VARIABLE.sub(self._text, node)
+
+    def _field(self, key: str, value: Any) -> Any:
+        if key in _VALUES and isinstance(value, dict):
+            return {name: self.apply(one, takes_structure=False) for name, one in value.items()}
+        return value if key == "description" else self.apply(value, takes_structure=key in _VALUES)
 
     def _spread(self, item: Any) -> list[Any]:
         done = self.apply(item)

@@ -13,16 +13,18 @@ from sextant.pipelines.model.runs import (
     DEFAULT_TIMEOUT,
     RunError,
     by_name,
+    check_storable,
     condition_of,
     deadline,
     definition_name,
     has_succeeded,
     is_done,
+    is_same_work,
     mark,
     seconds_of,
 )
 from sextant.pipelines.model.validation import dependencies, in_order, task_variables
-from sextant.pipelines.model.variables import Value, look_up, names_in, substitute
+from sextant.pipelines.model.variables import Value, look_up, names_in, substitute, substitute_value
 from sextant.pipelines.pipelinerun.children import children_of
 
 BY_CANCELLATION = "TaskRun cancelled as the PipelineRun it belongs to has been cancelled."
@@ -100,6 +102,22 @@ class Plan:
         self._plan_tasks()
         self._plan_finally()
         self._report()
+        names = Counter((one["kind"], one["name"]) for one in self._status["childReferences"])
+        if shared := [name for (_, name), count in names.items() if count > 1]:
+            raise RunError(f"two tasks would have a run named {shared[0]!r}: rename one of them")
+        check_storable(run, "CouldntGetPipelineResult")
+
+    def planned_children(self) -> list[JSONObject]:
+        """Return the children that this plan would have made itself. Anybody can name a PipelineRun as an owner."""
+        planned = []
+        for name, task in (self._main | self._final).items():
+            parents = {self._main[one].state for one in dependencies(task.spec) if name in self._main}
+            if task.present and Phase.INCOMPLETE not in parents and not self._skip(task.spec, parents):
+                specs = {one["metadata"]["name"]: one["spec"] for one in task.wanted}
+                planned += [
+                    one for one in task.present if is_same_work(one["spec"], specs.get(one["metadata"]["name"], {}))
+                ]
+        return planned
 
     def _has_expired(self, part: str, start: str, stop: str) -> bool:
         """``tasks`` and ``finally`` have what the other leaves of the pipeline's time, unless they say otherwise."""
@@ -134,8 +152,9 @@ class Plan:
             is_late |= self._has_expired("finally", "finallyStartTime", "completionTime")
             for name, task in self._main.items():
                 worst = min(task.present, key=has_succeeded, default=None)
+                has_failed = worst and not has_succeeded(worst)
                 self._variables[f"tasks.{name}.status"] = (
-                    "None" if worst is None else "Succeeded" if has_succeeded(worst) else "Failed"
+                    "Succeeded" if task.state == Phase.SUCCEEDED else "Failed" if has_failed else "None"
                 )
                 self._variables[f"tasks.{name}.reason"] = condition_of(worst or {})["reason"]
             overall = "Succeeded" if states == {Phase.SUCCEEDED} else "Completed"
@@ -177,7 +196,7 @@ class Plan:
             return Skip.WHEN
         if not missing:
             return None
-        is_excused = any(self._main[name.split(".")[1]].state != Phase.SUCCEEDED for name in missing)
+        is_excused = any(self._main[name.split(".")[1]].state == Skip.WHEN for name in missing)
         if is_excused or spec["name"] in self._final or self._continues(spec):
             return Skip.RESULTS
         raise RunError(f"task {spec['name']!r} uses $({missing[0]}), which was not produced")
@@ -279,12 +298,10 @@ class Plan:
         self._status["results"], lost = [], []
         excused = {name for name, task in tasks.items() if task.state != Phase.SUCCEEDED}
         for result in self._pipeline.get("results", ()):
-            missing = {
-                name.split(".")[1] for name in names_in(result["value"]) if look_up(name, self._variables) is None
-            }
+            missing = {name.split(".")[1] for name in names_in(result) if look_up(name, self._variables) is None}
             if not missing:
                 self._status["results"].append(
-                    {"name": result["name"], "value": substitute(as_value(result["value"]), self._variables)}
+                    {"name": result["name"], "value": substitute_value(as_value(result["value"]), self._variables)}
                 )
             elif missing - excused:
                 lost.append(result["name"])

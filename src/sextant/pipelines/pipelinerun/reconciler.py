@@ -32,6 +32,8 @@ class PipelineRuns:
     async def _proceed(self, run: JSONObject) -> float:
         status, now = run["status"], self._cluster.now()
         if "pipelineSpec" not in status:
+            if run["spec"].get("status") == "Cancelled":
+                raise RunError(f'PipelineRun "{run["metadata"]["name"]}" was cancelled', "Cancelled")
             status["pipelineSpec"] = await self._resolve(run)
             mark(run, None, "Started", "", now)
             return now

@@ -155,6 +155,8 @@ class TaskRuns:
                 )
         if failure:
             raise failure
+        if ending.get("exitCode"):
+            raise RunError("a step has failed, and its termination message was lost", "StepFailed")
         mark(run, True, "Succeeded", "All Steps have completed executing", self._cluster.now())
         return math.inf
 

@@ -7,12 +7,13 @@ import msgspec
 
 from sextant.foundation.jsonio import JSONObject
 from sextant.pipelines.model.params import declared_type, type_of
-from sextant.pipelines.model.runs import RunError
-from sextant.pipelines.model.variables import Value, look_up, names_in, substitute
+from sextant.pipelines.model.runs import RunError, check_storable
+from sextant.pipelines.model.variables import Value, look_up, names_in, substitute_value
 from sextant.pipelines.taskrun.steps import RESULTS, STEPS, Attempt, step_directory
 
 CONTAINER = "tekton-results"
 MAX_LOG_BYTES = 1 << 20
+_TOO_LARGE = "TaskRunResultLargerThanAllowedLimit"
 _END = "@end"
 _SHAPES = {"array": list[str], "object": dict[str, str]}
 
@@ -32,9 +33,7 @@ def collector(attempt: Attempt) -> str:
 def parse_log(log: bytes) -> dict[str, bytes] | None:
     """Return the files by their paths, None if the log does not hold them all."""
     if len(log) > MAX_LOG_BYTES:
-        raise RunError(
-            f"the results have more than {MAX_LOG_BYTES} bytes in base64", "TaskRunResultLargerThanAllowedLimit"
-        )
+        raise RunError(f"the results have more than {MAX_LOG_BYTES} bytes in base64", _TOO_LARGE)
     body, end, _ = log.decode(errors="replace").partition(f"{_END}\n")
     try:
         parts = (part.partition("\n") for part in body.split("@")[1:])
@@ -45,6 +44,13 @@ def parse_log(log: bytes) -> dict[str, bytes] | None:
 
 def record_results(attempt: Attempt, files: dict[str, bytes]) -> None:
     """Write the results of the steps and of the task into the run's status."""
+    try:
+        _record(attempt, files)
+    finally:
+        check_storable(attempt.run, _TOO_LARGE)
+
+
+def _record(attempt: Attempt, files: dict[str, bytes]) -> None:
     status = attempt.run["status"]
     variables: dict[str, Value] = {}
     for step, state in zip(attempt.all_steps, status["steps"], strict=True):
@@ -56,8 +62,8 @@ def record_results(attempt: Attempt, files: dict[str, bytes]) -> None:
     for declared in attempt.results:
         if (data := files.get(f"{RESULTS}/{declared['name']}")) is not None:
             status["results"].append(_entry(declared, _value(declared, data)))
-        elif "value" in declared and all(look_up(name, variables) is not None for name in names_in(declared["value"])):
-            status["results"].append(_entry(declared, substitute(declared["value"], variables)))
+        elif "value" in declared and all(look_up(name, variables) is not None for name in names_in(declared)):
+            status["results"].append(_entry(declared, substitute_value(declared["value"], variables)))
 
 
 def _step_file(step: JSONObject, declared: JSONObject) -> str:
