@@ -15,7 +15,7 @@ MAX_STEPS = 100
 _LABEL = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _NAME = re.compile(r"[A-Za-z0-9_][-A-Za-z0-9_.]{0,200}")
 _CEL_STRING = re.compile(
-    r"""(?P<raw>[rR](?P<end>'{3}|"{3}|'|").*?(?:(?P=end)|\Z)|//[^\n]*)"""
+    r"""(?P<raw>[rR][bB]?(?P<end>'{3}|"{3}|'|").*?(?:(?P=end)|\Z)|//[^\n]*)"""
     r"""|(?P<quote>'{3}|"{3}|'|")(?:\\.?|[^\\])*?(?:(?P=quote)|\Z)""",
     re.DOTALL,
 )
