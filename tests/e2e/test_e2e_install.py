@@ -25,7 +25,7 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 TEST_TOOLS = ("pytest", "hypothesis", "hpack", "grpcio", "kubernetes")
 QUICK = [
     *(f"tests/unit/wire/test_wire_{name}.py" for name in ("tls", "server", "client", "h1", "grpc")),
-    *(f"tests/unit/foundation/test_foundation_{name}.py" for name in ("config", "yamlio")),
+    *(f"tests/unit/foundation/test_foundation_{name}.py" for name in ("registry_files_config", "yamlio")),
     *(f"tests/unit/client/test_client_{name}.py" for name in ("kubeconfig", "rest")),
     *(f"tests/unit/metrics/tsdb/test_metrics_{name}.py" for name in ("format", "database")),
     "tests/unit/telemetry/core/test_telemetry_collector.py",

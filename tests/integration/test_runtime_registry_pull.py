@@ -101,7 +101,8 @@ async def test_host_ports_lead_into_the_pod_and_end_with_it(cri: Cri) -> None:
     sandbox = await cri.sandbox("p", portMappings=[{"protocol": "TCP", "containerPort": 7000, "hostPort": port}])
     await cri.run(sandbox, "c", ["nc", "-ll", "-p", "7000", "-e", "echo", "hello"])
     await SystemClock().sleep(0.3)
-    for address in ("127.0.0.1", _own_address()):
+    pod = (await cri.call("PodSandboxStatus", podSandboxId=sandbox))["status"]["network"]["ip"]
+    for address in ("127.0.0.1", _own_address(pod)):
         with socket.create_connection((address, port), timeout=5) as connection:
             assert connection.recv(100) == b"hello\n"
     await cri.call("RemovePodSandbox", podSandboxId=sandbox)
@@ -109,8 +110,8 @@ async def test_host_ports_lead_into_the_pod_and_end_with_it(cri: Cri) -> None:
         socket.create_connection(("127.0.0.1", port), timeout=5)
 
 
-def _own_address() -> str:
-    """The address from which this machine would leave; nothing is sent."""
+def _own_address(pod: str) -> str:
+    """This machine's address on the pod's bridge; nothing is sent."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        probe.connect(("192.0.2.99", 9))
+        probe.connect((pod, 9))
         return str(probe.getsockname()[0])

@@ -71,7 +71,8 @@ async def test_the_flags_of_a_kubeadm_cluster(tmp_path, etcd):
             done = subprocess.run(
                 command, capture_output=True, text=True, timeout=20, check=False, env={"ETCDCTL_API": "3"}
             )
-            assert f"node-1, , https://{address}" in done.stdout, done.stderr
+            peer = next(flag for flag in flags if flag.startswith("--initial-advertise-peer-urls")).partition("=")[2]
+            assert f"node-1, {peer}, https://{address}" in done.stdout, done.stderr
         monitoring = HttpClient(f"http://{probes}")
         assert (await monitoring.request("GET", "/health")).body == b'{"health":"true","reason":""}'
         assert b"\netcd_server_has_leader 1\n" in (await monitoring.request("GET", "/metrics")).body
