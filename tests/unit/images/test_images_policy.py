@@ -202,3 +202,9 @@ def test_what_cannot_be_enforced_is_refused(document, reason, tmp_path):
     (tmp_path / "p.json").write_text(json.dumps({"items": [document]}), "utf-16")
     with pytest.raises(InvalidArgumentError, match=reason):
         load_policies(tmp_path / "p.json")
+
+
+def test_an_empty_file_is_not_taken_for_no_policy(tmp_path):
+    (file := tmp_path / "policy.yaml").write_text("# cut short\n")
+    with pytest.raises(InvalidArgumentError, match="the file is empty"):
+        load_policies(file)

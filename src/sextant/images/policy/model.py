@@ -202,6 +202,8 @@ def load_policies(file: Path) -> list[Policy]:
     """Read a YAML or JSON file of policies, or of lists of them as ``kubectl get`` prints."""
     try:
         documents = [one for one in yamlio.load_all(as_utf8(file.read_bytes())) if one is not None]
+        if not documents:
+            raise InvalidArgumentError("the file is empty; to have no policy, write `items: []`")  # noqa: TRY301
         lists = (
             one["items"] if isinstance(one, dict) and isinstance(one.get("items"), list) else [one] for one in documents
         )

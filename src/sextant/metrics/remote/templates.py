@@ -21,8 +21,8 @@ Places = NDArray[np.int64]
 
 TIME_WIDTH: Final = 6
 LATEST_TIME: Final = 1 << 7 * TIME_WIDTH
-REFERENCE_WIDTH: Final = 3
-MOST_SYMBOLS: Final = 1 << 7 * REFERENCE_WIDTH
+REFERENCE_WIDTH: Final = 4
+"""Room for 2**28 symbols, more than a request can hold."""
 _VALUE_WIDTH: Final = 8
 _ZERO_TIME: Final = bytes(TIME_WIDTH)
 _ZERO_VALUE: Final = bytes(_VALUE_WIDTH)

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from typing import Any
 
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import InvalidArgumentError
@@ -14,6 +15,7 @@ from sextant.pipelines.model.variables import Value
 
 BUILD_TYPE = "https://tekton.dev/chains/v2/slsa"
 MAX_IMAGES = 100
+_USER_INFO = re.compile(r"(https?://)[^/?#\s]*@", re.IGNORECASE)
 
 
 def built_images(run: JSONObject) -> list[Reference]:
@@ -64,8 +66,17 @@ def provenance(run: JSONObject, whole: JSONObject, parts: list[JSONObject]) -> S
     return Statement(
         subject=[Subject.of(one) for one in built_images(run)],
         predicate_type=PREDICATE_TYPES["slsaprovenance1"],
-        predicate=predicate,
+        predicate=without_credentials(predicate),
     )
+
+
+def without_credentials(value: Any) -> Any:
+    """Take passwords and tokens out of URLs: provenance is read by all who may pull the image."""
+    if isinstance(value, dict):
+        return {key: without_credentials(inner) for key, inner in value.items()}
+    if isinstance(value, list):
+        return list(map(without_credentials, value))
+    return _USER_INFO.sub(r"\1", value) if isinstance(value, str) else value
 
 
 def _dependencies(run: JSONObject) -> Iterator[JSONObject]:
