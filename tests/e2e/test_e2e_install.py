@@ -100,7 +100,7 @@ def works(installed: Installed, data: Path) -> None:
 
 @pytest.mark.skipif(shutil.which("git") is None, reason="git is not installed")
 def test_a_git_url_with_the_newest_dependencies(environment: Installed, tmp_path: Path) -> None:
-    environment.pip(f"sextant-cloud @ git+{ROOT.as_uri()}", *tools())
+    environment.pip(f"git+{ROOT.as_uri()}", *tools())
     works(environment, tmp_path / "data")
 
 
