@@ -1,7 +1,7 @@
 PY ?= python3
 BIN := .venv/bin
 NAME ?=
-WORKERS ?= 2
+WORKERS ?= 3
 # tests start hundreds of processes, each of which would compile its sources anew
 unexport PYTHONDONTWRITEBYTECODE
 .DEFAULT_GOAL := help

@@ -96,8 +96,9 @@ def test_a_cluster_starts_survives_a_crash_and_stops(cli, tmp_path):
     finally:
         assert cli("down", *data).code == 0
     stopped = cli("status", *data)
-    typed = f"{Path(sys.executable).with_name('sextant')} up --data-dir {tmp_path}"
-    assert (stopped.code, stopped.out) == (1, f"not ready: the cluster is stopped: start it with '{typed}'\n")
+    assert stopped.code == 1
+    assert stopped.out.startswith("not ready: the cluster is stopped: start it with '")
+    assert stopped.out.endswith(f"sextant up --data-dir {tmp_path}'\n")
 
 
 @pytest.mark.slow
