@@ -151,7 +151,7 @@ class Cluster:
         wanted = ["-m", "sextant", "run", part, "--data-dir", str(self.data_dir)]
         for entry in Path("/proc").glob("[0-9]*/cmdline"):
             with contextlib.suppress(OSError):
-                if entry.read_bytes().decode().rstrip("\0").split("\0")[1:] == wanted:
+                if entry.read_bytes().decode().rstrip("\0").split("\0")[-len(wanted) :] == wanted:
                     return int(entry.parent.name)
         raise AssertionError(f"no process {part} in {self.data_dir}")
 

@@ -67,10 +67,7 @@ def _counter(name: str, text: str, value: int) -> list[str]:
 
 
 def _durations(name: str, text: str, label: str, found: dict[str, Durations]) -> list[str]:
-    """Return two counters; together they have the names of a summary."""
-    totals = [labelled(one.total, **{label: key}) for key, one in found.items()]
-    counts = [labelled(one.count, **{label: key}) for key, one in found.items()]
-    return [
-        *family(f"prometheus_{name}_sum", "counter", text, *totals),
-        *family(f"prometheus_{name}_count", "counter", text, *counts),
-    ]
+    """Return a summary without quantiles."""
+    totals = [f"prometheus_{name}_sum{label_text([(label, key)])} {one.total}" for key, one in found.items()]
+    counts = [f"prometheus_{name}_count{label_text([(label, key)])} {one.count}" for key, one in found.items()]
+    return [*family(f"prometheus_{name}", "summary", text), *totals, *counts]
