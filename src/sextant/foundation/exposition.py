@@ -14,7 +14,7 @@ Value = float | str
 """A sample's value; or the labels and the value, as they stand behind the name."""
 
 
-def family(name: str, kind: Literal["counter", "gauge"], text: str, *values: Value) -> list[str]:
+def family(name: str, kind: Literal["counter", "gauge", "summary"], text: str, *values: Value) -> list[str]:
     """Return a metric with its help text and samples: numbers, or ``{label="x"} 1``."""
     samples = [f"{name}{value}" if isinstance(value, str) else f"{name} {value:.16g}" for value in values]
     return [f"# HELP {name} {text}", f"# TYPE {name} {kind}", *samples]
