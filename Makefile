@@ -35,8 +35,9 @@ docs: .venv/.stamp ## regenerate the reference pages
 	@$(PY) -m venv $(shell $(PY) -c 'import ensurepip' 2>/dev/null || echo --without-pip) .venv
 	@echo "installing into .venv (about a minute on a fresh machine)"
 	$(PY) -m pip --python $(BIN)/python install -q -e '.[dev]' -c requirements.lock
-	@# Python reads this file in the locale's encoding: a relative path holds none of the letters of the home's name.
-	@for file in .venv/lib/*/site-packages/*sextant*.pth; do rm $$file; echo ../../../../src >$$file; done
+	@# Python reads this file in the locale's encoding: a path with letters beyond ASCII becomes a relative one.
+	@for file in .venv/lib/*/site-packages/*sextant*.pth; do \
+	  if LC_ALL=C grep -q '[^ -~]' $$file; then echo ../../../../src >$$file; fi; done
 	touch $@
 
 build/native/.stamp: .venv/.stamp hatch_build.py $(shell find src -type f ! -name '*.pyc')

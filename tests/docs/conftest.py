@@ -18,6 +18,7 @@ class DemoShell:
         self.directory = directory
         self.data = directory / "data"
         (directory / ".venv").symlink_to(sys.prefix)
+        (directory / "src").symlink_to(ROOT / "src")
 
     def run(self, demo: Demo, tree: Path = ROOT) -> list[list[str]]:
         """The output of each step, with the examples of ``tree``."""
