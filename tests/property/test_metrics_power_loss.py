@@ -12,6 +12,7 @@ import pytest
 from sextant.foundation.files import fsync_dir
 from sextant.metrics.tsdb.core.joining import answer
 from sextant.metrics.tsdb.core.options import Options
+from sextant.metrics.tsdb.heads.earlier import Earlier
 from sextant.metrics.tsdb.heads.exemplars import Exemplars
 from sextant.metrics.tsdb.targets import TargetWriter
 from sextant.metrics.tsdb.wal.replay import replay
@@ -33,7 +34,7 @@ def write(directory, rng):
     """Write scrapes whose series change, and return the trace with how many scrapes were safe at which length of it."""
     safe = [(0, 0)]
     with FaultyDisk(directory) as disk:
-        writer = Writer(Options(), Exemplars(0))
+        writer = Writer(Options(), Exemplars(0), Earlier(lambda _since: []))
         writer.begin(directory / "00000001.log")
         fsync_dir(directory)
         target = TargetWriter(writer, ())

@@ -108,7 +108,9 @@ async def killed(tmp_path):
         before = await everything_told(engine)
         await engine.txn(TxnRequest(success=(PutRequest(b"last", b"two"), PutRequest(b"big", b"w" * 3000))))
         told = await everything_told(engine)
-        return image_of(directory), told, before
+        files = image_of(directory)
+    # a thread writes the mark a moment after the answer: the kill comes after that moment
+    return files | {"mark": (directory / "mark").read_bytes()}, told, before
 
 
 async def outcome(directory, files, told):

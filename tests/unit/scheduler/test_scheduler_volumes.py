@@ -1,6 +1,6 @@
 """Claims, volumes and CSI limits, with the real volume controller."""
 
-from tests.unit.scheduler.clusters import add_node, bound, pod, refusal, scheduling, told, until
+from tests.unit.scheduler.clusters import add_node, bound, pod, refusal, scheduling, until
 
 from sextant.apimachinery.meta import annotations
 from sextant.client.resources import (
@@ -52,16 +52,16 @@ async def add_user(client, name, claim=""):
 
 async def test_a_local_volume_is_promised_to_one_claim():
     async with scheduling("a", "b", "c", controllers=BINDING) as client:
-        await add_volume(client, "on-b", "b")
         for name in "xy":
             await add_claim(client, name)
             await add_user(client, name)
             await refusal(client, name, "unbound immediate")
         await add_class(client, NO_PROVISIONER)
-        await until(
-            client,
-            lambda found: any("3 node(s) didn't find available persistent" in told(one) for one in found.values()),
-        )
+        for name in "xy":
+            await refusal(client, name, "3 node(s) didn't find available persistent")
+        await add_volume(client, "on-b", "b")  # before there is a class, it would be bound at once
+        pods = await until(client, lambda found: any("nodeName" in one["spec"] for one in found.values()))
+        assert sorted(one["spec"].get("nodeName", "") for one in pods.values()) == ["", "b"]
         await add_volume(client, "on-c", "c")
         nodes = await bound(client, "x", "y")
         claims = (await client.list(PERSISTENTVOLUMECLAIMS))["items"]

@@ -26,7 +26,7 @@ class Duration(float):
             ValueError: it is not one.
 
         """
-        return cls(text * 1e-9 if isinstance(text, int) else parse_seconds(text))
+        return cls(text / 10**9 if isinstance(text, int) else parse_seconds(text))
 
     def __str__(self) -> str:
         """Write it as Go does: ``1m30s``."""
