@@ -3,6 +3,7 @@
 Property tests give the same examples every time, unless asked to explore.
 """
 
+import gc
 import os
 import re
 import sys
@@ -46,3 +47,9 @@ def group_of(file: Path) -> str:
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> GroupsInFiles | None:
     return GroupsInFiles(config, log) if config.getvalue("dist") == "loadgroup" else None
+
+
+def pytest_collection_finish() -> None:
+    """Keep modules and tests out of later collections, each of which would stall the servers under test."""
+    gc.collect()
+    gc.freeze()

@@ -21,3 +21,9 @@ async def becomes(probe, wanted=True, seconds=40, pause=0.02):
 async def until(condition, seconds=40):
     """Call the plain function ``condition`` until it gives something true."""
     await becomes(lambda: bool(condition()), seconds=seconds, pause=0.005)
+
+
+async def delivered():
+    """Let a server of this loop read what was sent to it. It counts turns, so a stalled process does not cut it short."""
+    for _ in range(100):
+        await SystemClock().sleep(0.001)

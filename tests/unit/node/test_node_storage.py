@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from sextant.node.cleanup.localstorage import disk_usage, excess
+from sextant.node.machine.registration import is_disk_full
 
 World = Any
 
@@ -66,3 +67,8 @@ async def test_a_full_volume_evicts_its_pod(world: World) -> None:
     await world.until_told("greedy", "Evicted", text)
     assert world.running("other")
     assert not world.running("main")
+
+
+def test_a_large_disk_is_not_full_while_gigabytes_are_free():
+    sizes = [(24, 250), (4, 250), (3, 20), (1, 20)]
+    assert [is_disk_full(free << 30, total << 30) for free, total in sizes] == [False, True, False, True]

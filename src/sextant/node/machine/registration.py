@@ -121,7 +121,11 @@ def node_status(facts: NodeFacts, runtime: JSONObject, images: list[JSONObject],
         "declaredFeatures": ["InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers"],
         "nodeInfo": _node_info(runtime),
         "images": [_image(image) for image in images[:50]],
-        "conditions": [*_pressures(disk.free / disk.total), *_own_conditions(health), _ready(health.problem)],
+        "conditions": [
+            *_pressures(is_full=is_disk_full(disk.free, disk.total)),
+            *_own_conditions(health),
+            _ready(health.problem),
+        ],
     }
 
 
@@ -160,13 +164,17 @@ def _image(image: JSONObject) -> JSONObject:
     return {"names": names, "sizeBytes": int(image.get("size") or 0)}
 
 
-def _pressures(free_share: float) -> list[JSONObject]:
+def is_disk_full(free: int, total: int) -> bool:
+    """Less than a tenth is free, as for the kubelet, and less than 5 GiB: a tenth of a large disk is plenty of room."""
+    return free < min(total / 10, 5 << 30)
+
+
+def _pressures(*, is_full: bool) -> list[JSONObject]:
     def one(kind: str, good: str, bad: str, text: str, *, is_bad: bool) -> JSONObject:
         state = "has" if is_bad else "has no"
         reason = bad if is_bad else good
         return {"type": kind, "status": str(is_bad), "reason": reason, "message": f"kubelet {state} {text}"}
 
-    is_full = free_share < 0.10
     return [
         one("MemoryPressure", "KubeletHasSufficientMemory", "", "sufficient memory available", is_bad=False)
         | {"message": "kubelet has sufficient memory available"},

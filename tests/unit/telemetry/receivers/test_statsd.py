@@ -17,6 +17,7 @@ from sextant.telemetry.receivers.statsd.lines import LineError, parse
 from sextant.testing.ports import free_port
 from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import configured, items, receiver
+from waits import delivered
 
 
 @asynccontextmanager
@@ -38,7 +39,7 @@ async def measured(lines: str, config: str = "") -> list[dict[str, Any]]:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
             for line in lines.splitlines():
                 sender.sendto(line.encode(), ("127.0.0.1", port))
-        await SystemClock().sleep(0.1)
+        await delivered()
     return without_times(sink)
 
 
@@ -92,13 +93,13 @@ async def test_streams_and_unix_sockets(tmp_path: Path) -> None:
         writer.write(b"|c")
         writer.close()
         await writer.wait_closed()
-        await SystemClock().sleep(0.1)
+        await delivered()
     assert without_times(sink)[0]["sum"]["data_points"] == [{"as_double": 2.5}]
     path = tmp_path / "socket"
     async with running(f"endpoint: {path}\ntransport: unixgram") as (_, sink):
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
             sender.sendto(b"a:1|c\nb:1|c", str(path))
-        await SystemClock().sleep(0.05)
+        await delivered()
     assert [metric["name"] for metric in without_times(sink)] == ["a", "b"]
     assert not path.exists()
 

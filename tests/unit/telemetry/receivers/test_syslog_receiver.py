@@ -13,6 +13,7 @@ from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.testing.ports import free_port
 from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import configured, items, receiver
+from waits import delivered
 
 NEW = "<34>1 2003-10-11T22:14:15.003Z host su - ID47 - hello"
 OLD = "<34>Oct 11 22:14:15 host su: hello"
@@ -35,7 +36,7 @@ async def received(config: str, data: list[bytes], port: int, *, is_tcp: bool) -
                 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
                     for part in data:
                         sender.sendto(part, ("127.0.0.1", port))
-            await SystemClock().sleep(0.2)
+            await delivered()
         finally:
             await stage.stop()
     return [record for one in sink.payloads for record in items(one)]
