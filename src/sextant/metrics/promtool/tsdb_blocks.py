@@ -226,7 +226,7 @@ def _backfill(
         begin = group.slot(max(block, first))
         while begin < max(block, first):
             begin += group.interval
-        end = min(block + seconds - 1, last)
+        end = min(block + seconds - 0.001, last)
         if begin > end:
             continue
         head = Head()

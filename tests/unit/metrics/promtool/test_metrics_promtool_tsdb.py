@@ -111,7 +111,10 @@ def test_faults_are_told_and_end_with_1(tmp_path, capsys):
     assert "none is no directory with samples" in errors
 
 
-def test_rules_are_backfilled(tmp_path):
+@pytest.mark.parametrize("offset", [3.0, 29.5], ids=["early", "in a block's last second"])
+def test_rules_are_backfilled(tmp_path, monkeypatch, offset):
+    # a group's place in its interval comes from the path of its file
+    monkeypatch.setattr("sextant.metrics.rules.groups.hash_labels", lambda _: int(offset * 1e9))
     (tmp_path / "rules.yml").write_text(RULES)
     asked = []
 
