@@ -18,7 +18,7 @@ down: .venv/.stamp ## stop the cluster and all its containers
 	$(BIN)/sextant down
 
 test: .venv/.stamp ## every test; what this machine cannot run is skipped with a reason
-	$(BIN)/python -m pytest -q -n $(WORKERS) --dist loadgroup
+	$(BIN)/python -m pytest -q -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
 
 check: .venv/.stamp ## format, lint, types, layers, budgets, docs
 	$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/lint-imports && $(BIN)/python -m pytest -q -m "not slow" tests/architecture tests/docs

@@ -31,11 +31,12 @@ settings.load_profile(os.environ.get("SEXTANT_HYPOTHESIS", "fixed"))
 class GroupsInFiles(LoadScopeScheduling):
     """``--dist loadgroup``, with the groups read from the files: those of pytest-xdist 3.8 get lost in pytest 9.2.
 
-    A file that names a group anywhere goes to one worker as a whole.
+    The tests of a file run on one worker in their order; files that name the same group share that worker.
     """
 
     def _split_scope(self, nodeid: str) -> str:
-        return group_of(self.config.rootpath / nodeid.partition("::")[0]) or nodeid
+        file = nodeid.partition("::")[0]
+        return group_of(self.config.rootpath / file) or file
 
 
 @cache
