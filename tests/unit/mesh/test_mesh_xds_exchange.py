@@ -47,10 +47,37 @@ def test_a_refused_response_is_not_repeated_until_it_changes(client: Client) -> 
     client.ask(LISTENER)
     client.acknowledge(LISTENER, error="a: no such filter")
     assert client.refusals == ["a"]
-    assert client.heard() == [("Listener", ["a"], []), ("Listener", [], ["a"])]
-    client.acknowledge(LISTENER)
+    assert client.heard() == [("Listener", ["a"], [])]
     client.serve(listener("a", "good"))
     assert client.heard() == [("Listener", ["a"], [])]
+
+
+def test_a_server_that_has_restarted_does_not_take_away_the_version_before_a_refused_one(client: Client) -> None:
+    client.serve(listener("a", "bad"))
+    client.ask(LISTENER, has={"a": listener("a", "good").version})
+    client.acknowledge(LISTENER, error="a: no such filter")
+    assert client.heard() == [("Listener", ["a"], [])]
+    client.serve()
+    assert client.heard() == [("Listener", [], ["a"])]
+
+
+def test_a_name_that_stands_in_a_reason_by_chance_is_not_blamed(client: Client) -> None:
+    client.serve(listener("80"), listener("8080"))
+    client.ask(LISTENER)
+    while told := client.heard():
+        client.acknowledge(LISTENER, error="invalid weight: 80" if "8080" in told[0][1] else "")
+    assert client.refusals == ["8080"]
+
+
+def test_state_of_the_world_resends_what_is_newly_named_and_ends_an_explicit_wildcard(state_client: Client) -> None:
+    state_client.serve(listener("a"))
+    state_client.ask(LISTENER)
+    state_client.acknowledge(LISTENER, "*", "a")
+    assert state_client.heard() == [("Listener", ["a"], [])] * 2
+    state_client.acknowledge(LISTENER, "*")
+    state_client.acknowledge(LISTENER)
+    state_client.serve(listener("a", "new"))
+    assert state_client.heard() == []
 
 
 def test_names_are_subscribed_to_though_the_nonce_is_old(client: Client) -> None:

@@ -45,10 +45,12 @@ class SubscriptionError(SextantError):
 class Subscription:
     """One type on one stream."""
 
-    __slots__ = ("again", "held", "interest", "known", "last", "suspects", "synced", "waiting")
+    __slots__ = ("again", "held", "interest", "is_legacy", "known", "last", "suspects", "synced", "waiting")
 
-    def __init__(self, interest: Interest, known: Versions) -> None:
+    def __init__(self, interest: Interest, known: Versions, *, is_legacy: bool) -> None:
         self.interest = interest
+        self.is_legacy = is_legacy
+        """Whether no names mean all: only until the client has named anything, be it ``*``."""
         self.known = known
         self.again = NO_NAMES
         """Names to be sent though their version is the same: the client has dropped them, or warms them anew."""
@@ -118,7 +120,10 @@ class Exchange:
         elif request.nonce in ("", str(subscription.last)):
             self._answered(subscription, request)
             self._replace(subscription, request)
-        if len(self.subscriptions) > MAX_TYPES or len(subscription.interest.names) > MAX_NAMES:
+        if (
+            len(self.subscriptions) > MAX_TYPES
+            or max(len(subscription.interest.names), len(subscription.again)) > MAX_NAMES
+        ):
             raise SubscriptionError(f"a stream may subscribe to {MAX_TYPES} types and {MAX_NAMES} names of each")
         return self._respond(now)
 
@@ -138,7 +143,8 @@ class Exchange:
         is_legacy = self._has_legacy_wildcard and not names and request.type_url in (CLUSTER, LISTENER)
         interest = Interest(EVERYTHING in names or is_legacy, shared_names(names - {EVERYTHING}))
         current = self._snapshot.get(request.type_url, EMPTY).versions
-        subscription = Subscription(interest, (current if request.versions == current else request.versions) or NOTHING)
+        known = (current if request.versions == current else request.versions) or NOTHING
+        subscription = Subscription(interest, known, is_legacy=is_legacy)
         if request.type_url == ENDPOINTS and request.versions:
             subscription.again = self._warming & names or NO_NAMES
         pairs = [*self.subscriptions.items(), (request.type_url, subscription)]
@@ -156,16 +162,19 @@ class Exchange:
             self._narrow_down(subscription, plan, request.error)
 
     def _narrow_down(self, subscription: Subscription, plan: Plan, reason: str) -> None:
-        """Blame what the reason names, else bisect. The client may have dropped the innocent too, so they go again."""
+        """Try alone what the reason names, as a name like ``80`` may stand there by chance; else bisect.
+
+        The client may have dropped the innocent too, so they go again. A state of the world has no parts to try.
+        """
         sent = plan.resources
         words = {word.rstrip(":") for word in re.split(r"[\s,'\"]+", reason)}
-        blamed = sent if len(sent) == 1 else [one for one in sent if one.name in words]
-        if blamed or not sent or not self.is_delta:
-            self._warming -= {need.name for one in blamed for need in one.needs}
-            self._refused(plan.type_url, blamed, reason)
-        if self.is_delta and blamed:
-            subscription.suspects += ([one for one in sent if one not in blamed],)
-        elif self.is_delta:
+        named = sent if len(sent) == 1 else [one for one in sent if one.name in words]
+        if len(sent) <= 1 or not self.is_delta:
+            self._warming -= {need.name for one in named for need in one.needs}
+            self._refused(plan.type_url, named, reason)
+        elif named:
+            subscription.suspects += ([one for one in sent if one.name not in words], *([one] for one in named))
+        else:
             subscription.suspects += (sent[: len(sent) // 2], sent[len(sent) // 2 :])
         subscription.synced = None
 
@@ -189,10 +198,12 @@ class Exchange:
         """Take over the names of a state-of-the-world request: it always has all of them."""
         names = frozenset(request.subscribe)
         was = subscription.interest
-        is_legacy = was.is_wildcard and not was.names and not names
-        interest = Interest(EVERYTHING in names or is_legacy, shared_names(names - {EVERYTHING}))
+        subscription.is_legacy &= not names
+        interest = Interest(EVERYTHING in names or subscription.is_legacy, shared_names(names - {EVERYTHING}))
         if interest != was:
             subscription.interest, subscription.synced = interest, None
+            if was.is_wildcard:
+                subscription.again |= (interest.names - was.names) & subscription.known.keys()
             if not interest.is_wildcard:
                 self._forget_others(subscription, request.type_url)
 

@@ -169,6 +169,7 @@ class Planner:
             sent.append(resource)
             after[name] = resource.version
         missing = (known.keys() | interest.names | again) - wanted.resources.keys()
+        missing -= {name for name in wanted.withheld if known.get(name, ABSENT) != ABSENT}
         gone = sorted(name for name in missing if known.get(name) != ABSENT or name in again)
         # nothing can refer to what the client never had
         removed = gone if may_remove else [name for name in gone if name not in known and type_url != EXTENSION]

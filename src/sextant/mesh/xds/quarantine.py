@@ -30,16 +30,23 @@ class Quarantine:
     def refuse(self, resources: Iterable[Resource], reason: str) -> None:
         for bad in resources:
             earlier = (one.resources.get(bad.name) for one in self._history.get(bad.type_url, ()))
-            self._substitutes.setdefault(bad, next((one for one in earlier if one != bad), None))
+            self._substitutes.setdefault(
+                bad, next((one for one in earlier if one != bad and one not in self.reasons), None)
+            )
             self.reasons[bad] = reason
         self._substitute()
 
     def _substitute(self) -> None:
         served = dict(self._wanted)
         for bad, good in list(self._substitutes.items()):
-            resources = dict(served.get(bad.type_url, EMPTY).resources)
+            collection = served.get(bad.type_url, EMPTY)
+            resources = dict(collection.resources)
             if resources.pop(bad.name, None) == bad:
-                served[bad.type_url] = Collection(resources if good is None else resources | {bad.name: good})
+                served[bad.type_url] = (
+                    Collection(resources, collection.withheld | {bad.name})
+                    if good is None
+                    else Collection(resources | {bad.name: good}, collection.withheld)
+                )
             else:
                 del self._substitutes[bad], self.reasons[bad]
         self.served = served

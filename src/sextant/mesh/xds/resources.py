@@ -139,12 +139,14 @@ def _routes_of(config: Any, pool: Any) -> Iterable[Need]:
 class Collection:
     """All resources of one type, never changed in place."""
 
-    def __init__(self, resources: Mapping[str, Resource]) -> None:
+    def __init__(self, resources: Mapping[str, Resource], withheld: frozenset[str] = frozenset()) -> None:
         self.resources = resources
+        self.withheld = withheld
+        """Names that exist but have no version fit to be sent. A delta client keeps what it has of them."""
         self.versions: Mapping[str, str] = {name: resource.version for name, resource in resources.items()}
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Collection) and self.versions == other.versions
+        return isinstance(other, Collection) and (self.versions, self.withheld) == (other.versions, other.withheld)
 
     def __hash__(self) -> int:
         return len(self.versions)
@@ -178,5 +180,7 @@ def snapshot_of(resources: Iterable[Resource], before: Snapshot | None = None) -
     for type_url, collected in found.items():
         known = old.get(type_url)
         versions = {name: resource.version for name, resource in collected.items()}
-        snapshot[type_url] = known if known is not None and known.versions == versions else Collection(collected)
+        snapshot[type_url] = (
+            known if known is not None and known.versions == versions and not known.withheld else Collection(collected)
+        )
     return snapshot
