@@ -50,7 +50,11 @@ async def test_a_workloads_mode_goes_before_the_meshs(mesh, mode, is_mutual, is_
     ("spec", "meets", "misses"),
     [
         ("from: [{source: {principals: [cluster.local/ns/default/sa/client]}}]", {}, {"source": "stranger"}),
-        ("from: [{source: {namespaces: ['def*'], notServiceAccounts: [stranger]}}]", {}, {"source": "stranger"}),
+        (
+            "from: [{source: {notServiceAccounts: [stranger]}}], when: [{key: source.namespace, values: ['def*']}]",
+            {},
+            {"source": "stranger"},
+        ),
         ("to: [{operation: {methods: [GET], hosts: ['VAU*']}}]", {}, {"method": "DELETE"}),
         ("to: [{operation: {paths: ['/a/{*}/c']}}]", {"url": "http://vault/a/b/c?d"}, {"url": "http://vault/a/b/b/c"}),
         ("when: [{key: 'request.headers[X-Key]', values: ['*1']}]", {"headers": {"x-key": "01"}}, {}),

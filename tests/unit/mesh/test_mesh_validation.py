@@ -3,6 +3,7 @@
 import pytest
 
 from meshes import obj, world_of
+from sextant.mesh.generate.authn import NOBODYS_KEY
 from sextant.mesh.inject.capture import InjectionError
 from sextant.mesh.inject.pods import Installation, inject_manifest
 from sextant.mesh.kubernetes.status import wanted_status
@@ -30,6 +31,28 @@ def virtual(rule, name="it"):
         (virtual(f"headers: {{request: {{set: {{a: '5%'}}}}}}, {TO_WEB}"), "single %"),
         (virtual(TO_WEB) | {"spec": {"hosts": ["x" * 10_000_000]}}, "bytes are more than"),
         (obj("VirtualService", "http: [{delegate: {name: it}}]"), "cannot delegate in turn"),
+        (obj("VirtualService", f"hosts: [a.test, '*.test'], http: [{{{TO_WEB}}}]"), "*.test & a.test"),
+        (
+            obj("VirtualService", f"hosts: [a.test], tls: [{{match: [{{sniHosts: [b.test]}}], {TO_WEB}}}]"),
+            "not a subset",
+        ),
+        (virtual(f"corsPolicy: {{allowOrigins: [{{prefix: ''}}]}}, {TO_WEB}"), "must not be empty"),
+        (virtual("redirect: {redirectCode: 302}"), "must specify URI"),
+        (obj("DestinationRule", "host: a, exportTo: ['a,b']"), "or a namespace"),
+        (
+            obj(
+                "DestinationRule", "host: a, trafficPolicy: {loadBalancer: {consistentHash: {maglev: {tableSize: 9}}}}"
+            ),
+            "prime",
+        ),
+        (obj("ServiceEntry", "hosts: [a.b], endpoints: [{address: 10.0.0.1}]"), "NONE mode cannot set endpoints"),
+        (
+            obj(
+                "Gateway",
+                "servers: [{hosts: ['*-a.test'], port: {number: 1, name: a, protocol: HTTPS}, tls: {mode: ISTIO_MUTUAL}}]",
+            ),
+            "partial wildcard",
+        ),
         (obj("VirtualService", "hosts: web"), "must be of type array"),
         (obj("DestinationRule", "host: a, subsets: [{name: a}, {name: a}]"), "duplicate 'a'"),
         (
@@ -62,11 +85,60 @@ def test_headers_may_have_the_names_of_fields():
 
 
 @pytest.mark.parametrize(("action", "rules"), [("ALLOW", []), ("DENY", [{}])])
-@pytest.mark.parametrize("rule", ["from: [{source: {ipBlocks: [nonsense]}}]", "form: []"])
+@pytest.mark.parametrize(
+    "rule",
+    [
+        "from: [{source: {ipBlocks: [nonsense]}}]",
+        "from: [{source: {serviceAccounts: ['a/*']}}]",
+        "from: [{source: {notNamespaces: ['']}}]",
+        "to: [{operation: {ports: [8080]}}]",
+        "to: [{operation: {paths: ['/users/{id}']}}]",
+        "to: [{operation: {paths: ['/{*}/admin/*']}}]",
+        "form: []",
+    ],
+)
 def test_an_invalid_policy_fails_closed(action, rules, rule):
     world = World()
     assert apply(world, configs_of([obj("AuthorizationPolicy", f"action: {action}, rules: [{{{rule}}}]")]))
     assert world.all("AuthorizationPolicy")[0].spec["rules"] == rules
+
+
+DENY_ALL = {"action": "DENY", "rules": [{}]}
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "in_force"),
+    [
+        ("AuthorizationPolicy", "acton: DENY, rules: [{}]", DENY_ALL),
+        ("AuthorizationPolicy", "action: deny, rules: [{}]", DENY_ALL),
+        ("AuthorizationPolicy", "action: DENY", {"action": "DENY", "rules": []}),
+        ("AuthorizationPolicy", "action: DENY, selector: {matchLabels: {a: '*'}}, rules: [{}]", DENY_ALL),
+        ("AuthorizationPolicy", "selector: {app: web}, rules: [{}]", {"rules": []}),
+        ("AuthorizationPolicy", "rules: [{}, 1]", {"rules": [{}]}),
+        (
+            "AuthorizationPolicy",
+            "action: CUSTOM, provider: {name: a}, rules: [{from: [{source: {requestPrincipals: ['*']}}]}]",
+            DENY_ALL,
+        ),
+        (
+            "PeerAuthentication",
+            "selector: {matchLabels: {a: b}}, mtls: {mode: strict}",
+            {"selector": {"matchLabels": {"a": "b"}}, "mtls": {"mode": "STRICT"}},
+        ),
+        (
+            "RequestAuthentication",
+            """jwtRules: [{issuer: a, jwks: '{"keys": [{"kty": "RSA"}]}'}]""",
+            {"jwtRules": [{"issuer": "a", "jwks": NOBODYS_KEY}]},
+        ),
+    ],
+)
+def test_something_strict_stands_in_for_a_policy_that_was_never_valid(kind, spec, in_force):
+    world = World()
+    for given in ("colour: red", spec):
+        assert apply(world, configs_of([obj(kind, given)]))
+    assert world.all(kind)[0].spec == in_force
+    apply(world, configs_of([obj(kind), obj(kind, spec)]))
+    assert world.all(kind)[0].spec == {}
 
 
 @pytest.mark.parametrize(

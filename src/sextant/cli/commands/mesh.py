@@ -165,13 +165,9 @@ def analyze(
 def validate(files: Sequence[str]) -> int:
     """Check each object by itself, as the webhook does."""
     from sextant.mesh.sources.files import configs_of
-    from sextant.mesh.validation.checks import problems, unknown_fields
+    from sextant.mesh.validation.checks import file_problems
 
-    found = [
-        f"{one.origin}: {reason}"
-        for one in configs_of(_documents(files))
-        for reason in problems(one) or unknown_fields(one)
-    ]
+    found = [f"{one.origin}: {reason}" for one in configs_of(_documents(files)) for reason in file_problems(one)]
     click.echo("\n".join(found) or "validation succeeded", err=bool(found))
     return exit_codes.FAILURE if found else exit_codes.OK
 

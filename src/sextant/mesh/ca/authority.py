@@ -6,7 +6,7 @@ from ipaddress import ip_address
 from typing import Final, NamedTuple, Self
 
 from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
@@ -14,7 +14,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from sextant.foundation.errors import SextantError
 
-FILES: Final = ("ca-key.pem", "ca-cert.pem", "cert-chain.pem", "root-cert.pem")
+FILES: Final = ("ca-key.pem", "ca-cert.pem", "cert-chain.pem", "root-cert.pem", "ca-crl.pem")
 DAY: Final = 86400.0
 ROOT_SECONDS: Final = 3650 * DAY
 LONGEST_SECONDS: Final = 90 * DAY
@@ -37,29 +37,37 @@ class Authority:
     """A root or an intermediate, from files with Istio's names. ``roots`` is all that members trust.
 
     Raises:
-        AuthorityError: a file is missing or malformed, or the key is not the certificate's.
+        AuthorityError: a file is missing or malformed, or they do not belong together.
 
     """
 
-    def __init__(self, files: Mapping[str, bytes]) -> None:
+    def __init__(self, files: Mapping[str, bytes], *, is_plugged_in: bool = False) -> None:
         self.files = files
         try:
             self._certificate = x509.load_pem_x509_certificate(files["ca-cert.pem"])
             key = load_pem_private_key(files["ca-key.pem"], None)
             chain, roots = (
-                x509.load_pem_x509_certificates(files.get(name) or files["ca-cert.pem"]) for name in FILES[2:]
+                x509.load_pem_x509_certificates(files.get(name) or files["ca-cert.pem"]) for name in FILES[2:4]
             )
+            self.revoked = files.get("ca-crl.pem", b"").decode()
+            if self.revoked:
+                x509.load_pem_x509_crl(files["ca-crl.pem"])
         except (KeyError, ValueError, TypeError, UnsupportedAlgorithm) as error:
             raise AuthorityError(
-                f"the certificate authority needs a valid ca-cert.pem and ca-key.pem: {error}"
+                f"the certificate authority needs ca-cert.pem and ca-key.pem, and valid PEM in every file: {error}"
             ) from error
         if (
             not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey)
             or key.public_key() != self._certificate.public_key()
         ):
             raise AuthorityError("ca-key.pem is not the RSA or ECDSA key of ca-cert.pem")
+        if not any(
+            isinstance(one.value, x509.BasicConstraints) and one.value.ca for one in self._certificate.extensions
+        ):
+            raise AuthorityError("ca-cert.pem is not authorized to sign other certificates")
+        self.is_plugged_in = is_plugged_in
         self._key = key
-        self._intermediates = [_pem(one) for one in chain if one not in roots]
+        self._intermediates = [_pem(one) for one in _path_to_root(self._certificate, chain, roots)]
         self.roots = "".join(map(_pem, roots))
 
     @classmethod
@@ -73,6 +81,11 @@ class Authority:
             {"ca-key.pem": _private(key).encode(), "ca-cert.pem": _pem(builder.sign(key, hashes.SHA256())).encode()}
         )
 
+    def check_current(self, now: float) -> None:
+        """Raise ``AuthorityError`` if nobody would accept what it signs now."""
+        if (end := self._certificate.not_valid_after_utc).timestamp() <= now:
+            raise AuthorityError(f"ca-cert.pem has expired at {end:%Y-%m-%dT%H:%M:%SZ}")
+
     def issue(self, names: Sequence[str], now: float, seconds: float = DAY) -> KeyPair:
         """Make a key and a certificate for SPIFFE IDs, host names or addresses."""
         key = ec.generate_private_key(ec.SECP256R1())
@@ -82,9 +95,10 @@ class Authority:
         """Return a chain that ends in the roots. Whose certificate it is the caller says, never the request.
 
         Raises:
-            AuthorityError: the request is not signed by its key, the key is weak, or the time too long.
+            AuthorityError: the request is not signed by its key, the key is weak, the time too long, or the authority has expired.
 
         """
+        self.check_current(now)
         key = request.public_key()
         if not request.is_signature_valid:
             raise AuthorityError("the certificate request is not signed by its own key")
@@ -115,6 +129,27 @@ class Authority:
         return [_pem(builder.sign(self._key, hashes.SHA256())), *self._intermediates]
 
 
+def _path_to_root(
+    signer: x509.Certificate, chain: Sequence[x509.Certificate], roots: Sequence[x509.Certificate]
+) -> list[x509.Certificate]:
+    """Return the certificates that a peer needs between a leaf and one of the roots."""
+    path = [signer]
+    while path[-1] not in roots:
+        issuer = next((one for one in (*roots, *chain) if one not in path and _has_issued(one, path[-1])), None)
+        if issuer is None:
+            raise AuthorityError("cert-chain.pem does not lead from ca-cert.pem to a certificate of root-cert.pem")
+        path.append(issuer)
+    return path[:-1]
+
+
+def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True
+
+
 def _general_name(name: str) -> x509.GeneralName:
     try:
         return x509.IPAddress(ip_address(name))
@@ -138,7 +173,7 @@ def _builder(key: PublicKey, now: float, end: float, *, is_authority: bool) -> x
         x509.CertificateBuilder()
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(dt.datetime.fromtimestamp(now - SKEW_SECONDS, dt.UTC))
+        .not_valid_before(dt.datetime.fromtimestamp(min(now, end) - SKEW_SECONDS, dt.UTC))
         .not_valid_after(dt.datetime.fromtimestamp(end, dt.UTC))
         .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
         .add_extension(usage, critical=True)

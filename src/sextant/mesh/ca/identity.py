@@ -1,7 +1,7 @@
 """Who a caller is: proved by a service account's token, or by a certificate of the mesh."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from ipaddress import ip_address
 from typing import Final, NamedTuple
 
@@ -35,8 +35,12 @@ class Authenticator:
     def __init__(self, client: RestClient | None = None) -> None:
         self._client = client
 
-    async def identify(self, peer: Peer, metadata: Iterable[tuple[str, str | bytes]]) -> Identity | None:
+    async def identify(
+        self, peer: Peer, metadata: Iterable[tuple[str, str | bytes]], trust_domains: Container[str]
+    ) -> Identity | None:
         """Return None for a plain-text caller without proof. In plain text only this machine's tokens count.
+
+        A certificate of another trust domain proves nothing here, though its root may be trusted.
 
         Raises:
             GrpcError: the proof is wrong, is missing over TLS, or cannot be checked now.
@@ -46,8 +50,8 @@ class Authenticator:
         if token and (peer.is_tls or is_local(peer)):
             return await self.review(token)
         for uri in peer.identity.uris if peer.identity else ():
-            if found := re.fullmatch(r"spiffe://[^/]+/ns/([^/]+)/sa/([^/]+)", uri):
-                return Identity(found[1], found[2])
+            if (found := re.fullmatch(r"spiffe://([^/]+)/ns/([^/]+)/sa/([^/]+)", uri)) and found[1] in trust_domains:
+                return Identity(found[2], found[3])
         if peer.is_tls:
             raise GrpcError(Status.UNAUTHENTICATED, "a service account's token or a workload's certificate is required")
         return None

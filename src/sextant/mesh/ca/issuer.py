@@ -46,7 +46,8 @@ class Issuer:
         if name not in self._issued:
             signer = self.authority if name else Authority.create("anonymous", now)
             own = certificate_secret(OWN_CERTIFICATE, *signer.issue([name or "anonymous.invalid"], now, self.lifetime))
-            secrets = {OWN_CERTIFICATE: own, ROOT_CERTIFICATE: authority_secret(ROOT_CERTIFICATE, self.authority.roots)}
+            roots = authority_secret(ROOT_CERTIFICATE, self.authority.roots, self.authority.revoked)
+            secrets = {OWN_CERTIFICATE: own, ROOT_CERTIFICATE: roots}
             self._issued[name] = now + self.lifetime / 2, self.authority, secrets
         return self._issued[name][2]
 
@@ -58,7 +59,7 @@ class Issuer:
 
     async def create_certificate(self, message: bytes, call: UnaryCall) -> bytes:
         """Sign a request for the caller's own identity, once."""
-        identity = await self.authenticator.identify(call.peer, call.metadata)
+        identity = await self.authenticator.identify(call.peer, call.metadata, self._world.settings.trust_domains)
         if identity is None:
             raise GrpcError(Status.UNAUTHENTICATED, "request authenticate failure")
         name = self._world.settings.spiffe_id(identity.namespace, identity.account)

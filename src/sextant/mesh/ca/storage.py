@@ -12,6 +12,12 @@ from sextant.mesh.kubernetes.objects import ensure, find
 
 PLUGGED_IN: Final = "cacerts"
 SELF_SIGNED: Final = "istio-ca-secret"
+_OF_TLS_SECRET: Final = {
+    "ca-key.pem": "tls.key",
+    "ca-cert.pem": "tls.crt",
+    "cert-chain.pem": "tls.crt",
+    "root-cert.pem": "ca.crt",
+}
 
 
 async def load_authority(
@@ -19,6 +25,9 @@ async def load_authority(
 ) -> Authority:
     """Return the user's own authority, else the one kept before, else ``fresh``, which is kept if there is a place."""
     secret = await find(client, SECRETS, PLUGGED_IN, namespace) if client else None
+    if secret is None and fresh.is_plugged_in:
+        # a Secret that is replaced is gone for a moment; its key is not to be copied, nor another root to take over
+        return fresh
     if secret is None and directory is not None:
         if not (directory / "ca-cert.pem").exists():
             make_dir(directory)
@@ -35,4 +44,7 @@ async def load_authority(
             SECRETS,
             {"metadata": {"name": SELF_SIGNED, "namespace": namespace}, "type": "istio.io/ca-root", "data": data},
         )
-    return Authority({name: base64.b64decode(content or "") for name, content in (secret.get("data") or {}).items()})
+    files = {name: base64.b64decode(content or "") for name, content in (secret.get("data") or {}).items()}
+    if "ca-cert.pem" not in files:
+        files |= {name: files[key] for name, key in _OF_TLS_SECRET.items() if key in files}
+    return Authority(files, is_plugged_in=secret["metadata"]["name"] == PLUGGED_IN)

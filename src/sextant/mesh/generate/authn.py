@@ -15,7 +15,7 @@ from sextant.mesh.model.world import World
 
 DISCOVERY_PATH: Final = "/.well-known/openid-configuration"
 _POINT: Final = base64.urlsafe_b64encode(sha256(b"no key set").digest()).decode().rstrip("=")
-_NOBODYS_KEY: Final = f'{{"keys":[{{"kty":"OKP","crv":"Ed25519","x":"{_POINT}"}}]}}'
+NOBODYS_KEY: Final = f'{{"keys":[{{"kty":"OKP","crv":"Ed25519","x":"{_POINT}"}}]}}'
 """A public key made of a hash, so nobody has its private half: all tokens fail until the issuer's keys are known."""
 
 
@@ -69,7 +69,7 @@ def _provider(world: World, rule: JSONMapping) -> JSONObject:
     return {
         "issuer": rule.get("issuer"),
         "audiences": rule.get("audiences"),
-        "local_jwks": {"inline_string": rule.get("jwks") or (fetched.spec["jwks"] if fetched else _NOBODYS_KEY)},
+        "local_jwks": {"inline_string": rule.get("jwks") or (fetched.spec["jwks"] if fetched else NOBODYS_KEY)},
         "forward": rule.get("forwardOriginalToken"),
         "forward_payload_header": rule.get("outputPayloadToHeader"),
         "from_headers": [

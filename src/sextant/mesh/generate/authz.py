@@ -12,6 +12,7 @@ from sextant.mesh.generate.authn import claim_matcher, claim_path
 from sextant.mesh.generate.envoy import cidr, duration, extension, glob, regex
 from sextant.mesh.generate.telemetry import grpc_service, provider_cluster
 from sextant.mesh.model.config import Config
+from sextant.mesh.model.hosts import covers
 from sextant.mesh.model.policies import applying_to
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import World
@@ -33,6 +34,7 @@ _OF_PERMISSIONS: Final = ("destination.", "connection.")
 _ADDRESSES: Final = {"source.ip": "direct_remote_ip", "remote.ip": "remote_ip", "destination.ip": "destination_ip"}
 _CLAIMS: Final = {"request.auth.audiences": "aud", "request.auth.presenter": "azp"}
 _ANY: Final = {"any": True}
+_MAX_SLASHES: Final = 32
 
 
 class _Condition(NamedTuple):
@@ -46,7 +48,7 @@ def rbac_filters(world: World, workload: Workload, *, is_http: bool) -> list[JSO
     for action, effect in (("AUDIT", "LOG"), ("DENY", "DENY"), ("ALLOW", "ALLOW")):
         fields: JSONObject = {}
         for config in _with_action(world, workload, action):
-            where = "shadow_rules" if config.annotations.get("istio.io/dry-run") == "true" else "rules"
+            where = "shadow_rules" if _is_dry_run(config) else "rules"
             fields.setdefault(where, {"action": effect, "policies": {}})["policies"] |= policies(
                 world, config, is_http=is_http
             )
@@ -61,9 +63,10 @@ def custom_filters(world: World, workload: Workload, *, is_http: bool) -> Iterat
     """Yield filters that ask an external authorizer where a policy matches. Without a usable provider that is a denial."""
     by_provider: dict[str, JSONObject] = {}
     for config in _with_action(world, workload, "CUSTOM"):
-        by_provider.setdefault(config.spec["provider"]["name"], {}).update(policies(world, config, is_http=is_http))
+        if not _is_dry_run(config):
+            by_provider.setdefault(config.spec["provider"]["name"], {}).update(policies(world, config, is_http=is_http))
     layer = "http" if is_http else "network"
-    for name, found in by_provider.items():
+    for name, found in sorted(by_provider.items()):
         rules, prefix = {"action": "DENY", "policies": found}, f"istio_ext_authz_{name}_"
         authorizer = _authorizer(world.settings.provider(name), is_http=is_http)
         if authorizer is None:
@@ -76,6 +79,10 @@ def custom_filters(world: World, workload: Workload, *, is_http: bool) -> Iterat
             "value": {"string_match": {"exact": "denied"}},
         }
         yield extension(f"filters.{layer}.ext_authz.v3.ExtAuthz", filter_enabled_metadata=matched, **authorizer)
+
+
+def _is_dry_run(config: Config) -> bool:
+    return config.annotations.get("istio.io/dry-run") in ("1", "t", "T", "true", "True", "TRUE")
 
 
 def _with_action(world: World, workload: Workload, action: str) -> list[Config]:
@@ -100,6 +107,7 @@ def _authorizer(provider: JSONMapping, *, is_http: bool) -> JSONObject | None:
         fields |= {
             "status_on_error": {"code": int(spec.get("statusOnError", 403))},
             "with_request_body": spec.get("includeRequestBodyInCheck"),
+            "clear_route_cache": spec.get("clearRouteCache"),
         }
     if "envoyExtAuthzGrpc" in provider:
         return fields | {"grpc_service": grpc_service(spec) | {"timeout": timeout}}
@@ -164,6 +172,8 @@ def _all(world: World, config: Config, conditions: Sequence[_Condition], word: s
     """Envoy's operators end in ``id`` for principals and in ``rule`` for permissions."""
     terms: list[JSONObject] = []
     for key, values, not_values in conditions:
+        if key.startswith("request.auth.") and config.spec.get("action") == "CUSTOM":
+            raise ValueError(f"{key} is not supported with CUSTOM, which is decided before tokens are read")
         for is_negated, given in ((False, values), (True, not_values)):
             if given:
                 matchers = [
@@ -176,8 +186,10 @@ def _all(world: World, config: Config, conditions: Sequence[_Condition], word: s
 
 def _aliases(world: World, key: str, value: str) -> list[str]:
     """``cluster.local`` stands for the mesh's trust domain under all of its names."""
-    domains = (world.settings.trust_domain, *world.settings.trust_domain_aliases)
+    domains = world.settings.trust_domains
     domain, slash, rest = value.partition("/")
+    if key == "source.principal" and domain != "*" and domain.startswith("*") and value.count("/") == 4:
+        return [value, *(f"{one}/{rest}" for one in domains if any(covers(domain, own) for own in domains))]
     is_ours = key in ("source.principal", "source.trustDomain") and domain in (*domains, "cluster.local")
     return [one + slash + rest for one in domains] if is_ours else [value]
 
@@ -195,13 +207,15 @@ def _wildcard(value: str) -> JSONObject:
 
 
 def _matcher(key: str, value: str, namespace: str) -> JSONObject:
+    if not value:
+        raise ValueError(f"empty value not allowed, found in {key}")
     if key in _ADDRESSES:
         return {_ADDRESSES[key]: cidr(value)}
     if key in _CLAIMS:
         return {"metadata": claim_matcher([_CLAIMS[key]], _wildcard(value))}
     if found := re.fullmatch(r"request\.auth\.claims((?:\[[^]]+\])+)", key):
         return {"metadata": claim_matcher(claim_path(found[1]), _wildcard(value))}
-    if found := re.fullmatch(r"request\.headers\[([^]\s]+)\]", key):
+    if found := re.fullmatch(r"request\.headers\[([^]\s\0]+)\]", key):
         return {
             "header": {
                 "name": found[1],
@@ -218,8 +232,7 @@ def _matcher(key: str, value: str, namespace: str) -> JSONObject:
         case "request.method":
             return {"header": {"name": ":method", "string_match": _wildcard(value)}}
         case "request.path":
-            template = re.escape(value).replace(r"\{\*\*\}", ".*").replace(r"\{\*\}", "[^/]+")
-            return {"url_path": {"path": regex(template) if "{*" in value else _wildcard(value)}}
+            return {"url_path": {"path": _path(value)}}
         case "connection.sni":
             return {"requested_server_name": _wildcard(value)}
         case "destination.port":
@@ -229,17 +242,32 @@ def _matcher(key: str, value: str, namespace: str) -> JSONObject:
     raise ValueError(f"unknown attribute {key!r}")
 
 
+def _path(value: str) -> JSONObject:
+    if not re.search(r"[{}]", value):
+        return _wildcard(value)
+    literals = (one for one in value.split("/") if one not in ("{*}", "{**}"))
+    if any(re.search(r"[{}*?]", one) for one in literals) or "{" in value.partition("{**}")[2]:
+        raise ValueError(f"invalid path template {value!r}: the operators are whole segments, {{*}} and a last {{**}}")
+    return regex(re.escape(value).replace(r"\{\*\*\}", ".*").replace(r"\{\*\}", "[^/]+"))
+
+
 def _peer(key: str, value: str, namespace: str) -> JSONObject:
     if key == "source.principal":
         return _wildcard(value if value.startswith("*") else f"spiffe://{value}")
     if key == "source.serviceAccount":
+        if not re.fullmatch(r"([^/*]+/)?[^/*]+", value):
+            raise ValueError(f"the service account {value!r} is not NAME or NAMESPACE/NAME, without wildcards")
         home, _, account = value.rpartition("/")
         return {"suffix": f"/ns/{home or namespace}/sa/{account}"}
+    if key == "source.trustDomain" and "/" in value:
+        raise ValueError(f"the trust domain {value!r} must not contain '/'")
     return regex(("spiffe://[^/]+/ns/" if key == "source.namespace" else "spiffe://") + glob(value, "[^/]*") + "/.*")
 
 
 def _request_principal(value: str) -> JSONObject:
     """``ISSUER/SUBJECT``. Either may hold slashes, so every slash may be the one between them."""
+    if value.count("/") > _MAX_SLASHES:
+        raise ValueError(f"a request principal may have {_MAX_SLASHES} slashes, not {value.count('/')}")
     splits = [(value[: found.start()], value[found.end() :]) for found in re.finditer("/", value)]
     if value.startswith("*"):
         splits.append(("*", value))

@@ -66,7 +66,7 @@ def mutual(world: World, proxy: Workload, peers: Sequence[str] = ()) -> JSONObje
         provider, names = {"instance_name": "default"}, [{"exact": one} for one in peers]
         validation = {"ca_certificate_provider_instance": provider, "match_subject_alt_names": names}
         return {"tls_certificate_provider_instance": provider, "validation_context": validation}
-    domains = (f"spiffe://{one}/" for one in (world.settings.trust_domain, *world.settings.trust_domain_aliases))
+    domains = (f"spiffe://{one}/" for one in world.settings.trust_domains)
     checks = alternative_names(peers) if peers else alternative_names(domains, "prefix")
     source = _AGENT if proxy.has_agent else ADS
     versions = {"tls_minimum_protocol_version": "TLSv1_2", "tls_maximum_protocol_version": "TLSv1_3"}

@@ -63,9 +63,8 @@ def endpoints_of(world: World, service: Service) -> Sequence[Endpoint]:
 @derived
 def identities_of(world: World, service: Service) -> Sequence[str]:
     """Return the SPIFFE IDs that a server may present for a service."""
-    settings = world.settings
     accounts = sorted({one.account for one in endpoints_of(world, service) if one.account})
-    domains = (settings.trust_domain, *settings.trust_domain_aliases)
+    domains = world.settings.trust_domains
     own = [f"spiffe://{domain}/ns/{service.namespace}/sa/{account}" for domain in domains for account in accounts]
     return [*own, *service.source.spec.get("subjectAltNames", ())]
 

@@ -27,12 +27,11 @@ def applying_to(world: World, kind: str, workload: Workload) -> Sequence[Config]
 def _applies(world: World, config: Config, workload: Workload) -> bool:
     if not config.targets:
         return config.selects(workload.labels)
-    gateway = world.get(KUBERNETES_GATEWAY, workload.namespace, workload.labels.get(GATEWAY_NAME, ""))
-    targets = {(one["kind"], one["name"]) for one in config.targets}
-    return gateway is not None and (
-        (("Gateway", gateway.name) in targets and config.namespace == gateway.namespace)
-        or ("GatewayClass", gateway.spec["gatewayClassName"]) in targets
-    )
+    name, targets = workload.labels.get(GATEWAY_NAME, ""), {(one["kind"], one["name"]) for one in config.targets}
+    if ("Gateway", name) in targets and config.namespace == workload.namespace:
+        return True
+    gateway = world.get(KUBERNETES_GATEWAY, workload.namespace, name)
+    return gateway is not None and ("GatewayClass", gateway.spec["gatewayClassName"]) in targets
 
 
 @derived
@@ -53,8 +52,10 @@ def sidecar_spec(world: World, workload: Workload) -> JSONMapping:
 
 def allows_any(world: World, workload: Workload) -> bool:
     """Whether a workload may reach destinations that the mesh does not know."""
-    policy = sidecar_spec(world, workload).get("outboundTrafficPolicy") or world.settings.outbound_traffic_policy
-    return policy.get("mode") != "REGISTRY_ONLY"
+    if (own := sidecar_spec(world, workload).get("outboundTrafficPolicy")) is not None:
+        # REGISTRY_ONLY is the zero value, which Go's clients leave out
+        return bool(own.get("mode") == "ALLOW_ANY")
+    return world.settings.outbound_traffic_policy.get("mode") != "REGISTRY_ONLY"
 
 
 def mtls_mode(world: World, workload: Workload, port: int) -> str:

@@ -38,6 +38,10 @@ class MeshSettings(msgspec.Struct, frozen=True, rename="camel"):
     default_providers: dict[str, list[str]] = {}
     extension_providers: tuple[dict[str, Any], ...] = ()
 
+    @property
+    def trust_domains(self) -> tuple[str, ...]:
+        return self.trust_domain, *self.trust_domain_aliases
+
     def provider(self, name: str) -> JSONMapping:
         """Return an extension provider; nothing if there is none of this name."""
         return next((one for one in (*self.extension_providers, *_BUILT_IN_PROVIDERS) if one.get("name") == name), {})

@@ -21,6 +21,8 @@ class World(Graph):
         self.base_settings = self._settings = settings or MeshSettings()
         self.rejected: dict[Key, tuple[Config, Sequence[str]]] = {}
         """Objects whose newest version is invalid, with the reasons. Their last valid version stays in force."""
+        self.stand_ins: set[Key] = set()
+        """Those of them that have no valid version, and something strict in its place."""
         self._objects: dict[Key, Config] = {}
         self._shelves: dict[tuple[str, str], dict[Key, Config]] = {}
 
@@ -55,6 +57,7 @@ class World(Graph):
         return sorted(self._shelves.get((kind, index), {}).values(), key=attrgetter("seniority"))
 
     def put(self, config: Config) -> None:
+        self.stand_ins.discard(config.key)
         if self._objects.get(config.key) == config:
             return
         self.remove(config.key)
@@ -65,6 +68,7 @@ class World(Graph):
             self.touch(config.kind, index)
 
     def remove(self, key: Key) -> None:
+        self.stand_ins.discard(key)
         if (config := self._objects.pop(key, None)) is None:
             return
         self.touch(*key)
@@ -81,6 +85,7 @@ class World(Graph):
         other.rejected.update(self.rejected)
         for config in self._objects.values():
             other.put(config)
+        other.stand_ins.update(self.stand_ins)
         return other
 
     def hostname(self, host: str, namespace: str) -> str:

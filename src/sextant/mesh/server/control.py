@@ -99,7 +99,9 @@ class Control:
             GrpcError: it is malformed, or claims to be somebody else.
 
         """
-        identity = await self.issuer.authenticator.identify(caller.peer, caller.metadata)
+        identity = await self.issuer.authenticator.identify(
+            caller.peer, caller.metadata, self.world.settings.trust_domains
+        )
         try:
             workload, name = workload_of(self.world, caller.node), proxy_name(caller.node).rpartition(".")[0]
         except NodeError as error:

@@ -160,7 +160,9 @@ class Pilot:
         return ServerTLS(str(config.tls_cert_file or pair), str(config.tls_key_file or pair), str(roots))
 
     async def _load(self, fresh: Authority) -> Authority:
-        return await load_authority(fresh, self._config.directory, self._client, self._config.namespace)
+        authority = await load_authority(fresh, self._config.directory, self._client, self._config.namespace)
+        authority.check_current(self._host.clock.now())
+        return authority
 
     async def _register(self) -> None:
         if self._client is not None:

@@ -14,7 +14,8 @@ from sextant.mesh.model.config import Config, config_of
 from sextant.mesh.model.kinds import CUSTOM_KINDS, kind_of
 from sextant.mesh.model.services import declared_by
 from sextant.mesh.model.world import Key, World
-from sextant.mesh.validation.checks import admit, schema_of
+from sextant.mesh.validation.checks import admit
+from sextant.mesh.validation.schemas import schema_of
 
 POLL_SECONDS: Final = 1.0
 _NEWEST: Final = "9999"

@@ -20,7 +20,7 @@ from sextant.mesh.model.policies import MESH_GATEWAY, destination_rule, gateway_
 from sextant.mesh.model.services import Protocol, declared_by, istio_port, services_in, services_named
 from sextant.mesh.model.workloads import Workload, pod_workload
 from sextant.mesh.model.world import World
-from sextant.mesh.validation.checks import fields_of, unknown_fields
+from sextant.mesh.validation.schemas import fields_of, unknown_fields
 from sextant.mesh.xds.resources import CLUSTER, LISTENER, ROUTES
 
 LEVELS: Final = ("Info", "Warning", "Error")

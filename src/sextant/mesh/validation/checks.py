@@ -4,14 +4,13 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from functools import cache
 from ipaddress import ip_address, ip_network
+from math import isqrt
 from typing import Any, Final
 
 import orjson
 
 from sextant.apimachinery.labels import selector_from_label_selector
-from sextant.apimachinery.schema.node import Schema, compile_schema
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping
 from sextant.foundation.regex import Regex
@@ -20,11 +19,14 @@ from sextant.mesh.generate.envoy import seconds
 from sextant.mesh.generate.envoyfilters import MESSAGES
 from sextant.mesh.generate.routes import GRPC_CODES, REDIRECT_CODES, Site, http_routes
 from sextant.mesh.model.config import Config
-from sextant.mesh.model.kinds import CUSTOM_KINDS, definitions
+from sextant.mesh.model.hosts import generalizations
+from sextant.mesh.model.kinds import CUSTOM_KINDS, ISTIO_KINDS
 from sextant.mesh.model.policies import MESH_GATEWAY
 from sextant.mesh.model.services import PROTOCOLS
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import World
+from sextant.mesh.validation.schemas import broken_rules, fields_of, schema_of, unknown_fields
+from sextant.mesh.validation.standins import stand_in
 from sextant.mesh.xds.documents import message
 
 MAX_BYTES: Final = 1 << 20
@@ -54,35 +56,9 @@ _LIMITS: Final = {
     **dict.fromkeys(("httpStatus", "status"), (200, 599)),
     **dict.fromkeys(("value", "percent", "mirrorPercent", "maxEjectionPercent", "minHealthPercent"), (0, 100)),
 }
-Field = tuple[str, str, Any]
-"""A path, its last name, and the value there."""
-
-
-def _openapi(kind: str) -> Any:
-    return definitions()[kind]["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
-
-
-@cache
-def schema_of(kind: str) -> Schema:
-    return compile_schema(_openapi(kind))
-
-
-def fields_of(config: Config) -> Iterator[Field]:
-    """Yield the fields that the schema knows. Keys of maps, which users choose, never pass for names of fields."""
-    return _fields("spec", "spec", config.spec, _openapi(config.kind)["properties"]["spec"])
-
-
-def _fields(path: str, name: str, value: Any, schema: JSONMapping) -> Iterator[Field]:
-    if isinstance(value, list):
-        for index, item in enumerate(value):
-            yield from _fields(f"{path}[{index}]", name, item, schema.get("items", {}))
-        return
-    yield path, name, value
-    for key, inner in value.items() if isinstance(value, dict) else ():
-        if key in schema.get("properties", ()):
-            yield from _fields(f"{path}.{key}", key, inner, schema["properties"][key])
-        elif "additionalProperties" in schema:
-            yield from _fields(f"{path}[{key}]", "", inner, schema["additionalProperties"])
+_KEY_MEMBERS: Final = {"RSA": ("n", "e"), "EC": ("x", "y"), "OKP": ("crv", "x"), "oct": ("k",)}
+_TARGET_KINDS: Final = ("Gateway", "GatewayClass", "Service", "ServiceEntry")
+_MAX_MAGLEV: Final = 5_000_011
 
 
 def _malformations(config: Config) -> list[str]:
@@ -99,36 +75,30 @@ def problems(config: Config) -> list[str]:
         return found
     for path, name, value in fields_of(config):
         found += _failure(path, _check_value, name, value)
+        if config.kind in ISTIO_KINDS:
+            found += _failure(path, _check_istio_value, name, value)
     return found or list(_CHECKS[config.kind](config) if config.kind in _CHECKS else ())
 
 
-def unknown_fields(config: Config) -> list[str]:
-    """Return what an API server would prune. Only files are refused for it: a cluster may have newer definitions."""
-    paths = schema_of(config.kind).unknown_fields({"spec": config.spec}) if config.kind in CUSTOM_KINDS else ()
-    return [f'unknown field "{path}"' for path in paths]
+def file_problems(config: Config) -> list[str]:
+    """Like ``problems``, for an object that no API server has looked at."""
+    return unknown_fields(config) or problems(config) or list(broken_rules(config))
 
 
 def admit(world: World, config: Config, *, is_strict: bool = False) -> Sequence[str]:
     """Put a valid object in force; of an invalid one note the problems, and keep its last valid version."""
-    found = (unknown_fields(config) if is_strict else []) or problems(config)
+    found = file_problems(config) if is_strict else problems(config)
     world.rejected.pop(config.key, None)
     if not found:
         world.put(config)
         return found
     world.rejected[config.key] = config, found
-    if config.kind == "AuthorizationPolicy" and world.peek(*config.key) is None and not _malformations(config):
-        world.put(_failing_closed(config))
+    if world.peek(*config.key) is None or config.key in world.stand_ins:
+        world.remove(config.key)
+        if spec := stand_in(config.kind, config.spec, lambda one: not file_problems(replace(config, spec=one))):
+            world.put(replace(config, spec=spec))
+            world.stand_ins.add(config.key)
     return found
-
-
-def _failing_closed(config: Config) -> Config:
-    """An invalid rule must not open anything: it allows nothing, or denies everything."""
-    rules = config.spec.get("rules", ())
-    alone = (replace(config, spec={"rules": [rule]}) for rule in rules)
-    valid = [one.spec["rules"][0] for one in alone if not (unknown_fields(one) or problems(one))]
-    is_denial = config.spec.get("action") in ("DENY", "CUSTOM") and len(valid) < len(rules)
-    provider = {"name": "", **config.spec.get("provider", {})}
-    return replace(config, spec={**config.spec, "provider": provider, "rules": [{}] if is_denial else valid})
 
 
 def _failure(path: str, check: Callable[..., object], *arguments: Any, **options: Any) -> list[str]:
@@ -183,6 +153,35 @@ def _check_value(name: str, value: Any) -> None:
             _require(seconds(value) >= 0, f"the duration {value} is negative")
 
 
+def _check_istio_value(name: str, value: Any) -> None:
+    match name, value:
+        case "exportTo", str():
+            _require(re.fullmatch(r"[*.~]|[a-z0-9-]{1,63}", value), f"{value!r} is not *, ., ~ or a namespace")
+        case ("targetRef" | "targetRefs", {"kind": kind}):
+            _require(kind in _TARGET_KINDS, f"the kind {kind} is not one of {', '.join(_TARGET_KINDS)}")
+        case "allowOrigins", dict():
+            _require(any(value.values()), "an origin must not be empty")
+        case "sniHosts", str():
+            _check_server_name(value)
+        case "tableSize", int() if value:
+            is_prime = 1 < value <= _MAX_MAGLEV and all(value % one for one in range(2, isqrt(value) + 1))
+            _require(is_prime, f"{value} is not a prime number of at most {_MAX_MAGLEV}")
+        case "redirect", dict():
+            _require(value.keys() - {"redirectCode"}, "redirect must specify URI, authority, scheme, or port")
+            _require(not {"uri", "prefixRewrite"} <= value.keys(), "redirect takes either uri or prefixRewrite")
+        case "localityLbSetting", {"distribute": [_, *_]}:
+            _require(not (value.get("failover") or value.get("failoverPriority")), "distribute excludes failover")
+        case "outboundTrafficPolicy", {"egressProxy": proxy}:
+            _require(value.get("mode") == "ALLOW_ANY" and proxy.get("port"), "egressProxy needs ALLOW_ANY and a port")
+        case ("fromHeaders", {"name": header}) | ("outputPayloadToHeader", header) if header:
+            _require(_HEADER.fullmatch(header), f"{header!r} is not the name of a header")
+
+
+def _check_server_name(name: str) -> None:
+    """Envoy would refuse the whole listener, with everybody else's hosts."""
+    _require(not re.match(r"\*[^.]", name), f"the partial wildcard {name!r} is not allowed with TLS")
+
+
 def _check_host(host: str) -> None:
     _require(
         len(host) <= 255 and _HOST.fullmatch(host),
@@ -213,6 +212,7 @@ def _virtual_service(config: Config) -> Iterator[str]:
     found = list(_hosts("spec.hosts", hosts)) if hosts or spec.keys() & {"gateways", "tcp", "tls"} else []
     if "*" in hosts and MESH_GATEWAY in (spec.get("gateways") or [MESH_GATEWAY]):
         found.append("spec.hosts: wildcard host * is not allowed for virtual services bound to the mesh gateway")
+    found = found or list(_overlaps(config))
     rules = [
         (section, index, rule) for section in ("http", "tls", "tcp") for index, rule in enumerate(spec.get(section, ()))
     ]
@@ -223,6 +223,21 @@ def _virtual_service(config: Config) -> Iterator[str]:
     yield from found or _failure(
         "spec.http", message, "VirtualHost", {"routes": http_routes(Site(World(), Workload(), 80), config)}
     )
+
+
+def _overlaps(config: Config) -> Iterator[str]:
+    """Hosts must not cover one another, and must cover the server names that the rules take."""
+    hosts = dict.fromkeys(host.lower() for host in config.spec.get("hosts", ()))
+    for host in hosts:
+        wider = (one for one in generalizations(host) if one != host and one in hosts)
+        yield from (f"spec.hosts: duplicate hosts in virtual service: {one} & {host}" for one in wider)
+    for index, rule in enumerate(config.spec.get("tls", ())):
+        for match in rule.get("match") or [{}]:
+            if not match.get("sniHosts"):
+                yield f"spec.tls[{index}]: TLS match must have at least one SNI host"
+            for name in match.get("sniHosts", ()):
+                if hosts.keys().isdisjoint(generalizations(name.lower())):
+                    yield f"spec.tls[{index}]: SNI host {name!r} is not a subset of any of the virtual service hosts"
 
 
 def _check_rule(rule: JSONMapping, *, is_delegate: bool) -> None:
@@ -286,6 +301,11 @@ def _check_server(server: JSONMapping) -> None:
     _require(not is_secure or "tls" in server, "server must have TLS settings for HTTPS/TLS protocols")
     _require(is_secure or mode == "PASSTHROUGH", "server cannot have TLS settings for plain text ports")
     _require(mode != "AUTO_PASSTHROUGH", "AUTO_PASSTHROUGH is not supported")
+    for host in server.get("hosts", ()) if mode != "PASSTHROUGH" else ():
+        _check_server_name(host.rpartition("/")[2])
+    own = ("credentialName", "credentialNames", "serverCertificate", "tlsCertificates", "caCertificates")
+    _require(mode != "ISTIO_MUTUAL" or not any(map(tls.get, own)), "ISTIO_MUTUAL TLS takes no certificates of its own")
+    _require(mode != "SIMPLE" or not tls.get("caCrl"), "CRL is not supported with SIMPLE TLS")
     if mode not in ("PASSTHROUGH", "ISTIO_MUTUAL") and not (tls.get("credentialName") or tls.get("credentialNames")):
         has_files = all(
             {"serverCertificate", "privateKey"} <= one.keys() for one in tls.get("tlsCertificates") or [tls]
@@ -351,6 +371,8 @@ def _sidecar(config: Config) -> Iterator[str]:
 
 
 def _authorization(config: Config) -> Iterator[str]:
+    if config.spec.get("action") in ("DENY", "CUSTOM") and not config.spec.get("rules"):
+        yield f"spec.rules: {config.spec['action']} without rules is never triggered; the rule {{}} matches everything"
     if (config.spec.get("action") == "CUSTOM") != bool(config.spec.get("provider", {}).get("name")):
         yield "spec.provider: the action CUSTOM needs a provider, and no other takes one"
     for path, name, value in fields_of(config):
@@ -364,15 +386,22 @@ def _authorization(config: Config) -> Iterator[str]:
 
 
 def check_key_set(text: str | bytes) -> None:
-    """Raise ``ValueError`` unless a text is a JSON Web Key Set with a key."""
+    """Raise ``ValueError`` unless a text is a JSON Web Key Set with a key: Envoy would refuse the listener, policies and all."""
     match orjson.loads(text):
-        case {"keys": [{"kty": str()}, *_]}:
+        case {"keys": list(keys)} if any(map(_is_key, keys)):
             return
-    raise ValueError("not a JSON Web Key Set")
+    raise ValueError("not a JSON Web Key Set with a complete key")
+
+
+def _is_key(key: Any) -> bool:
+    members = _KEY_MEMBERS.get(str(key.get("kty")), ()) if isinstance(key, dict) else ()
+    return bool(members) and all(isinstance(key.get(name), str) and key[name] for name in members)
 
 
 def _request_authentication(config: Config) -> Iterator[str]:
     for index, rule in enumerate(config.spec.get("jwtRules", ())):
+        if not any(map(rule.get, ("issuer", "jwks", "jwksUri", "jwks_uri"))):
+            yield f"spec.jwtRules[{index}]: issuer or jwksUri must be non-empty string"
         yield from _failure(f"spec.jwtRules[{index}].jwks", check_key_set, rule["jwks"]) if rule.get("jwks") else ()
 
 

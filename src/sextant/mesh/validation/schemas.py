@@ -1,0 +1,69 @@
+"""An object against its definition, as an API server would judge it."""
+
+from collections.abc import Iterator
+from functools import cache
+from typing import Any, Final
+
+from sextant.apimachinery.cel import Budget, CostLimitError, EvaluationError, Program, compile_expression
+from sextant.apimachinery.cel.types import DYN
+from sextant.apimachinery.schema.node import Schema, compile_schema
+from sextant.foundation.jsonio import JSONMapping
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.kinds import CUSTOM_KINDS, ISTIO_KINDS, definitions
+
+_BUDGET: Final = 10_000_000
+Field = tuple[str, str, Any]
+"""A path, its last name, and the value there."""
+
+
+def _openapi(kind: str) -> Any:
+    return definitions()[kind]["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+
+
+@cache
+def schema_of(kind: str) -> Schema:
+    return compile_schema(_openapi(kind))
+
+
+def fields_of(config: Config) -> Iterator[Field]:
+    """Yield the fields that the schema knows, of a list each item. Keys of maps, which users choose, never pass for names."""
+    return (field for field, _ in _places(config) if not isinstance(field[2], list))
+
+
+def _places(config: Config) -> Iterator[tuple[Field, JSONMapping]]:
+    return _below("spec", "spec", config.spec, _openapi(config.kind)["properties"]["spec"])
+
+
+def _below(path: str, name: str, value: Any, schema: JSONMapping) -> Iterator[tuple[Field, JSONMapping]]:
+    yield (path, name, value), schema
+    for index, item in enumerate(value) if isinstance(value, list) else ():
+        yield from _below(f"{path}[{index}]", name, item, schema.get("items", {}))
+    for key, inner in value.items() if isinstance(value, dict) else ():
+        if key in schema.get("properties", ()):
+            yield from _below(f"{path}.{key}", key, inner, schema["properties"][key])
+        elif "additionalProperties" in schema:
+            yield from _below(f"{path}[{key}]", "", inner, schema["additionalProperties"])
+
+
+def unknown_fields(config: Config) -> list[str]:
+    """Return what an API server would prune. Only files are refused for it: a cluster may have newer definitions."""
+    paths = schema_of(config.kind).unknown_fields({"spec": config.spec}) if config.kind in CUSTOM_KINDS else ()
+    return [f'unknown field "{path}"' for path in paths]
+
+
+@cache
+def _program(rule: str) -> Program:
+    return compile_expression(rule, {"self": DYN})
+
+
+def broken_rules(config: Config) -> Iterator[str]:
+    """Yield the ``x-kubernetes-validations`` that a well-formed object of Istio's breaks."""
+    budget = Budget(_BUDGET)
+    for (path, _, value), schema in _places(config) if config.kind in ISTIO_KINDS else ():
+        for rule in schema.get("x-kubernetes-validations", ()):
+            try:
+                if not _program(rule["rule"]).evaluate({"self": value}, budget):
+                    yield f"{path}: {rule['message']}"
+            except (CostLimitError, EvaluationError) as error:
+                yield f"{path}: {rule['message']} ({error})"
+                return

@@ -1,0 +1,51 @@
+"""What is in force in place of an invalid security policy that has no valid version: a mistake must not open anything."""
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.generate.authn import NOBODYS_KEY
+
+_SCOPE: Final = ("selector", "targetRef", "targetRefs")
+_KEY_SOURCES: Final = ("jwks", "jwksUri", "jwks_uri")
+_MAX_RULES: Final = 512
+IsValid = Callable[[JSONMapping], bool]
+
+
+def stand_in(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | None:
+    """Return a strict spec for the workloads meant, or for the whole namespace if it is unclear which those are."""
+    if kind not in _STRICT or spec.get("action") == "AUDIT":
+        return None
+    scope = {key: spec[key] for key in _SCOPE if key in spec}
+    return (scope if is_valid(scope) else {}) | _STRICT[kind](spec, is_valid)
+
+
+def _rules(spec: JSONMapping, key: str) -> list[Any]:
+    """What is no list of a usable length counts as one invalid rule."""
+    rules = spec.get(key, [])
+    return rules if isinstance(rules, list) and len(rules) <= _MAX_RULES else [None]
+
+
+def _authorization(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
+    """An invalid rule allows nothing. A policy that may be meant to deny something denies everything."""
+    if spec.get("action") == "ALLOW" or spec.keys() <= {*_SCOPE, "rules"}:
+        valid = [rule for rule in _rules(spec, "rules") if is_valid({**spec, "rules": [rule]})]
+        return {"rules": valid if is_valid({"rules": valid}) else []}
+    is_idle = not spec.get("rules") and spec.get("action") in ("DENY", "CUSTOM") and is_valid({**spec, "rules": [{}]})
+    return {"action": "DENY", "rules": [] if is_idle else [{}]}
+
+
+def _request_authentication(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
+    """An invalid rule accepts no token."""
+    rules, nobody = [], {"jwks": NOBODYS_KEY}
+    for rule in _rules(spec, "jwtRules") or [None]:
+        keyless = {key: rule[key] for key in rule if key not in _KEY_SOURCES} if isinstance(rule, dict) else {}
+        rules.append(next((one for one in (rule, keyless | nobody) if is_valid({**spec, "jwtRules": [one]})), nobody))
+    return {"jwtRules": rules if is_valid({"jwtRules": rules}) else [nobody]}
+
+
+_STRICT: Final[dict[str, Callable[[JSONMapping, IsValid], JSONObject]]] = {
+    "AuthorizationPolicy": _authorization,
+    "RequestAuthentication": _request_authentication,
+    "PeerAuthentication": lambda _spec, _is_valid: {"mtls": {"mode": "STRICT"}},
+}

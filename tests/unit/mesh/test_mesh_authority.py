@@ -1,0 +1,87 @@
+"""Which files make an authority, and which certificates prove an identity."""
+
+import base64
+import datetime as dt
+from types import SimpleNamespace
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+
+from sextant.mesh.ca import storage
+from sextant.mesh.ca.authority import ROOT_SECONDS, Authority, AuthorityError
+from sextant.mesh.ca.identity import Authenticator, Identity
+from sextant.mesh.ca.issuer import Issuer
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.world import World
+from sextant.wire.grpc.framing import GrpcError
+from sextant.wire.http.messages import Peer
+
+NOW = 1.7e9
+ROOT, OTHER = Authority.create("root", NOW), Authority.create("other", NOW)
+ROOT_KEY = serialization.load_pem_private_key(ROOT.files["ca-key.pem"], None)
+ROOT_NAME = x509.load_pem_x509_certificate(ROOT.files["ca-cert.pem"]).subject
+LEAF = ROOT.issue(["a.test"], NOW)
+
+
+def signed(builder):
+    return builder.sign(ROOT_KEY, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+
+
+def intermediate():
+    own = x509.load_pem_x509_certificate(OTHER.files["ca-cert.pem"])
+    validity = own.not_valid_before_utc, own.not_valid_after_utc
+    return signed(x509.CertificateBuilder(ROOT_NAME, own.subject, own.public_key(), 1, *validity, list(own.extensions)))
+
+
+@pytest.mark.parametrize(
+    ("files", "reason"),
+    [
+        ({"root-cert.pem": OTHER.roots.encode()}, "does not lead"),
+        ({"ca-cert.pem": LEAF.chain.encode(), "ca-key.pem": LEAF.key.encode()}, "not authorized to sign"),
+        ({"ca-crl.pem": b"nonsense"}, "valid PEM"),
+    ],
+)
+def test_files_whose_certificates_no_peer_would_accept_are_refused(files, reason):
+    with pytest.raises(AuthorityError, match=reason):
+        Authority(ROOT.files | files)
+
+
+def test_an_intermediate_is_presented_though_the_chain_file_lacks_it():
+    middle, root = intermediate(), ROOT.roots.encode()
+    authority = Authority(OTHER.files | {"ca-cert.pem": middle, "cert-chain.pem": root, "root-cert.pem": root})
+    assert authority.issue(["a.test"], NOW).chain.endswith(middle.decode())
+
+
+def test_an_authority_that_has_expired_says_so_and_does_not_stop_configuration():
+    with pytest.raises(AuthorityError, match="has expired at 2033"):
+        ROOT.check_current(NOW + ROOT_SECONDS)
+    assert Issuer(World(), ROOT, Authenticator()).secrets(Workload(is_authenticated=True), NOW + 2 * ROOT_SECONDS)
+
+
+def test_revocations_go_to_proxies_with_the_roots():
+    then = dt.datetime.fromtimestamp(NOW, dt.UTC)
+    revoked = signed(x509.CertificateRevocationListBuilder(ROOT_NAME, then, then))
+    issuer = Issuer(World(), Authority(ROOT.files | {"ca-crl.pem": revoked}), Authenticator())
+    assert revoked in issuer.secrets(Workload(), NOW)["ROOTCA"].body
+
+
+async def test_a_tls_secret_is_plugged_in_and_outlives_its_deletion(monkeypatch, tmp_path):
+    files = {"tls.crt": intermediate(), "tls.key": OTHER.files["ca-key.pem"], "ca.crt": ROOT.roots.encode()}
+    answers = [{"metadata": {"name": "cacerts"}, "data": {key: base64.b64encode(files[key]) for key in files}}, None]
+
+    async def find(*_):
+        return answers.pop(0)
+
+    monkeypatch.setattr(storage, "find", find)
+    authority = OTHER
+    while answers:
+        authority = await storage.load_authority(authority, tmp_path, object(), "istio-system")
+        assert (authority.roots, list(tmp_path.iterdir())) == (ROOT.roots, [])
+
+
+async def test_a_certificate_of_another_trust_domain_proves_nothing():
+    peer = Peer("in-process", is_tls=True, identity=SimpleNamespace(uris=["spiffe://partner/ns/a/sa/b"]))
+    assert await Authenticator().identify(peer, (), ["cluster.local", "partner"]) == Identity("a", "b")
+    with pytest.raises(GrpcError, match="UNAUTHENTICATED"):
+        await Authenticator().identify(peer, (), ["cluster.local"])
