@@ -224,6 +224,16 @@ async def test_istios_gateway_redirects_asks_for_certificates_and_originates_tls
         await get(mesh, tls=TRUST)
 
 
+async def test_without_a_server_name_a_backend_must_prove_the_host_of_the_request(mesh):
+    await mesh.apply(
+        SECRET,
+        obj("Gateway", "servers: [{hosts: ['*'], port: {number: 80, name: http, protocol: HTTP}}]"),
+        obj("VirtualService", "hosts: ['*'], gateways: [it], http: [{route: [{destination: {host: secure}}]}]"),
+        obj("DestinationRule", "host: secure, trafficPolicy: {tls: {mode: SIMPLE, credentialName: cert}}"),
+    )
+    assert [(await get(mesh, host=host)).status for host in ("c.test", "a.test", "c.test")] == [503, 200, 503]
+
+
 async def test_websocket(mesh):
     async def echo(socket):
         await socket.send(await socket.receive())

@@ -79,6 +79,16 @@ async def test_a_rule_allows_or_denies_and_explain_agrees(mesh, spec, meets, mis
         assert [mesh.explain(**one).status or 200 for one in requests] == statuses
 
 
+async def test_an_external_name_reaches_its_target_by_mutual_tls(mesh):
+    await mesh.apply(
+        STRICT,
+        settings("meshMTLS: {minProtocolVersion: TLSV1_3}"),
+        obj("Service", "type: ExternalName, externalName: vault.default.svc.cluster.local", "safe"),
+        obj("Sidecar", "outboundTrafficPolicy: {mode: REGISTRY_ONLY}"),
+    )
+    assert (await mesh.get("http://safe/")).workload == "vault-v1"
+
+
 async def test_an_empty_policy_allows_nothing_and_audit_and_dry_run_deny_nothing(mesh):
     await mesh.apply(obj("AuthorizationPolicy"))
     assert (await mesh.get("http://vault/")).status == 403

@@ -15,6 +15,12 @@ WEB = obj("Service", "ports: [{name: http, port: 80}]", "web")
 TO_WEB = "route: [{destination: {host: web}}]"
 
 
+def passing_through(host, name="it"):
+    return obj(
+        "Gateway", f"servers: [{{hosts: [{host}], port: {{number: 1, name: a, protocol: TLS}}, tls: {{}}}}]", name
+    )
+
+
 def virtual(rule, name="it"):
     return obj("VirtualService", f"hosts: [web], http: [{{{rule}}}]", name)
 
@@ -148,6 +154,15 @@ def test_something_strict_stands_in_for_a_policy_that_was_never_valid(kind, spec
         ([virtual("delegate: {name: it}")], "IST0101"),
         ([virtual(TO_WEB), virtual(TO_WEB, "rival")], "IST0109"),
         ([virtual(f"{TO_WEB}}}, {{{TO_WEB}")], "IST0130"),
+        ([obj("ServiceEntry", "hosts: [web.default.svc.cluster.local]")], "IST0167"),
+        (
+            [
+                obj("Pod", labels={"a": "b"}),
+                obj("PeerAuthentication", "selector: {matchLabels: {a: b}}", "istio-system/it"),
+            ],
+            "IST0167",
+        ),
+        ([passing_through("a.test"), passing_through("./A.test", "rival")], "IST0145"),
         ([obj("Sidecar"), obj("Sidecar", name="rival")], "IST0111"),
         ([obj("DestinationRule", "host: web, trafficPolicy: {loadBalancer: {zoneAwareLbSetting: {}}}")], "IST0133"),
         (

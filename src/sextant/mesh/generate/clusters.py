@@ -90,10 +90,13 @@ def _clusters(
         name, policy = cluster_name(service.hostname, port.number, subset), traffic_policy(rule, port.number, subset)
         # a gateway offers HTTP/2 to every browser, which says nothing of what a backend speaks
         protocol = Protocol.HTTP if port.protocol is Protocol.AUTO and client.type == ROUTER else port.protocol
+        passes_host = policy.get("tls", {}).get("mode") in ("SIMPLE", "MUTUAL") and not policy["tls"].get("sni")
         cluster = {
             "name": name,
             "metadata": provenance(rule, f"spec.subsets[{subset}]" if subset else "spec") if rule else None,
-            **connection_pool(world, policy.get("connectionPool", {}), protocol, policy.get("retryBudget")),
+            **connection_pool(
+                world, policy.get("connectionPool", {}), protocol, policy.get("retryBudget"), passes_host=passes_host
+            ),
             **_balancing(world, client, policy),
         }
         keeps_address = (
@@ -102,30 +105,38 @@ def _clusters(
             or policy.get("loadBalancer", {}).get("simple") == "PASSTHROUGH"
         )
         if service.resolution in _DNS_TYPES:
-            cluster |= {"type": _DNS_TYPES[service.resolution], "dns_lookup_family": "V4_PREFERRED"}
-            cluster |= {
-                "load_assignment": load_assignment(world, client, service, rule, port, subset),
-                "wait_for_warm_on_init": False,
-            }
+            cluster |= _resolving(service, load_assignment(world, client, service, rule, port, subset))
         elif keeps_address and client.type == SIDECAR and client.captures:
             cluster = {
                 key: value for key, value in cluster.items() if not key.endswith("_lb_config")
             } | ORIGINAL_DESTINATION
+            if service.resolution == "NONE" and port.target != port.number:
+                cluster["original_dst_lb_config"] = {"upstream_port_override": port.target}
         else:
             cluster |= {"type": "EDS", "eds_cluster_config": {"eds_config": ADS, "service_name": name}}
         if "tls" not in policy and (backend := backend_tls_policy(world, service.source, port.name)):
             cluster["transport_socket"] = tls.to_backend(world, backend, certificate, _alpn(port))
         else:
             cluster |= _security(world, client, service, port, policy, cluster)
-        if "proxyProtocol" in policy:
-            inner = cluster.get("transport_socket", _PLAIN)
-            cluster["transport_socket"] = extension(
+        for holder in cluster.get("transport_socket_matches", [cluster]) if "proxyProtocol" in policy else ():
+            holder["transport_socket"] = extension(
                 "transport_sockets.proxy_protocol.v3.ProxyProtocolUpstreamTransport",
                 config=policy["proxyProtocol"],
-                transport_socket=inner,
+                transport_socket=holder.get("transport_socket", _PLAIN),
             )
         found.append(resource("Cluster", cluster))
     return found
+
+
+def _resolving(service: Service, assignment: JSONMapping) -> JSONObject:
+    """Envoy refuses a logical cluster that has not exactly one endpoint, as a subset or a selector may leave it."""
+    is_single = sum(len(group["lb_endpoints"]) for group in assignment["endpoints"]) == 1
+    return {
+        "type": _DNS_TYPES[service.resolution if is_single else "DNS"],
+        "dns_lookup_family": "V4_PREFERRED",
+        "load_assignment": assignment,
+        "wait_for_warm_on_init": False,
+    }
 
 
 def _alpn(port: Port) -> list[str]:
@@ -142,10 +153,10 @@ def _security(
 ) -> JSONObject:
     """Without TLS settings, mutual TLS goes to exactly those endpoints that take it."""
     settings = policy.get("tls", {})
-    mode = settings.get("mode", "DISABLE" if "tls" in policy or "proxyProtocol" in policy else "")
+    mode = settings.get("mode", "DISABLE" if "tls" in policy else "")
     if mode in ("SIMPLE", "MUTUAL"):
         settings = {"subjectAltNames": service.source.spec.get("subjectAltNames"), **settings}
-        return {"transport_socket": tls.originating(settings, service.hostname, _alpn(port))}
+        return {"transport_socket": tls.originating(world, settings, service.hostname, _alpn(port))}
     is_automatic = world.settings.enable_auto_mtls and not service.is_external and client.type != PROXYLESS
     if mode == "DISABLE" or not (mode or is_automatic):
         return {}
@@ -164,9 +175,9 @@ def _security(
 
 
 def connection_pool(
-    world: World, pool: JSONMapping, protocol: Protocol, budget: JSONMapping | None = None
+    world: World, pool: JSONMapping, protocol: Protocol, budget: JSONMapping | None = None, *, passes_host: bool = False
 ) -> JSONObject:
-    """Return a cluster's limits, time-outs and HTTP version."""
+    """Return a cluster's limits, time-outs and HTTP version. With ``passes_host`` a request's host is the TLS server name."""
     tcp, http = pool.get("tcp", {}), pool.get("http", {})
     limits = {
         "max_connections": tcp.get("maxConnections") or _UNLIMITED,
@@ -177,13 +188,13 @@ def connection_pool(
     if budget is not None:
         limits["retry_budget"] = {
             "budget_percent": {"value": budget.get("percent", 20)},
-            "min_retry_concurrency": budget.get("minRetryConcurrency"),
+            "min_retry_concurrency": budget.get("minRetryConcurrency") or None,
         }
     fields: JSONObject = {
         "connect_timeout": duration(tcp.get("connectTimeout", world.settings.connect_timeout)),
         "circuit_breakers": {"thresholds": [limits]},
     }
-    if (alive := tcp.get("tcpKeepalive")) is not None:
+    if (alive := tcp.get("tcpKeepalive", world.settings.tcp_keepalive)) is not None:
         times = {f"keepalive_{key}": int(seconds(alive[key])) for key in ("time", "interval") if key in alive}
         fields["upstream_connection_options"] = {"tcp_keepalive": {"keepalive_probes": alive.get("probes"), **times}}
     common = {
@@ -196,10 +207,12 @@ def connection_pool(
     is_http2 = protocol is Protocol.HTTP2 or http.get("h2UpgradePolicy") == "UPGRADE"
     if http.get("useClientProtocol") or (protocol is Protocol.AUTO and not is_http2):
         version = {"use_downstream_protocol_config": http1 | http2}
-    elif is_http2 or any(common.values()):
+    elif is_http2 or passes_host or any(common.values()):
         version = {"explicit_http_config": http2 if is_http2 else http1}
     else:
         return fields
+    if passes_host:
+        version["upstream_http_protocol_options"] = {"auto_sni": True}
     return fields | {"typed_extension_protocol_options": http_options(common_http_protocol_options=common, **version)}
 
 

@@ -25,6 +25,9 @@ MESSAGES: Final = {
 }
 _WHOLE: Final = {"CLUSTER": CLUSTER, "LISTENER": LISTENER, "EXTENSION_CONFIG": EXTENSION}
 _OF_ROUTES: Final = ("ROUTE_CONFIGURATION", "VIRTUAL_HOST", "HTTP_ROUTE")
+_FILTERS: Final = ("LISTENER_FILTER", "NETWORK_FILTER", "HTTP_FILTER")
+OwnPorts = tuple[tuple[str, int, int], ...]
+"""The host, port and target port of the services that select a proxy."""
 _Place = tuple[list[JSONObject], Callable[[JSONObject], bool]]
 """A list that a patch changes, and which of its items the patch means."""
 
@@ -41,7 +44,7 @@ def additions(_world: World, config: Config, proxy_type: str, type_url: str) -> 
 
 @derived
 def patched(
-    _world: World, config: Config, proxy_type: str, original: Resource
+    _world: World, config: Config, proxy_type: str, original: Resource, own: OwnPorts
 ) -> tuple[Sequence[Resource], frozenset[int]]:
     """Return what is left of a resource, and the indexes of the patches that have found something in it."""
     patches = [
@@ -56,9 +59,27 @@ def patched(
     context = "GATEWAY" if proxy_type == ROUTER else "SIDECAR_INBOUND" if is_inbound else "SIDECAR_OUTBOUND"
     for index, patch in patches:
         if documents and _context(patch) in ("ANY", context):
-            places = _PLACES[original.type_url](documents, patch["applyTo"], patch.get("match", {}))
+            places = _PLACES[original.type_url](
+                documents, patch["applyTo"], _localized(patch.get("match", {}), original.name, own)
+            )
             used.update(index for place in places if _apply(patch, *place))
     return [resource(original.kind, one) for one in documents], frozenset(used)
+
+
+def _localized(match: JSONMapping, name: str, own: OwnPorts) -> JSONMapping:
+    """A match may go by the service or its port where the resource's name has only the target port."""
+    for host, port, target in own:
+        if name == f"inbound|{target}||" and match.get("cluster", {}).get("service") == host:
+            return {"cluster": match["cluster"] | {"service": ""}}
+        if name == f"http.{target}" and match.get("routeConfiguration", {}).get("portNumber") == port:
+            return {"routeConfiguration": match["routeConfiguration"] | {"portNumber": target}}
+    return match
+
+
+def _operation(patch: JSONMapping) -> str:
+    """Where order means nothing, to insert is to add."""
+    operation: str = patch["patch"]["operation"]
+    return "ADD" if operation.startswith("INSERT") and patch["applyTo"] not in (*_FILTERS, "HTTP_ROUTE") else operation
 
 
 def _context(patch: JSONMapping) -> str:
@@ -66,7 +87,7 @@ def _context(patch: JSONMapping) -> str:
 
 
 def is_addition(patch: JSONMapping) -> bool:
-    return patch["applyTo"] in _WHOLE and patch["patch"]["operation"] == "ADD"
+    return patch["applyTo"] in _WHOLE and _operation(patch) == "ADD"
 
 
 def _concerns(patch: JSONMapping, type_url: str) -> bool:
@@ -87,10 +108,9 @@ def _in_cluster(documents: list[JSONObject], _level: str, match: JSONMapping) ->
     name = documents[0]["name"]
     _, port, subset, host = name.split("|") if name.count("|") == 3 else ("", "", "", "")
     number = int(port) if port.isdecimal() else 0
-    yield (
-        documents,
-        lambda _: _agrees(match.get("cluster", {}), name=name, portNumber=number, subset=subset, service=host),
-    )
+    wanted = match.get("cluster", {})
+    by_parts = _agrees(wanted, portNumber=number, subset=subset, service=host)
+    yield documents, lambda _: wanted["name"] == name if wanted.get("name") else by_parts
 
 
 def _in_routes(documents: list[JSONObject], level: str, match: JSONMapping) -> Iterator[_Place]:
@@ -123,11 +143,7 @@ def _in_listener(documents: list[JSONObject], level: str, match: JSONMapping) ->
         wanted.get("filterChain", {}),
     )
     # the application's ports are chains of one listener
-    if (
-        listener["name"] == "virtualInbound"
-        and wanted.get("portNumber", port) != port
-        and not level.startswith("LISTENER")
-    ):
+    if listener["name"] == "virtualInbound" and wanted.get("portNumber", port) != port and level != "LISTENER":
         port, of_chain = wanted["portNumber"], {**of_chain, "destinationPort": wanted["portNumber"]}
     if not _agrees(wanted, name=listener["name"], portNumber=port):
         return
@@ -137,7 +153,11 @@ def _in_listener(documents: list[JSONObject], level: str, match: JSONMapping) ->
     elif level == "LISTENER_FILTER":
         yield listener.setdefault("listener_filters", []), _named({"name": wanted.get("listenerFilter")})
     elif level == "FILTER_CHAIN":
-        yield chains, lambda one: _is_chain(of_chain, one)
+        default = listener.pop("default_filter_chain", None)
+        found = [*chains, *filter(None, [default])]
+        yield found, lambda one: _is_chain(of_chain, one)
+        chains[:] = [one for one in found if one is not default]
+        listener["default_filter_chain"] = default if len(chains) < len(found) else None
     else:
         for chain in filter(None, (*chains, listener.get("default_filter_chain"))):
             if _is_chain(of_chain, chain):
@@ -176,18 +196,24 @@ _PLACES: Final[dict[str, Callable[[list[JSONObject], str, JSONMapping], Iterator
 
 
 def _apply(patch: JSONMapping, items: list[JSONObject], is_meant: Callable[[JSONObject], bool]) -> bool:
-    kind, operation = MESSAGES[patch["applyTo"]], patch["patch"]["operation"]
+    kind, operation = MESSAGES[patch["applyTo"]], _operation(patch)
     value = message(kind, patch["patch"].get("value", {}))
     meant = [index for index, item in enumerate(items) if is_meant(item)]
+    is_unspecific = patch["applyTo"] in (*_FILTERS, "HTTP_ROUTE") and is_meant({})
+    if is_unspecific and patch["applyTo"] in _FILTERS and operation in ("REMOVE", "REPLACE"):
+        # it would take every filter, those of policies too
+        return False
     if operation == "ADD":
         # the router and the TCP proxy end their lists
         items.insert(len(items) - (patch["applyTo"] in ("HTTP_FILTER", "NETWORK_FILTER")), document_of(value))
-    elif operation == "INSERT_FIRST":
+    elif operation == "INSERT_FIRST" and (meant or is_unspecific or patch["applyTo"] in _FILTERS):
         items.insert(0, document_of(value))
+    elif operation.startswith("INSERT") and is_unspecific:
+        items.insert(len(items) if operation == "INSERT_AFTER" else 0, document_of(value))
     elif not meant:
         return False
     elif operation.startswith("INSERT"):
-        items.insert(meant[0] if operation == "INSERT_BEFORE" else meant[-1] + 1, document_of(value))
+        items.insert(meant[0] + (operation == "INSERT_AFTER"), document_of(value))
     else:
         for index in reversed(meant):
             if operation.startswith("MERGE"):
@@ -200,6 +226,12 @@ def _apply(patch: JSONMapping, items: list[JSONObject], is_meant: Callable[[JSON
 def _merge(target: JSONObject, patch: JSONMapping, *, extends: bool) -> None:
     """Merge as protobuf does. A patched field moves to the end, where it wins over the others of its ``oneof``."""
     for key, value in patch.items():
+        if key == "transport_socket" and "transport_socket_matches" in target:
+            # with automatic mutual TLS a cluster's own socket is never used
+            for one in target["transport_socket_matches"]:
+                if one.get(key, {}).get("name") == value.get("name"):
+                    _merge(one[key], value, extends=extends)
+            continue
         old: Any = target.pop(key, None)
         if isinstance(old, dict) and isinstance(value, dict) and old.get("@type") == value.get("@type"):
             _merge(old, value, extends=extends)

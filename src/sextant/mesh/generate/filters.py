@@ -9,8 +9,8 @@ from sextant.mesh.generate.authz import custom_filters, rbac_filters
 from sextant.mesh.generate.envoy import ADS, ROUTER_FILTER, cidr, duration, extension, provenance
 from sextant.mesh.generate.telemetry import CLIENT, SERVER, access_logs, tracing
 from sextant.mesh.model.config import Config
-from sextant.mesh.model.policies import destination_rule, traffic_policy
-from sextant.mesh.model.services import Protocol, services_named
+from sextant.mesh.model.policies import destination_rule, services_for, traffic_policy
+from sextant.mesh.model.services import Protocol
 from sextant.mesh.model.workloads import ROUTER, Workload
 from sextant.mesh.model.world import World
 
@@ -39,7 +39,13 @@ class Forwarding(NamedTuple):
 
 
 def http_manager(
-    world: World, proxy: Workload, prefix: str, routes: str | JSONMapping, mode: str = CLIENT
+    world: World,
+    proxy: Workload,
+    prefix: str,
+    routes: str | JSONMapping,
+    mode: str = CLIENT,
+    *,
+    is_grpc_web: bool = False,
 ) -> JSONObject:
     """Return a connection manager with routes, inline or by name."""
     is_gateway, normalization = proxy.type == ROUTER, world.settings.path_normalization.get("normalization", "BASE")
@@ -58,19 +64,21 @@ def http_manager(
         fields |= {
             "server_name": "istio-envoy",
             "forward_client_cert_details": "SANITIZE_SET" if is_gateway else "APPEND_FORWARD",
-            "set_current_client_cert_details": {"subject": True, "uri": True, "dns": True},
+            "set_current_client_cert_details": {"subject": True, "uri": True, "dns": True, "cert": is_gateway},
         }
     if is_gateway:
         fields["xff_num_trusted_hops"] = world.settings.default_config.get("gatewayTopology", {}).get(
             "numTrustedProxies"
         )
+    bridges = [extension("filters.http.grpc_web.v3.GrpcWeb")] if is_grpc_web else []
     return extension(
         CONNECTION_MANAGER,
         stat_prefix=prefix,
-        http_filters=[*guards, FAULT_FILTER, extension("filters.http.cors.v3.Cors"), ROUTER_FILTER],
+        http_filters=[*guards, *bridges, FAULT_FILTER, extension("filters.http.cors.v3.Cors"), ROUTER_FILTER],
         use_remote_address=is_gateway,
         http_protocol_options={"accept_http_10": True},
         upgrade_configs=[{"upgrade_type": "websocket"}],
+        proxy_100_continue=True,
         stream_idle_timeout="0s",
         normalize_path=normalization != "NONE",
         merge_slashes="MERGE_SLASHES" in normalization,
@@ -118,7 +126,7 @@ def tcp_chain(world: World, proxy: Workload, forwarding: Forwarding, mode: str =
 def _destination(world: World, proxy: Workload, cluster: str) -> tuple[Protocol, JSONMapping]:
     if cluster.startswith("outbound|"):
         _, number, subset, host = cluster.split("|", 3)
-        for service in services_named(world, host, proxy.namespace):
+        for service in services_for(world, proxy, host):
             if port := service.port(int(number)):
                 return port.protocol, traffic_policy(destination_rule(world, proxy, service), port.number, subset)
     return Protocol.TCP, {}

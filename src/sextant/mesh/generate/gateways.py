@@ -10,7 +10,14 @@ from sextant.mesh.generate import tls
 from sextant.mesh.generate.envoy import BLACK_HOLE, TLS_INSPECTOR, address, extension, provenance
 from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tcp_chain
 from sextant.mesh.generate.httproutes import forwarding, ranked_routes
-from sextant.mesh.generate.routes import EVERY_PATH, Site, forwardings, http_routes, route_configuration
+from sextant.mesh.generate.routes import (
+    EVERY_PATH,
+    Site,
+    forwardings,
+    http_routes,
+    route_configuration,
+    takes_everything,
+)
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers, intersection, specificity, split_scoped
@@ -37,9 +44,11 @@ class _Layout:
         """A gateway's port is that of its Service; the proxy listens on the target port."""
         return bind or self.proxy.bind, self._targets.get(port, port)
 
-    def add_http(self, socket: tuple[str, int], routes: str, fields: JSONMapping) -> None:
+    def add_http(self, socket: tuple[str, int], routes: str, fields: JSONMapping, *, is_grpc_web: bool = False) -> None:
         self._hosts.setdefault(routes, {})
-        manager = http_manager(self.world, self.proxy, f"outbound_{socket[0]}_{socket[1]}", routes)
+        manager = http_manager(
+            self.world, self.proxy, f"outbound_{socket[0]}_{socket[1]}", routes, is_grpc_web=is_grpc_web
+        )
         self._chains.setdefault(socket, []).append({"filters": [manager], **fields})
 
     def add_tcp(self, socket: tuple[str, int], where: Forwarding, transport: JSONObject | None) -> None:
@@ -116,7 +125,7 @@ def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, field: st
             "transport_socket": transport,
             "metadata": provenance(gateway, field),
         }
-        layout.add_http(socket, name, secure if terminates else {})
+        layout.add_http(socket, name, secure if terminates else {}, is_grpc_web=port.is_grpc_web)
         for config, hosts in bound:
             _merge_routes(layout, name, port.number, hosts, http_routes(site, config))
         if server.get("tls", {}).get("httpsRedirect"):
@@ -137,8 +146,8 @@ def _merge_routes(layout: _Layout, name: str, port: int, hosts: Sequence[str], r
     """Virtual services for one host are joined, with the routes that take everything at the end."""
     for domain in hosts if routes else ():
         host = layout.host(name, domain, port)
-        joined = [*host["routes"], *(one for one in routes if one not in host["routes"])]
-        host["routes"] = sorted(joined, key=lambda route: route["match"] == EVERY_PATH)
+        joined = {repr(one): one for one in (*host["routes"], *routes)}
+        host["routes"] = sorted(joined.values(), key=takes_everything)
 
 
 def _listener_transport(listener: Listener) -> JSONObject | None:

@@ -46,6 +46,7 @@ class _Inlet(NamedTuple):
     protocol: Protocol
     spec: JSONMapping
     is_bound: bool = False
+    is_grpc_web: bool = False
 
     @property
     def cluster(self) -> str:
@@ -62,15 +63,18 @@ def _inlets(world: World, workload: Workload) -> Sequence[_Inlet]:
             Protocol.HTTP if "tls" in spec and spec["port"].get("protocol", "").upper() == "HTTPS" else port.protocol
         )
         found[port.number] = _Inlet(
-            port.number, protocol, shared | spec, spec.get("captureMode") == "NONE" or not workload.captures
+            port.number,
+            protocol,
+            shared | spec,
+            spec.get("captureMode") == "NONE" or not workload.captures,
+            port.is_grpc_web,
         )
     if workload.captures:
         for service, port, target in own_ports(world, workload) if not found else ():
             if port.protocol is not Protocol.UDP:
                 policy = traffic_policy(destination_rule(world, scope_of(world, workload), service), port.number, "")
-                found.setdefault(
-                    target, _Inlet(target, port.protocol, {"connectionPool": policy.get("connectionPool", {})} | shared)
-                )
+                pool = {"connectionPool": policy.get("connectionPool", {})} | shared
+                found.setdefault(target, _Inlet(target, port.protocol, pool, is_grpc_web=port.is_grpc_web))
         special = (
             int(key)
             for one in hierarchy(world, "PeerAuthentication", workload)
@@ -83,10 +87,13 @@ def _inlets(world: World, workload: Workload) -> Sequence[_Inlet]:
 
 @derived
 def inbound_clusters(world: World, workload: Workload) -> Sequence[Resource]:
-    return [
-        resource("Cluster", _cluster(one) | connection_pool(world, one.spec.get("connectionPool", {}), one.protocol))
-        for one in _inlets(world, workload)
-    ]
+    found = []
+    for one in _inlets(world, workload):
+        pool = one.spec.get("connectionPool", {})
+        # an upgrade is between proxies; the application speaks what its port says
+        pool = {**pool, "http": {**pool.get("http", {}), "h2UpgradePolicy": "DEFAULT"}}
+        found.append(resource("Cluster", _cluster(one) | connection_pool(world, pool, one.protocol)))
+    return found
 
 
 def _cluster(inlet: _Inlet) -> JSONObject:
@@ -158,7 +165,7 @@ def _chains(world: World, workload: Workload, inlet: _Inlet) -> Iterator[JSONObj
         "routes": [{"name": "default", "match": EVERY_PATH, "route": action}],
     }
     routes = {"name": inlet.cluster, "virtual_hosts": [host], "validate_clusters": False}
-    http = [http_manager(world, workload, f"inbound_{name}", routes, SERVER)]
+    http = [http_manager(world, workload, f"inbound_{name}", routes, SERVER, is_grpc_web=inlet.is_grpc_web)]
     tcp = tcp_chain(world, workload, Forwarding(((inlet.cluster, 1),)), SERVER)["filters"]
     usual = tcp if protocol.may_be_tcp else http
 

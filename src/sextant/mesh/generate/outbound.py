@@ -24,7 +24,7 @@ from sextant.mesh.generate.routes import Site, forwardings
 from sextant.mesh.generate.virtualhosts import HTTP_PROXY, hosts_by_port, sidecar_routes, unknown_destination
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.graph import derived
-from sextant.mesh.model.policies import imports, sidecar_spec, virtual_service_for, visible_services
+from sextant.mesh.model.policies import imports, sidecar_spec, virtual_services_for, visible_services
 from sextant.mesh.model.services import Port, Protocol, Service, cluster_name
 from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK, Workload
 from sextant.mesh.model.world import World
@@ -118,7 +118,7 @@ def _forwardings(world: World, scope: Workload, service: Service, port: Port) ->
     for route in service_routes(world, scope.namespace, service, port, ("TLSRoute", "TCPRoute")):
         yield forwarding(world, route, route.spec.get("hostnames", ()))
     for section in ("tls", "tcp"):
-        if config := virtual_service_for(world, scope, service.hostname, section):
+        for config in virtual_services_for(world, scope, service.hostname, section):
             yield from forwardings(Site(world, scope, port.number), config, section)
     yield Forwarding(((cluster_name(service.hostname, port.number), 1),))
 

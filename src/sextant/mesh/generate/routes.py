@@ -9,8 +9,15 @@ from sextant.mesh.generate.authn import claim_matcher, claim_path
 from sextant.mesh.generate.envoy import duration, extension, fraction, header_values, provenance, regex, seconds, typed
 from sextant.mesh.generate.filters import Forwarding
 from sextant.mesh.model.config import Config
-from sextant.mesh.model.policies import MESH_GATEWAY, destination_rule, gateway_names, traffic_policy
-from sextant.mesh.model.services import cluster_name, services_named
+from sextant.mesh.model.policies import (
+    MESH_GATEWAY,
+    delegate_of,
+    destination_rule,
+    gateway_names,
+    services_for,
+    traffic_policy,
+)
+from sextant.mesh.model.services import canonical_host, cluster_name
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import World
 
@@ -55,9 +62,9 @@ class Site:
 
     def cluster(self, destination: JSONMapping, namespace: str) -> str:
         """A destination without a port means the service's only one, else the port that the request came to."""
-        host = self.world.hostname(destination["host"], namespace)
-        ports = [port.number for one in services_named(self.world, host, self.proxy.namespace) for port in one.ports]
-        port = destination.get("port", {}).get("number") or (ports[0] if len(ports) == 1 else self.port)
+        host = canonical_host(self.world, self.world.hostname(destination["host"], namespace), self.proxy.namespace)
+        ports = {port.number for one in services_for(self.world, self.proxy, host) for port in one.ports}
+        port = destination.get("port", {}).get("number") or (ports.pop() if len(ports) == 1 else self.port)
         return cluster_name(host, port, destination.get("subset", ""))
 
     def redirect_port(self, scheme: str | None, port: int) -> int:
@@ -83,7 +90,7 @@ def _hash_policies(site: Site, cluster: str) -> Iterator[JSONObject]:
     if not cluster.startswith("outbound|"):
         return
     _, port, subset, host = cluster.split("|", 3)
-    for service in services_named(site.world, host, site.proxy.namespace)[:1]:
+    for service in services_for(site.world, site.proxy, host)[:1]:
         policy = traffic_policy(destination_rule(site.world, site.proxy, service), int(port), subset)
         match policy.get("loadBalancer", {}).get("consistentHash"):
             case {"httpHeaderName": name}:
@@ -139,17 +146,13 @@ def http_routes(site: Site, config: Config) -> list[JSONObject]:
                     "typed_per_filter_config": _filters(rule),
                 }
                 routes.append(route | _header_changes(rule) | _action(site, rule, owner.namespace))
-                if route["match"] == EVERY_PATH:
+                if takes_everything(route):
                     return routes
     return routes
 
 
-def delegate_of(world: World, config: Config, rule: JSONMapping) -> Config | None:
-    """A delegate has no hosts and may not delegate in turn, so there are no circles."""
-    found = world.get(
-        "VirtualService", rule["delegate"].get("namespace") or config.namespace, rule["delegate"].get("name", "")
-    )
-    return found if found and not found.spec.get("hosts") and found.is_visible(config.namespace) else None
+def takes_everything(route: JSONMapping) -> bool:
+    return {key: one for key, one in route["match"].items() if key != "case_sensitive"} in (EVERY_PATH, regex(".*"))
 
 
 def _rules(world: World, config: Config) -> Iterator[tuple[Config, int, JSONMapping]]:
@@ -158,8 +161,15 @@ def _rules(world: World, config: Config) -> Iterator[tuple[Config, int, JSONMapp
             yield config, index, rule
         elif delegate := delegate_of(world, config, rule):
             for place, inner in enumerate(delegate.spec.get("http", ())):
-                if matches := delegated_matches(rule, inner):
-                    yield delegate, place, {**rule, **inner, "match": matches}
+                if matches := delegated_matches(qualified(rule, config), qualified(inner, delegate)):
+                    name = "-".join(filter(None, (rule.get("name"), inner.get("name"))))
+                    yield delegate, place, {**rule, **inner, "name": name, "match": matches}
+
+
+def qualified(rule: JSONMapping, owner: Config) -> JSONObject:
+    """Return a rule whose gateways mean the same in every namespace."""
+    matches = (one | {"gateways": gateway_names(one, owner.namespace)} for one in rule.get("match", ()))
+    return {**rule, "match": [{key: value for key, value in one.items() if value} for one in matches]}
 
 
 def delegated_matches(root: JSONMapping, rule: JSONMapping) -> list[JSONObject]:
@@ -169,7 +179,7 @@ def delegated_matches(root: JSONMapping, rule: JSONMapping) -> list[JSONObject]:
         outer | inner | {key: outer.get(key, {}) | inner.get(key, {}) for key in maps}
         for inner in rule.get("match") or [{}]
         for outer in root.get("match") or [{}]
-        if all(_narrows(outer[key], inner[key]) for key in outer.keys() & inner.keys() - {"name", *maps})
+        if all(_narrows(outer[key], inner[key]) for key in outer.keys() & inner.keys() - {"name", "statPrefix", *maps})
         and all(
             _narrows(value, inner.get(key, {}).get(name, value))
             for key in maps
@@ -182,6 +192,8 @@ def _narrows(outer: object, inner: object) -> bool:
     match outer, inner:
         case {"prefix": str(prefix)}, {"prefix": str(text)} | {"exact": str(text)}:
             return text.startswith(prefix)
+        case list(gateways), list(some):
+            return set(some) <= set(gateways)
     return outer == inner
 
 

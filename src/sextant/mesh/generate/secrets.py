@@ -42,7 +42,7 @@ def user_secrets(world: World, workload: Workload) -> Sequence[Resource]:
         rules = [
             one
             for one in world.all("DestinationRule")
-            if one.is_visible(workload.namespace)
+            if world.is_visible(one, workload.namespace)
             and (workload.type == ROUTER or (one.selector and one.namespace == workload.namespace))
         ]
         for name in sorted({name for one in (*gateways, *rules) for name in credential_names(one)}):

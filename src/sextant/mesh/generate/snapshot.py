@@ -13,7 +13,7 @@ from sextant.mesh.generate.secrets import user_secrets
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.patches import Patch
-from sextant.mesh.model.policies import applying_to, scope_of
+from sextant.mesh.model.policies import applying_to, own_ports, scope_of
 from sextant.mesh.model.workloads import PROXYLESS, ROUTER, SIDECAR, Workload
 from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import document_of, resource, resource_from
@@ -71,7 +71,13 @@ def filtered(world: World, workload: Workload, type_url: str) -> tuple[Sequence[
     if workload.type == PROXYLESS or type_url in (ENDPOINTS, SECRET):
         return found, used
     for config in sorted(applying_to(world, "EnvoyFilter", workload), key=lambda one: one.spec.get("priority", 0)):
-        results = [envoyfilters.patched(world, config, workload.type, one) for one in found]
+        own = tuple((service.hostname, port.number, target) for service, port, target in own_ports(world, workload))
+        results = [
+            envoyfilters.patched(
+                world, config, workload.type, one, own if one.name.startswith(("inbound|", "http.")) else ()
+            )
+            for one in found
+        ]
         found = [
             *(one for left, _ in results for one in left),
             *envoyfilters.additions(world, config, workload.type, type_url),

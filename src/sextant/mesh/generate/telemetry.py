@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.mesh.generate.envoy import extension
+from sextant.mesh.generate.envoy import duration, extension, header_values
 from sextant.mesh.model.policies import hierarchy
 from sextant.mesh.model.services import cluster_name
+from sextant.mesh.model.settings import log_labels
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import World
 from sextant.mesh.xds.resources import PREFIX
@@ -87,8 +88,13 @@ def access_logs(world: World, workload: Workload, mode: str, *, is_http: bool) -
     settings = world.settings
     names = settings.default_providers.get("accessLogging") or (["envoy"] if settings.access_log_file else [])
     chosen: dict[str, JSONMapping] = {name: {} for name in names}
-    for entry in _entries(world, workload, "accessLogging", mode):
-        chosen |= dict.fromkeys([one["name"] for one in entry.get("providers", ())] or list(chosen) or ["envoy"], entry)
+    for config in hierarchy(world, "Telemetry", workload):
+        entries = [one for one in config.spec.get("accessLogging", ()) if _is_for(one, mode)]
+        # providers that are named replace those of the level above
+        chosen = {one["name"]: {} for entry in entries for one in entry.get("providers", ())} or chosen
+        for entry in entries:
+            for name in [one["name"] for one in entry.get("providers", ())] or list(chosen) or ["envoy"]:
+                chosen[name] = {"filter": chosen.get(name, {}).get("filter", {}), **entry}
     logs = list(_metrics(world, workload, mode, is_http=is_http)) if workload.reports_metrics else []
     for name, entry in chosen.items():
         if not entry.get("disabled") and (log := _log(world, name)):
@@ -111,13 +117,18 @@ def _log(world: World, name: str) -> JSONObject | None:
             "transport_api_version": "V3",
         }
         body = {"string_value": spec.get("logFormat", {}).get("text", _LINE)}
+        labels = sorted(spec.get("logFormat", {}).get("labels", {}).items())
+        attributes = {"values": [{"key": key, "value": {"string_value": str(text)}} for key, text in labels]}
         return extension(
-            "access_loggers.open_telemetry.v3.OpenTelemetryAccessLogConfig", common_config=common, body=body
+            "access_loggers.open_telemetry.v3.OpenTelemetryAccessLogConfig",
+            common_config=common,
+            body=body,
+            attributes=attributes,
         )
     if (spec := provider.get("envoyFileAccessLog")) is None:
         return None
-    default: JSONObject = {"labels": {}} if settings.access_log_encoding == "JSON" else {}
-    given = spec.get("logFormat") or ({"text": settings.access_log_format} if settings.access_log_format else default)
+    text, is_json = settings.access_log_format, settings.access_log_encoding == "JSON"
+    given: JSONMapping = spec.get("logFormat") or ({"labels": log_labels(text)} if is_json else {"text": text or _LINE})
     line = {"text_format_source": {"inline_string": given.get("text", _LINE).rstrip("\n") + "\n"}}
     form = {"json_format": given["labels"] or _FIELDS} if "labels" in given else line
     path = (name == "envoy" and settings.access_log_file) or spec.get("path", "/dev/stdout")
@@ -156,17 +167,35 @@ def _metrics(world: World, workload: Workload, mode: str, *, is_http: bool) -> I
         yield extension("access_loggers.stats.v3.Config", stat_prefix="istio", **fields)
 
 
+def _otlp_exporter(target: JSONMapping) -> JSONObject:
+    is_http = target.get("http") is not None
+    spec = target.get("http" if is_http else "grpc") or {}
+    headers = [(one["name"], one.get("value", "")) for one in spec.get("headers" if is_http else "initialMetadata", ())]
+    if not is_http:
+        metadata = [{"key": key, "value": value} for key, value in headers]
+        return {
+            "grpc_service": grpc_service(target)
+            | {"timeout": duration(spec.get("timeout")), "initial_metadata": metadata}
+        }
+    uri = {
+        "uri": f"http://{target['service'].rpartition('/')[2]}/{spec.get('path', 'v1/traces').lstrip('/')}",
+        "cluster": provider_cluster(target),
+        "timeout": duration(spec.get("timeout", "3s")),
+    }
+    return {"http_service": {"http_uri": uri, "request_headers_to_add": header_values(headers, append=False)}}
+
+
 def tracing(world: World, workload: Workload, mode: str) -> JSONObject | None:
     spec: JSONObject = {"providers": [{"name": name} for name in world.settings.default_providers.get("tracing", ())]}
     for entry in _entries(world, workload, "tracing", mode):
-        spec |= entry
+        spec |= {key: value for key, value in entry.items() if value != []}
     if spec.get("disableSpanReporting") or not spec["providers"]:
         return None
     match world.settings.provider(spec["providers"][0]["name"]):
         case {"opentelemetry": target}:
             name, fields = (
                 "OpenTelemetry",
-                {"grpc_service": grpc_service(target), "service_name": f"{workload.name}.{workload.namespace}"},
+                {**_otlp_exporter(target), "service_name": f"{workload.name}.{workload.namespace}"},
             )
         case {"zipkin": target}:
             name, fields = (
@@ -188,6 +217,7 @@ def tracing(world: World, workload: Workload, mode: str) -> JSONObject | None:
     config = {"@type": f"{PREFIX}envoy.config.trace.v3.{name}Config", **fields}
     return {
         "provider": {"name": f"envoy.tracers.{name.lower()}", "typed_config": config},
-        "random_sampling": {"value": spec.get("randomSamplingPercentage", 1)},
+        "random_sampling": {"value": spec.get("randomSamplingPercentage", world.settings.sampling_percent)},
         "custom_tags": tags,
+        "max_path_tag_length": target.get("maxTagLength"),
     }

@@ -1,12 +1,14 @@
 """Transport sockets: the mesh's own mutual TLS, and TLS with users' certificates."""
 
 from collections.abc import Iterable, Sequence
+from ipaddress import ip_address
 from typing import Any, Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.gatewayapi.references import Problem, authorities
 from sextant.mesh.generate.envoy import ADS, extension
 from sextant.mesh.model.config import Config
+from sextant.mesh.model.settings import TLSSettings
 from sextant.mesh.model.workloads import PROXYLESS, Workload
 from sextant.mesh.model.world import World
 
@@ -56,8 +58,26 @@ def trusting(name: str, checks: JSONMapping, source: JSONMapping = ADS) -> JSONO
 
 
 def alternative_names(names: Iterable[str], how: str = "exact") -> JSONObject:
-    matchers = [{"san_type": "URI" if "://" in name else "DNS", "matcher": {how: name}} for name in names]
+    matchers = [{"san_type": _name_type(name), "matcher": {how: name}} for name in names]
     return {"match_typed_subject_alt_names": matchers}
+
+
+def _name_type(name: str) -> str:
+    try:
+        ip_address(name)
+    except ValueError:
+        return "URI" if ":" in name else "EMAIL" if "@" in name else "DNS"
+    return "IP_ADDRESS"
+
+
+def _parameters(defaults: TLSSettings, own: JSONMapping) -> JSONObject:
+    least, most = (own.get(key, "TLS_AUTO") for key in ("minProtocolVersion", "maxProtocolVersion"))
+    return {
+        "tls_minimum_protocol_version": least.replace("TLS_AUTO", defaults.min_protocol_version).replace("V", "v"),
+        "tls_maximum_protocol_version": most.replace("TLS_AUTO", "TLSV1_3").replace("V", "v"),
+        "cipher_suites": own.get("cipherSuites") or defaults.cipher_suites,
+        "ecdh_curves": own.get("ecdhCurves") or defaults.ecdh_curves,
+    }
 
 
 def mutual(world: World, proxy: Workload, peers: Sequence[str] = ()) -> JSONObject:
@@ -69,7 +89,7 @@ def mutual(world: World, proxy: Workload, peers: Sequence[str] = ()) -> JSONObje
     domains = (f"spiffe://{one}/" for one in world.settings.trust_domains)
     checks = alternative_names(peers) if peers else alternative_names(domains, "prefix")
     source = _AGENT if proxy.has_agent else ADS
-    versions = {"tls_minimum_protocol_version": "TLSv1_2", "tls_maximum_protocol_version": "TLSv1_3"}
+    versions = _parameters(world.settings.mesh_mtls, {})
     return presenting([OWN_CERTIFICATE], source) | trusting(ROOT_CERTIFICATE, checks, source) | {"tls_params": versions}
 
 
@@ -100,15 +120,20 @@ def _validation(tls: JSONMapping, names: Iterable[str]) -> JSONObject:
     return {"validation_context": checks | {"trusted_ca": {"filename": tls.get("caCertificates", SYSTEM_ROOTS)}}}
 
 
-def originating(tls: JSONMapping, hostname: str, alpn: Sequence[str]) -> JSONObject:
-    """Return the socket for a DestinationRule's ``SIMPLE`` or ``MUTUAL``. The server must prove the name asked for."""
+def originating(world: World, tls: JSONMapping, hostname: str, alpn: Sequence[str]) -> JSONObject:
+    """Return the socket for a DestinationRule's ``SIMPLE`` or ``MUTUAL``. The server must prove the name asked for.
+
+    Without ``sni`` that is the host of the request, which the cluster passes on, or else that of the service.
+    """
     sni = tls.get("sni") or ("" if hostname.startswith("*") else hostname)
-    common: JSONObject = {"alpn_protocols": alpn, "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"}}
+    parameters = _parameters(world.settings.tls_defaults, {"minProtocolVersion": "TLSV1_2"})
+    common: JSONObject = {"alpn_protocols": alpn, "tls_params": parameters}
     if tls["mode"] == "MUTUAL":
         common |= _certificates(tls, "clientCertificate")
     if not tls.get("insecureSkipVerify"):
         common |= _validation(tls, tls.get("subjectAltNames") or [sni or hostname])
-    return upstream(common, sni=sni)
+    follows_request = not any(map(tls.get, ("sni", "subjectAltNames", "insecureSkipVerify")))
+    return upstream(common, sni=sni, auto_sni_san_validation=follows_request)
 
 
 def to_backend(world: World, policy: Config, certificate: str, alpn: Sequence[str]) -> JSONObject:
@@ -135,10 +160,6 @@ def terminating(world: World, proxy: Workload, tls: JSONMapping, *, is_http: boo
     if mode in ("MUTUAL", "OPTIONAL_MUTUAL"):
         common |= _validation(tls, names)
     common["alpn_protocols"] = tls.get("alpnProtocols") or (HTTP_ALPN if is_http else ())
-    common["tls_params"] = {
-        "tls_minimum_protocol_version": tls.get("minProtocolVersion", "TLS_AUTO").replace("V", "v"),
-        "tls_maximum_protocol_version": tls.get("maxProtocolVersion", "TLS_AUTO").replace("V", "v"),
-        "cipher_suites": tls.get("cipherSuites"),
-        "ecdh_curves": tls.get("ecdhCurves"),
-    }
+    defaults = world.settings.mesh_mtls if mode == "ISTIO_MUTUAL" else world.settings.tls_defaults
+    common["tls_params"] = _parameters(defaults, tls)
     return downstream(common, requires_client=mode in ("MUTUAL", "ISTIO_MUTUAL"))

@@ -11,17 +11,19 @@ from sextant.mesh.generate.envoy import BLACK_HOLE, PASSTHROUGH
 from sextant.mesh.generate.httproutes import HTTP_KINDS, ranked_routes
 from sextant.mesh.generate.routes import EVERY_PATH, Site, default_route, http_routes, route_configuration
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.hosts import covers
 from sextant.mesh.model.policies import (
     MESH_GATEWAY,
     allows_any,
     hosts_of,
     imports,
+    services_for,
     sidecar_spec,
-    virtual_service_for,
     virtual_services,
+    virtual_services_for,
     visible_services,
 )
-from sextant.mesh.model.services import Port, Service, cluster_name, services_named
+from sextant.mesh.model.services import Port, Service, aliases_of, canonical_host, cluster_name
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import document_of, message, resource
@@ -56,10 +58,8 @@ def routes_to(world: World, scope: Workload, service: Service, port: Port) -> li
     site = Site(world, scope, port.number)
     if attached := service_routes(world, scope.namespace, service, port, HTTP_KINDS):
         return ranked_routes(site, attached)
-    config = virtual_service_for(world, scope, service.hostname, "http")
-    return (http_routes(site, config) if config else []) or [
-        default_route(site, cluster_name(service.hostname, port.number))
-    ]
+    found = (http_routes(site, config) for config in virtual_services_for(world, scope, service.hostname, "http"))
+    return next(filter(None, found), None) or [default_route(site, cluster_name(service.hostname, port.number))]
 
 
 def _host(
@@ -78,7 +78,10 @@ def _host(
 
 @derived
 def _service_hosts(world: World, scope: Workload, service: Service, with_port: bool) -> Mapping[int, VirtualHost]:
-    domains = service_domains(world, scope.namespace, service)
+    if service.source.external_name and canonical_host(world, service.hostname, scope.namespace) != service.hostname:
+        return {}
+    named = (service, *aliases_of(world, service, scope.namespace))
+    domains = list(dict.fromkeys(domain for one in named for domain in service_domains(world, scope.namespace, one)))
     return {
         port.number: _host(
             service.hostname, port.number, domains, routes_to(world, scope, service, port), with_port=with_port
@@ -89,14 +92,28 @@ def _service_hosts(world: World, scope: Workload, service: Service, with_port: b
 
 
 @derived
-def _serviceless_hosts(world: World, scope: Workload, with_port: bool) -> Sequence[VirtualHost]:
-    """The hosts of virtual services that are no service are served on port 80."""
-    return [
-        _host(host, 80, [host], routes, with_port=with_port)
-        for config in virtual_services(world, scope, MESH_GATEWAY)
-        for host in hosts_of(world, config)
-        if not services_named(world, host, scope.namespace) and (routes := http_routes(Site(world, scope, 80), config))
-    ]
+def _serviceless_hosts(world: World, scope: Workload, with_port: bool) -> Sequence[tuple[int, VirtualHost]]:
+    """The hosts of a virtual service that are no service are served on port 80, and on the ports of its other hosts."""
+    found = []
+    for config in virtual_services(world, scope, MESH_GATEWAY):
+        services = {host: _covered(world, scope, host) for host in hosts_of(world, config)}
+        ports = {
+            port.number for each in services.values() for one in each for port in one.ports if port.protocol.may_be_http
+        }
+        for port in sorted({80, *ports}) if not all(services.values()) else ():
+            if routes := http_routes(Site(world, scope, port), config):
+                found += [
+                    (port, _host(host, port, [host], routes, with_port=with_port))
+                    for host in services
+                    if not services[host]
+                ]
+    return found
+
+
+def _covered(world: World, scope: Workload, host: str) -> Sequence[Service]:
+    if host.startswith("*"):
+        return [one for one in visible_services(world, scope) if covers(host, one.hostname)]
+    return services_for(world, scope, host)
 
 
 @derived
@@ -105,8 +122,8 @@ def hosts_by_port(world: World, scope: Workload, with_port: bool) -> Mapping[int
     for service in visible_services(world, scope):
         for port, host in _service_hosts(world, scope, service, with_port).items():
             found.setdefault(port, []).append(host)
-    for host in _serviceless_hosts(world, scope, with_port):
-        found.setdefault(80, []).append(host)
+    for port, host in _serviceless_hosts(world, scope, with_port):
+        found.setdefault(port, []).append(host)
     return found
 
 
@@ -133,9 +150,7 @@ def sidecar_routes(world: World, scope: Workload, name: str) -> Resource:
     """Return ``PORT``, ``http_proxy``, or ``HOST:PORT`` for the listener of a single service."""
     hostname, _, number = name.rpartition(":")
     if hostname:
-        ports = (
-            (one, port) for one in services_named(world, hostname, scope.namespace) if (port := one.port(int(number)))
-        )
+        ports = ((one, port) for one in services_for(world, scope, hostname) if (port := one.port(int(number))))
         only = [{"name": name, "domains": ["*"], "routes": routes_to(world, scope, *pair)} for pair in ports][:1]
         return resource("RouteConfiguration", route_configuration(name, only))
     cluster = unknown_destination(world, scope)

@@ -51,11 +51,14 @@ class Config:
     def targets(self) -> list[JSONMapping]:
         return [*self.spec.get("targetRefs", ()), *filter(None, [self.spec.get("targetRef")])]
 
+    @property
+    def external_name(self) -> str:
+        """The host for which a Service is only another name, if it is."""
+        is_alias = self.spec.get("type") == "ExternalName"
+        return str(self.spec.get("externalName", "")).rstrip(".").lower() if is_alias else ""
+
     def selects(self, labels: Mapping[str, str]) -> bool:
         return self.selector.items() <= labels.items()
-
-    def is_visible(self, namespace: str) -> bool:
-        return is_exported(self.spec.get("exportTo") or ("*",), self.namespace, namespace)
 
 
 def is_exported(export_to: Collection[str], home: str, namespace: str) -> bool:

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
-from sextant.mesh.model.services import Service
+from sextant.mesh.model.services import Service, services_in
 from sextant.mesh.model.world import World
 
 TLS_MODE: Final = "security.istio.io/tlsMode"
@@ -41,7 +41,22 @@ def pod_locality(world: World, pod: Config) -> Locality:
 
 @derived
 def endpoints_of(world: World, service: Service) -> Sequence[Endpoint]:
-    """Return the endpoints that are ready for requests."""
+    """Return the endpoints that are ready for requests. Static ServiceEntries of one namespace for one host pool theirs."""
+    found = _own_endpoints(world, service)
+    is_pooled = service.source.kind == "ServiceEntry" and service.resolution == "STATIC"
+    for other in services_in(world, f"host:{service.hostname}") if is_pooled else ():
+        if other.source.key != service.source.key and _pool(other) == _pool(service):
+            names = {port.name: theirs.name for port in service.ports if (theirs := other.port(port.number))}
+            for one in _own_endpoints(world, other) if names else ():
+                found.append(one._replace(ports={ours: one.ports[name] for ours, name in names.items()}))
+    return sorted(found, key=lambda one: one.address)
+
+
+def _pool(service: Service) -> object:
+    return service.source.kind, service.hostname, service.namespace, service.resolution, set(service.export_to)
+
+
+def _own_endpoints(world: World, service: Service) -> list[Endpoint]:
     spec = service.source.spec
     if service.source.kind == "Service":
         found = list(_from_slices(world, service))
@@ -57,7 +72,7 @@ def endpoints_of(world: World, service: Service) -> Sequence[Endpoint]:
             found.append(_from_entry(service, entry.spec, entry.labels))
     if not found and not service.selector and service.resolution.startswith("DNS"):
         return [Endpoint(spec.get("externalName", service.hostname), _target_ports(service, {}), {})]
-    return sorted(found, key=lambda one: one.address)
+    return found
 
 
 @derived

@@ -1,15 +1,15 @@
 """Which objects apply to a workload or to a service, by Istio's rules of precedence."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.model.config import Config, walk
 from sextant.mesh.model.graph import derived
-from sextant.mesh.model.hosts import covers, generalizations, split_scoped
+from sextant.mesh.model.hosts import covers, generalizations, intersection
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
-from sextant.mesh.model.services import Port, Service, services_in, services_named
+from sextant.mesh.model.services import Port, Service, canonical_host, claimants, services_in, services_named
 from sextant.mesh.model.workloads import GATEWAY_NAME, NAME_LABELS, ROUTER, Workload
 from sextant.mesh.model.world import World
 
@@ -117,7 +117,14 @@ def own_ports(world: World, workload: Workload) -> list[tuple[Service, Port, int
     ]
 
 
-def imports(world: World, scope: Workload, namespace: str, hostname: str, port: int = 0) -> bool:
+def imports(
+    world: World,
+    scope: Workload,
+    namespace: str,
+    hostname: str,
+    port: int = 0,
+    meets: Callable[[str, str], object] = covers,
+) -> bool:
     """Whether the workload's Sidecar, if any, lets it see a host of a namespace; on a port, if one is given."""
     egress = sidecar_spec(world, scope).get("egress")
     if not egress:
@@ -126,25 +133,51 @@ def imports(world: World, scope: Workload, namespace: str, hostname: str, port: 
         egress = [one for one in egress if one.get("port", {}).get("number") == port] or [
             one for one in egress if "port" not in one or one["port"].get("protocol", "").upper() == "HTTP_PROXY"
         ]
-    hosts = (split_scoped(text, scope.namespace) for listener in egress for text in listener["hosts"])
-    return any(where in ("*", namespace) and covers(pattern, hostname) for where, pattern in hosts)
+    here = ("*", namespace, ".") if namespace == scope.namespace else ("*", namespace)
+    for listener in egress:
+        hosts = [text.lower().partition("/")[::2] for text in listener["hosts"]]
+        excluded = (pattern for where, pattern in hosts if where.startswith("~") and (where[1:] or "*") in here)
+        if not any(covers(pattern, hostname) for pattern in excluded) and any(
+            where in here and meets(pattern, hostname) for where, pattern in hosts
+        ):
+            return True
+    return False
+
+
+def services_for(world: World, scope: Workload, hostname: str) -> Sequence[Service]:
+    """Return what a host name means to a proxy: of ServiceEntries in several namespaces its Sidecar may choose."""
+    usual = services_named(world, hostname, scope.namespace)
+    if not usual or usual[0].source.kind == "Service":
+        return usual
+    found = [
+        one for one in claimants(world, hostname, scope.namespace) if imports(world, scope, one.namespace, hostname)
+    ]
+    return [one for one in found if one.namespace == found[0].namespace] or usual
 
 
 @derived
 def visible_services(world: World, scope: Workload) -> Sequence[Service]:
     """Return the services that a proxy gets clusters for: those it imports, and those that imported routes lead to."""
-    exported = _exported_services(world, scope.namespace)
     if not sidecar_spec(world, scope).get("egress"):
-        return exported
+        return _exported_services(world, scope.namespace)
+    roots = virtual_services(world, scope, MESH_GATEWAY)
+    delegates = (
+        delegate_of(world, one, rule) for one in roots for rule in one.spec.get("http", ()) if "delegate" in rule
+    )
     needed = {
-        world.hostname(value["host"], config.namespace)
-        for config in virtual_services(world, scope, MESH_GATEWAY)
+        canonical_host(world, world.hostname(str(value["host"]), config.namespace), scope.namespace)
+        for config in (*roots, *filter(None, delegates))
         for _, name, value in walk(config.spec)
         if name in ("destination", "mirror") and isinstance(value, Mapping) and "host" in value
     }
     providers = walk(list(world.settings.extension_providers))
     needed.update(str(value).rpartition("/")[2] for _, name, value in providers if name == "service")
-    return [one for one in exported if one.hostname in needed or imports(world, scope, one.namespace, one.hostname)]
+    wanted = (
+        one
+        for one in services_in(world, "")
+        if one.hostname in needed or imports(world, scope, one.namespace, one.hostname)
+    )
+    return [one for one in wanted if one in services_for(world, scope, one.hostname)]
 
 
 @derived
@@ -156,7 +189,7 @@ def gateway_names(holder: JSONMapping, namespace: str) -> list[str]:
     """Return the ``gateways`` of a virtual service or a match as ``NAMESPACE/NAME``, or ``mesh``."""
     found = []
     for text in holder.get("gateways", ()):
-        name, *rest = text.removeprefix("./").split(".")
+        name, *rest = [text[2:]] if text.startswith("./") else text.split(".")
         found.append(text if text == MESH_GATEWAY or "/" in name else f"{rest[0] if rest else namespace}/{name}")
     return found
 
@@ -167,42 +200,67 @@ def hosts_of(world: World, config: Config) -> list[str]:
 
 @derived
 def virtual_services(world: World, scope: Workload, gateway: str, index: str = "") -> Sequence[Config]:
-    """Return the virtual services that are bound to a gateway, ``mesh`` for sidecars; the proxy's own namespace first."""
+    """Return the virtual services that are bound to a gateway, ``mesh`` for sidecars, in their order of precedence."""
     found = [
         config
         for config in world.all("VirtualService", index)
-        if config.is_visible(scope.namespace)
+        if world.is_visible(config, scope.namespace)
         and gateway in (gateway_names(config.spec, config.namespace) or [MESH_GATEWAY])
-        and any(imports(world, scope, config.namespace, host) for host in hosts_of(world, config))
+        and any(imports(world, scope, config.namespace, host, meets=intersection) for host in hosts_of(world, config))
     ]
-    return sorted(found, key=lambda config: config.namespace != scope.namespace)
+
+    def rank(config: Config) -> tuple[int, str, str]:
+        """The namespace's private ones, then those exported to it by name, then the public ones; each by age."""
+        reach = 2 if "*" in world.export_to(config) else int(config.namespace != scope.namespace)
+        return reach, config.created, config.name
+
+    return sorted(found, key=rank)
 
 
-def virtual_service_for(world: World, scope: Workload, hostname: str, section: str) -> Config | None:
-    """Return the virtual service whose ``http``, ``tls`` or ``tcp`` rules a sidecar follows for a host."""
+def virtual_services_for(world: World, scope: Workload, hostname: str, section: str) -> Iterator[Config]:
+    """Yield the virtual services with ``http``, ``tls`` or ``tcp`` rules for a sidecar's host, the most specific first."""
+    if section == "tls" and hostname.startswith("*"):
+        for config in virtual_services(world, scope, MESH_GATEWAY):
+            if config.spec.get(section) and any(covers(hostname, host) for host in hosts_of(world, config)):
+                yield config
     for pattern in generalizations(hostname):
-        for config in virtual_services(world, scope, MESH_GATEWAY, f"host:{pattern}"):
-            if config.spec.get(section):
-                return config
-    return None
+        yield from (
+            one for one in virtual_services(world, scope, MESH_GATEWAY, f"host:{pattern}") if one.spec.get(section)
+        )
+
+
+def delegate_of(world: World, config: Config, rule: JSONMapping) -> Config | None:
+    """A delegate has no hosts and may not delegate in turn, so there are no circles."""
+    found = world.get(
+        "VirtualService", rule["delegate"].get("namespace") or config.namespace, rule["delegate"].get("name", "")
+    )
+    return found if found and not found.spec.get("hosts") and world.is_visible(found, config.namespace) else None
 
 
 @derived
 def destination_rule(world: World, scope: Workload, service: Service) -> Config | None:
     """Return the rule of the client's namespace, else of the service's, else of the root's.
 
+    To a client in the root namespace only its private rules come first; the others are defaults for everybody.
     Rules of one namespace for one host are merged: all their subsets, and the first traffic policy.
     """
     by_host = [
         found for host in generalizations(service.hostname) if (found := world.all("DestinationRule", f"host:{host}"))
     ]
-    for namespace in (scope.namespace, service.namespace, world.settings.root_namespace):
+    root = world.settings.root_namespace
+    for namespace, is_private in (
+        (scope.namespace, scope.namespace == root),
+        (service.namespace, False),
+        (root, False),
+    ):
         for candidates in by_host:
-            here = [one for one in candidates if one.namespace == namespace and one.is_visible(scope.namespace)]
-            selecting = [
-                one for one in here if one.selector and namespace == scope.namespace and one.selects(scope.labels)
+            here = [
+                one
+                for one in candidates
+                if one.namespace == namespace and world.is_visible(one, scope.namespace) and one.selects(scope.labels)
+                if not is_private or set(world.export_to(one)) <= {".", root}
             ]
-            if rules := selecting or [one for one in here if not one.selector]:
+            if rules := [one for one in here if one.selector] or here:
                 subsets = {subset["name"]: subset for one in reversed(rules) for subset in one.spec.get("subsets", ())}
                 leading = next((one for one in rules if "trafficPolicy" in one.spec), rules[0])
                 return replace(leading, spec={**leading.spec, "subsets": list(subsets.values())})
@@ -215,12 +273,13 @@ def subsets_of(rule: Config | None) -> dict[str, JSONMapping]:
 
 
 def traffic_policy(rule: Config | None, port: int, subset: str) -> JSONObject:
-    """Return the subset's settings over the rule's. Settings for a port replace the general ones beside them."""
+    """Return the subset's settings over the rule's. Settings for a port replace all that are more general."""
     merged: JSONObject = {}
     for holder in (rule.spec, subsets_of(rule).get(subset, {})) if rule else ():
         policy = holder.get("trafficPolicy", {})
-        for own in policy.get("portLevelSettings", ()):
-            if own.get("port", {}).get("number") == port:
-                policy = {key: value for key, value in policy.items() if key not in _PORT_LEVEL_FIELDS} | own
         merged |= policy
+        for own in [one for one in policy.get("portLevelSettings", ()) if one.get("port", {}).get("number") == port][
+            :1
+        ]:
+            merged = {key: value for key, value in merged.items() if key not in _PORT_LEVEL_FIELDS} | own
     return merged

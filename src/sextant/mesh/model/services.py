@@ -50,6 +50,7 @@ class Port(NamedTuple):
     name: str
     protocol: Protocol
     target: int | str
+    is_grpc_web: bool = False
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -90,24 +91,27 @@ def cluster_name(hostname: str, port: int, subset: str = "") -> str:
 
 def istio_port(port: JSONMapping) -> Port:
     """Read a port as Istio's kinds write it."""
-    protocol = PROTOCOLS.get(port.get("protocol", "").lower(), Protocol.AUTO)
-    return Port(port["number"], port.get("name", ""), protocol, port.get("targetPort") or port["number"])
+    declared, number = port.get("protocol", "").lower(), port["number"]
+    protocol = PROTOCOLS.get(declared, Protocol.AUTO)
+    return Port(number, port.get("name", ""), protocol, port.get("targetPort") or number, declared == "grpc-web")
 
 
 def _kubernetes_port(port: JSONMapping) -> Port:
     name, number = port.get("name", ""), port["port"]
-    declared = "udp" if port.get("protocol", "TCP") != "TCP" else port.get("appProtocol") or name.partition("-")[0]
-    protocol = PROTOCOLS.get(declared.lower(), Protocol.TCP if number in SERVER_FIRST_PORTS else Protocol.AUTO)
-    return Port(number, name, protocol, port.get("targetPort") or number)
+    declared = "udp" if port.get("protocol", "TCP") != "TCP" else (port.get("appProtocol") or name).lower()
+    protocol = PROTOCOLS.get(
+        declared.partition("-")[0], Protocol.TCP if number in SERVER_FIRST_PORTS else Protocol.AUTO
+    )
+    return Port(number, name, protocol, port.get("targetPort") or number, declared.startswith("grpc-web"))
 
 
 @derived
 def declared_by(world: World, config: Config) -> Sequence[Service]:
     """Return the services of a Service or a ServiceEntry."""
-    spec = config.spec
+    spec, default_export = config.spec, world.settings.default_service_export_to or ("*",)
     if config.kind == "ServiceEntry":
         ports = [istio_port(port) for port in spec.get("ports", ())]
-        export_to, resolution = spec.get("exportTo") or ("*",), spec.get("resolution", "NONE")
+        export_to, resolution = spec.get("exportTo") or default_export, spec.get("resolution", "NONE")
         is_external = spec.get("location") != "MESH_INTERNAL"
         return [
             Service(
@@ -129,7 +133,7 @@ def declared_by(world: World, config: Config) -> Sequence[Service]:
         # of two ports with one number, the one that is not UDP gets the cluster
         ports=sorted(map(_kubernetes_port, spec.get("ports") or ()), key=lambda port: port.protocol is Protocol.UDP),
         addresses=[one for one in spec.get("clusterIPs") or [spec.get("clusterIP")] if one and one != "None"],
-        export_to=[one.strip() for one in config.annotations.get(EXPORT_TO, "*").split(",")],
+        export_to=config.annotations.get(EXPORT_TO, "").replace(",", " ").split() or default_export,
         resolution="DNS" if is_alias else "STATIC",
         selector=spec.get("selector") or {},
         is_external=is_alias,
@@ -147,8 +151,39 @@ def services_in(world: World, index: str) -> Sequence[Service]:
 @derived
 def services_named(world: World, hostname: str, namespace: str) -> Sequence[Service]:
     """Return what a host name means to a namespace. Several ServiceEntries of one namespace may each add ports."""
-    found = [
-        one for one in services_in(world, f"host:{hostname}") if one.hostname == hostname and one.is_visible(namespace)
-    ]
-    found.sort(key=lambda one: (one.source.kind != "Service", one.namespace != namespace))
+    found = claimants(world, hostname, namespace)
     return [one for one in found if one.namespace == found[0].namespace]
+
+
+def claimants(world: World, hostname: str, namespace: str) -> list[Service]:
+    """Return all services of a name that a namespace sees: those of Kubernetes first, then its own, then by age."""
+    found = (
+        one for one in services_in(world, f"host:{hostname}") if one.hostname == hostname and one.is_visible(namespace)
+    )
+    return sorted(found, key=lambda one: (one.source.kind != "Service", one.namespace != namespace))
+
+
+def canonical_host(world: World, hostname: str, namespace: str) -> str:
+    """Follow ExternalName Services to a service of the mesh. A name that leads elsewhere, or in a circle, stays."""
+    host, seen = hostname, set[str]()
+    while host not in seen and (found := services_named(world, host, namespace)):
+        if not found[0].source.external_name:
+            return host
+        seen.add(host)
+        host = found[0].source.external_name
+    return hostname
+
+
+def aliases_of(world: World, service: Service, namespace: str) -> list[Service]:
+    """Return the ExternalName Services whose canonical host a service is."""
+    found, pending = [], [service] if not service.source.external_name else []
+    while pending:
+        for config in world.all("Service", f"alias:{pending.pop().hostname}"):
+            new = [
+                one
+                for one in declared_by(world, config)
+                if one.is_visible(namespace) and one.hostname != service.hostname
+            ]
+            found += new
+            pending += new
+    return found

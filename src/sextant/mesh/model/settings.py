@@ -1,21 +1,55 @@
 """What holds for the whole mesh: the fields of Istio's MeshConfig."""
 
-from typing import Any, Final, Literal
+import re
+from collections.abc import Iterator
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
+from sextant.apimachinery.cel.values import parse_duration
 from sextant.foundation import yamlio
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.model.config import walk
 
 _BUILT_IN_PROVIDERS: Final[tuple[JSONObject, ...]] = (
     {"name": "envoy", "envoyFileAccessLog": {"path": "/dev/stdout"}},
     {"name": "prometheus", "prometheus": {}},
 )
+_REMOTE_PROVIDERS: Final = ("envoyExtAuthzHttp", "envoyExtAuthzGrpc", "envoyOtelAls", "opentelemetry", "zipkin")
+_OF_PROVIDERS: Final = ("name", "envoyFileAccessLog", "prometheus", *_REMOTE_PROVIDERS)
+_OF_DEFAULT_CONFIG: Final = (
+    *("concurrency", "discoveryAddress", "gatewayTopology", "holdApplicationUntilProxyStarts", "interceptionMode"),
+    *("proxyMetadata", "terminationDrainDuration", "tracing"),
+)
+_DURATIONS: Final = ("backoff", "connectTimeout", "interval", "perTryTimeout", "time", "timeout")
+_FREE_FORM: Final = re.compile(r"\.(defaultConfig|labels|includeAdditionalHeadersInCheck|to)\.")
+"""Below these, names are the user's own or are checked with their parent."""
+_Normalization = Literal["DEFAULT", "NONE", "BASE", "MERGE_SLASHES", "DECODE_AND_MERGE_SLASHES"]
+_Count = Annotated[int, msgspec.Meta(ge=0, le=65535)]
 
 
 class SettingsError(SextantError):
     """The text is not a MeshConfig."""
+
+
+class TLSSettings(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    min_protocol_version: Literal["TLS_AUTO", "TLSV1_2", "TLSV1_3"] = "TLSV1_2"
+    cipher_suites: tuple[str, ...] = ()
+    ecdh_curves: tuple[str, ...] = ()
+
+
+class _Tracing(msgspec.Struct):
+    sampling: Annotated[float, msgspec.Meta(ge=0, le=100)] = 0
+
+
+class _ProxyConfig(msgspec.Struct):
+    tracing: _Tracing | None = None
+
+
+class _Remote(msgspec.Struct):
+    service: str
+    port: _Count
 
 
 class MeshSettings(msgspec.Struct, frozen=True, rename="camel"):
@@ -31,9 +65,15 @@ class MeshSettings(msgspec.Struct, frozen=True, rename="camel"):
     access_log_format: str = ""
     access_log_encoding: Literal["TEXT", "JSON"] = "TEXT"
     outbound_traffic_policy: dict[Literal["mode"], Literal["ALLOW_ANY", "REGISTRY_ONLY"]] = {}
-    path_normalization: dict[Literal["normalization"], str] = {}
+    path_normalization: dict[Literal["normalization"], _Normalization] = {}
     locality_lb_setting: dict[str, Any] = {}
     default_http_retry_policy: dict[str, Any] = msgspec.field(default_factory=lambda: {"attempts": 2})
+    default_service_export_to: tuple[str, ...] = ()
+    default_virtual_service_export_to: tuple[str, ...] = ()
+    default_destination_rule_export_to: tuple[str, ...] = ()
+    mesh_mtls: TLSSettings = msgspec.field(default=TLSSettings(), name="meshMTLS")
+    tls_defaults: TLSSettings = TLSSettings()
+    tcp_keepalive: dict[Literal["probes", "time", "interval"], _Count | str] | None = None
     default_config: dict[str, Any] = {}
     default_providers: dict[str, list[str]] = {}
     extension_providers: tuple[dict[str, Any], ...] = ()
@@ -41,6 +81,10 @@ class MeshSettings(msgspec.Struct, frozen=True, rename="camel"):
     @property
     def trust_domains(self) -> tuple[str, ...]:
         return self.trust_domain, *self.trust_domain_aliases
+
+    @property
+    def sampling_percent(self) -> float:
+        return (self.default_config.get("tracing") or {}).get("sampling") or 1
 
     def provider(self, name: str) -> JSONMapping:
         """Return an extension provider; nothing if there is none of this name."""
@@ -63,13 +107,43 @@ def read_settings(text: str | bytes, base: MeshSettings) -> tuple[MeshSettings, 
         settings = msgspec.convert(known | {key: one for key, one in given.items() if one is not None}, MeshSettings)
     except (yamlio.YAMLError, msgspec.ValidationError) as error:
         raise SettingsError(f"invalid mesh configuration: {error}") from error
-    for provider in settings.extension_providers:
-        for kind, body in provider.items():
-            if kind.startswith(("envoyExtAuthz", "envoyOtelAls", "opentelemetry", "zipkin")) and not (
-                isinstance(body, dict) and {"service", "port"} <= body.keys()
-            ):
-                raise SettingsError(
-                    f"invalid mesh configuration: provider {provider.get('name')!r}: {kind} needs service and port"
-                )
+    for path, name, value in walk({key: one for key, one in given.items() if key in known and one is not None}, ""):
+        try:
+            if not _FREE_FORM.search(path):
+                _check(name, value)
+        except (SextantError, msgspec.MsgspecError) as error:
+            raise SettingsError(f"invalid mesh configuration: {path[1:]}: {error}") from error
+    if settings.access_log_encoding == "JSON":
+        log_labels(settings.access_log_format)
     defaults = base.default_config | settings.default_config
-    return msgspec.structs.replace(settings, default_config=defaults), sorted(given.keys() - known.keys())
+    return msgspec.structs.replace(settings, default_config=defaults), sorted(
+        [*given.keys() - known.keys(), *_idle(given)]
+    )
+
+
+def log_labels(text: str) -> JSONObject:
+    """Read ``accessLogFormat`` for the encoding JSON, or raise ``SettingsError``."""
+    try:
+        return msgspec.json.decode(text or "{}", type=dict[str, Any])
+    except msgspec.DecodeError as error:
+        raise SettingsError(f"invalid mesh configuration: accessLogFormat: {error}") from error
+
+
+def _check(name: str, value: Any) -> None:
+    """A value that generation cannot use would stop the configuration of every proxy."""
+    if name == "defaultConfig":
+        msgspec.convert(value, _ProxyConfig)
+    elif name in _REMOTE_PROVIDERS:
+        msgspec.convert(value, _Remote, strict=False)
+    elif name in ("attempts", "probes", "statusOnError"):
+        msgspec.convert(value, _Count, strict=name != "statusOnError")
+    elif name in _DURATIONS:
+        parse_duration(msgspec.convert(value, str))
+
+
+def _idle(given: JSONMapping) -> Iterator[str]:
+    defaults = given.get("defaultConfig") or {}
+    yield from (f"defaultConfig.{key}" for key in defaults if key not in _OF_DEFAULT_CONFIG)
+    yield from (f"defaultConfig.tracing.{key}" for key in defaults.get("tracing") or () if key != "sampling")
+    for index, provider in enumerate(given.get("extensionProviders") or ()):
+        yield from (f"extensionProviders[{index}].{key}" for key in provider if key not in _OF_PROVIDERS)

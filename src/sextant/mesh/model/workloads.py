@@ -94,6 +94,8 @@ def workload_of(world: World, node: Node) -> Workload:
     labels, port = metadata.get("LABELS") or {}, str(metadata.get("HTTP_PROXY_PORT") or 0)
     if not isinstance(labels, dict) or not (port.isdecimal() and len(port) <= 5):
         raise NodeError("in the node's metadata LABELS must be an object and HTTP_PROXY_PORT a string of digits")
+    if metadata.get("GENERATOR") not in (None, "", PROXYLESS):
+        raise NodeError(f"GENERATOR {metadata['GENERATOR']!r:.100} is not supported; the only one is grpc")
     claimed = Workload(
         type=PROXYLESS if metadata.get("GENERATOR") == "grpc" else node.id.partition("~")[0],
         namespace=namespace,

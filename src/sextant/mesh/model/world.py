@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import Final
 
-from sextant.mesh.model.config import Config
+from sextant.mesh.model.config import Config, is_exported
 from sextant.mesh.model.graph import Graph, derived
 from sextant.mesh.model.settings import MeshSettings
 
@@ -47,7 +47,7 @@ class World(Graph):
     def all(self, kind: str, index: str = "") -> Sequence[Config]:
         """Return the objects of a kind, oldest first.
 
-        ``index`` narrows them to a namespace, to ``host:NAME``, or for endpoint slices to ``NAMESPACE/SERVICE``.
+        ``index`` narrows them to a namespace, to ``host:NAME`` or ``alias:TARGET``, or for endpoint slices to ``NAMESPACE/SERVICE``.
         """
         return self._sorted(kind, index)
 
@@ -92,6 +92,15 @@ class World(Graph):
         """Return what a short name means in the namespace where it is written."""
         return (host if "." in host or host == "*" else f"{host}.{namespace}.svc.{self.domain}").lower()
 
+    def export_to(self, config: Config) -> Sequence[str]:
+        """Return the namespaces that see a virtual service or a destination rule."""
+        settings, is_rule = self.settings, config.kind == "DestinationRule"
+        default = settings.default_destination_rule_export_to if is_rule else settings.default_virtual_service_export_to
+        return (".",) if config.selector else config.spec.get("exportTo") or default or ("*",)
+
+    def is_visible(self, config: Config, namespace: str) -> bool:
+        return is_exported(self.export_to(config), config.namespace, namespace)
+
     def _indexes(self, config: Config) -> Iterator[str]:
         yield from ("", config.namespace)
         match config.kind:
@@ -99,6 +108,8 @@ class World(Graph):
                 yield f"{config.namespace}/{config.labels.get(SERVICE_NAME)}"
             case "Service":
                 yield f"host:{self.hostname(config.name, config.namespace)}"
+                if config.external_name:
+                    yield f"alias:{config.external_name}"
             case "ServiceEntry":
                 yield from (f"host:{host.lower()}" for host in config.spec["hosts"])
             case "VirtualService":

@@ -14,7 +14,7 @@ from sextant.foundation.component import Host
 from sextant.mesh.generate.authn import DISCOVERY_PATH, key_set_uri
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.kinds import KEY_SET
-from sextant.mesh.model.services import services_named
+from sextant.mesh.model.services import declared_by
 from sextant.mesh.model.world import World
 from sextant.mesh.validation.checks import check_key_set
 from sextant.wire.http.client import HttpClient
@@ -86,9 +86,8 @@ class KeySets:
     async def _resolve(self, name: str) -> str:
         """The cluster's names work outside the cluster too. Link-local addresses, where clouds keep credentials, do not."""
         hosts = (name, f"{name}.{self._world.domain}", f"{name}.svc.{self._world.domain}")
-        services = (
-            one for host in hosts for one in services_named(self._world, host, "") if one.source.kind == "Service"
-        )
+        configs = (one for host in hosts for one in self._world.all("Service", f"host:{host}"))
+        services = (one for config in configs for one in declared_by(self._world, config))
         name = next((address for one in services for address in one.addresses), name)
         found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
         address = ip_address(min(found, key=lambda one: one[0])[4][0])

@@ -3,21 +3,23 @@
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+import orjson
+
 from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.gatewayapi.status import status_of
 from sextant.mesh.generate.envoyfilters import is_addition
 from sextant.mesh.generate.gateways import admitted_hosts
-from sextant.mesh.generate.routes import delegate_of, delegated_matches
+from sextant.mesh.generate.routes import delegated_matches, qualified
 from sextant.mesh.generate.secrets import credential_names
 from sextant.mesh.generate.snapshot import filtered
 from sextant.mesh.inject.pods import is_wanted
 from sextant.mesh.model.config import Config, walk
 from sextant.mesh.model.credentials import ca_bundle, key_pair
 from sextant.mesh.model.graph import derived
-from sextant.mesh.model.hosts import covers
+from sextant.mesh.model.hosts import covers, split_scoped
 from sextant.mesh.model.kinds import CUSTOM_KINDS, GATEWAY_KINDS
-from sextant.mesh.model.policies import MESH_GATEWAY, destination_rule, gateway_names, hosts_of, subsets_of
-from sextant.mesh.model.services import Protocol, declared_by, istio_port, services_in, services_named
+from sextant.mesh.model.policies import MESH_GATEWAY, delegate_of, destination_rule, gateway_names, hosts_of, subsets_of
+from sextant.mesh.model.services import Protocol, canonical_host, declared_by, istio_port, services_in, services_named
 from sextant.mesh.model.workloads import Workload, pod_workload
 from sextant.mesh.model.world import World
 from sextant.mesh.validation.schemas import fields_of, unknown_fields
@@ -128,8 +130,11 @@ def _destinations(world: World, config: Config) -> Iterator[Finding]:
 
 
 def _destination(world: World, namespace: str, to: JSONMapping) -> Iterator[Finding]:
-    services = services_named(world, world.hostname(to["host"], namespace), namespace)
-    ports, port = [one.number for service in services for one in service.ports], to.get("port", {}).get("number")
+    services = services_named(world, canonical_host(world, world.hostname(to["host"], namespace), namespace), namespace)
+    ports, port = (
+        sorted({one.number for service in services for one in service.ports}),
+        to.get("port", {}).get("number"),
+    )
     if not services:
         yield _missing("host", to["host"])
     elif port and port not in ports:
@@ -146,19 +151,22 @@ def _destination(world: World, namespace: str, to: JSONMapping) -> Iterator[Find
 
 
 def _rules(world: World, config: Config) -> Iterator[Finding]:
-    seen: list[JSONMapping] = []
+    seen: set[bytes] = set()
     for index, rule in enumerate(config.spec.get("http", ())):
-        matches = [{key: value for key, value in one.items() if key != "name"} for one in rule.get("match") or [{}]]
-        if {} in seen or {"uri": {"prefix": "/"}} in seen or all(one in seen for one in matches):
+        unnamed = ({key: value for key, value in one.items() if key != "name"} for one in rule.get("match") or [{}])
+        matches = {orjson.dumps(one, option=orjson.OPT_SORT_KEYS) for one in unnamed}
+        if matches <= seen or not seen.isdisjoint((b"{}", b'{"uri":{"prefix":"/"}}', b'{"uri":{"regex":".*"}}')):
             yield Finding(
                 "VirtualServiceUnreachableRule",
                 f"VirtualService rule #{index} not used (earlier rules take all its requests).",
             )
         if "delegate" not in rule:
-            seen += matches
+            seen |= matches
         elif (delegate := delegate_of(world, config, rule)) is None:
             yield _missing("delegate without hosts", rule["delegate"].get("name", ""))
-        elif not all(delegated_matches(rule, inner) for inner in delegate.spec["http"]):
+        elif not all(
+            delegated_matches(qualified(rule, config), qualified(inner, delegate)) for inner in delegate.spec["http"]
+        ):
             yield Finding(
                 "VirtualServiceUnreachableRule", f"A rule of {delegate.origin} lies outside the match of rule #{index}."
             )
@@ -185,7 +193,7 @@ def _rivals(world: World, config: Config, host: str) -> Iterator[Finding]:
     names = [
         f"{one.namespace}/{one.name}"
         for one in world.all("VirtualService", f"host:{host}")
-        if MESH_GATEWAY in (one.spec.get("gateways") or [MESH_GATEWAY]) and one.is_visible(config.namespace)
+        if MESH_GATEWAY in (one.spec.get("gateways") or [MESH_GATEWAY]) and world.is_visible(one, config.namespace)
     ]
     if len(names) > 1:
         text = f"The VirtualServices {','.join(names)} associated with mesh gateway define the same host {host}. Only one is used: merge them."
@@ -221,6 +229,12 @@ def _older(world: World, config: Config, index: str) -> list[Config]:
 
 
 def _shadowing(world: World, config: Config) -> Iterator[Finding]:
+    if (
+        config.selector
+        and config.namespace == world.settings.root_namespace
+        and any(pod.namespace != config.namespace for pod in _selected(world, config))
+    ):
+        yield Finding("IneffectivePolicy", "With a selector this does not reach the workloads of other namespaces.")
     of_sidecars = (
         "ConflictingSidecarWorkloadSelectors" if config.selector else "MultipleSidecarsWithoutWorkloadSelectors"
     )
@@ -262,26 +276,39 @@ def _gateway(world: World, config: Config) -> Iterator[Finding]:
                 yield _missing("credentialName", name)
             elif not (key_pair(world, namespace, name) or ca_bundle(world, "Secret", namespace, name)):
                 yield Finding("InvalidGatewayCredential", f"Secret {namespace}/{name} has no certificate with its key.")
-    others = [
-        one for one in world.all("Gateway") if one.selector == config.selector and one.seniority <= config.seniority
-    ]
-    for other, theirs, ours in (
-        (one, left, right) for one in others for left in one.spec["servers"] for right in config.spec["servers"]
-    ):
-        if theirs != ours or other.key != config.key:
-            port, protocols = ours["port"]["number"], {istio_port(one["port"]).protocol for one in (theirs, ours)}
-            is_mergeable = all(one.may_be_http for one in protocols) or (
-                protocols == {Protocol.TLS} and set(theirs["hosts"]).isdisjoint(ours["hosts"])
+
+
+def _server_conflicts(world: World, config: Config) -> Iterator[Finding]:
+    """Servers share a socket if all speak HTTP, or all TLS for different hosts."""
+    firsts: dict[tuple[int, str], tuple[Config, Protocol]] = {}
+    names: dict[tuple[tuple[int, str], str], Config] = {}
+    older = (
+        one for one in world.all("Gateway") if one.selector == config.selector and one.seniority < config.seniority
+    )
+    for gateway, server in ((one, server) for one in (*older, config) for server in one.spec["servers"]):
+        port = istio_port(server["port"])
+        socket, protocol = (
+            (port.number, server.get("bind", "")),
+            Protocol.HTTP if port.protocol.may_be_http else port.protocol,
+        )
+        claims = [(socket, split_scoped(text, "")[1]) for text in server["hosts"] if protocol is Protocol.TLS]
+        rivals = [names[claim] for claim in claims if claim in names]
+        if socket in firsts and (firsts[socket][1] is not protocol or protocol is Protocol.TCP):
+            rivals.append(firsts[socket][0])
+        if rivals and gateway is config:
+            hosts = ",".join(server["hosts"])
+            yield Finding(
+                "ConflictingGateways", f"Conflict with {rivals[0].origin} on port {port.number}, hosts {hosts}."
             )
-            if (theirs["port"]["number"], theirs.get("bind")) == (port, ours.get("bind")) and not is_mergeable:
-                yield Finding(
-                    "ConflictingGateways",
-                    f"Conflict with {other.origin} on port {port}, hosts {','.join(ours['hosts'])}.",
-                )
+        firsts.setdefault(socket, (gateway, protocol))
+        names |= {claim: gateway for claim in claims if claim not in names}
 
 
 def _service_entry(world: World, config: Config) -> Iterator[Finding]:
     for service in declared_by(world, config):
+        for own in world.all("Service", f"host:{service.hostname}"):
+            if declared_by(world, own)[0].is_visible(config.namespace):
+                yield Finding("IneffectivePolicy", f"{own.origin} has the host {service.hostname} and goes first.")
         if not service.addresses and any(one.protocol in (Protocol.TCP, Protocol.AUTO) for one in service.ports):
             yield Finding(
                 "ServiceEntryAddressesRequired", "Without addresses this takes every TCP connection to its ports."
@@ -304,7 +331,7 @@ def _envoy_filter(world: World, config: Config) -> Iterator[Finding]:
 _ANALYZERS: Final[dict[str, Sequence[Callable[[World, Config], Iterator[Finding]]]]] = {
     "VirtualService": (_destinations, _rules, _bindings),
     "DestinationRule": (_destination_rule, _selection),
-    "Gateway": (_selection, _gateway),
+    "Gateway": (_selection, _gateway, _server_conflicts),
     "ServiceEntry": (_service_entry,),
     "EnvoyFilter": (_selection, _envoy_filter),
     "AuthorizationPolicy": (_selection, _providers),

@@ -1,0 +1,251 @@
+"""Istio's defaults, and which of several objects counts for a proxy."""
+
+import pytest
+
+from meshes import obj, settings, world_of
+from sextant.mesh.debug.explain import Question, explain
+from sextant.mesh.generate.snapshot import snapshot_for
+from sextant.mesh.model.config import walk
+from sextant.mesh.model.settings import MeshSettings, SettingsError, read_settings
+from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
+from sextant.mesh.xds.documents import document_of
+from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES
+
+HOST = "web.default.svc.cluster.local"
+WEB = obj("Service", "selector: {app: web}, ports: [{name: http, port: 80, targetPort: 8080}]", "web")
+TO_WEB = f"outbound|80||{HOST}"
+SIDECAR = Workload(label_items=frozenset({("app", "web")}))
+GATEWAY = Workload("router", label_items=frozenset({("app", "web"), (GATEWAY_NAME, "it")}))
+SERVER = obj("Gateway", "servers: [{hosts: ['*'], port: {number: 80, name: a, protocol: HTTP}}]")
+
+
+def served(type_url, *documents, proxy=SIDECAR):
+    found = snapshot_for(world_of(WEB, *documents), proxy, ())[type_url].resources
+    return {name: document_of(one) for name, one in found.items()}
+
+
+def values(document, field):
+    return [value for _, name, value in walk(document) if name == field]
+
+
+def fate(url, *documents, source=""):
+    """The clusters that a request goes to, or else the proxy's own answer."""
+    world = world_of(WEB, *documents)
+    found = explain(world, lambda proxy: snapshot_for(world, proxy, ()), Question(url, source, "default"))
+    return list(found.clusters) or found.status
+
+
+def answering(status, more=f"hosts: [{HOST}]", name="it", match="", **meta):
+    return obj(
+        "VirtualService", f"{more}, http: [{{match: [{match}], directResponse: {{status: {status}}}}}]", name, **meta
+    )
+
+
+def entry(address, name):
+    port = "{number: 80, name: http, protocol: HTTP}"
+    return obj(
+        "ServiceEntry",
+        f"hosts: [a.test], ports: [{port}], resolution: STATIC, endpoints: [{{address: {address}}}]",
+        name,
+    )
+
+
+def alias(name, target):
+    return obj("Service", f"type: ExternalName, externalName: {target}.default.svc.cluster.local", name)
+
+
+def rule(policy, name="it", more=f"host: {HOST}"):
+    return obj("DestinationRule", f"{more}, trafficPolicy: {{{policy}}}", name)
+
+
+def patch(level, match, operation, value=""):
+    change = f"{{operation: {operation}, value: {{{value}}}}}"
+    return obj("EnvoyFilter", f"configPatches: [{{applyTo: {level}, match: {{{match}}}, patch: {change}}}]")
+
+
+def test_a_policy_guards_a_gateways_pods_though_the_gateway_is_gone():
+    policy = obj("AuthorizationPolicy", "targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: it}]")
+    assert "envoy.filters.http.rbac" in values(served(LISTENER, SERVER, policy, proxy=GATEWAY), "name")
+
+
+@pytest.mark.parametrize("action", ["DENY", "CUSTOM, provider: {name: a}"])
+def test_a_dry_run_enforces_nothing(action):
+    policy = obj("AuthorizationPolicy", f"action: {action}, rules: [{{}}]", annotations={"istio.io/dry-run": "True"})
+    assert not any("rules" in one for one in values(served(LISTENER, policy), "typed_config"))
+
+
+def test_a_sidecars_policy_without_a_mode_is_registry_only():
+    assert fate("http://unknown.test", obj("Sidecar", "outboundTrafficPolicy: {}")) == 502
+
+
+@pytest.mark.parametrize(
+    ("host", "is_seen"), [("~default/*", False), ("~./*", False), (f"~/{HOST}", False), ("~a/*", True)]
+)
+def test_a_sidecar_excludes_hosts(host, is_seen):
+    assert (TO_WEB in served(CLUSTER, obj("Sidecar", f"egress: [{{hosts: ['*/*', '{host}']}}]"))) == is_seen
+
+
+def test_a_sidecar_chooses_between_namespaces_and_entries_of_one_pool_their_endpoints():
+    entries = entry("10.0.0.1", "a/it"), entry("10.0.0.2", "b/it"), entry("10.0.0.3", "b/more")
+    found = served(ENDPOINTS, *entries, obj("Sidecar", "egress: [{hosts: ['b/*']}]"))
+    assert [one["address"] for one in values(found, "socket_address")] == ["10.0.0.2", "10.0.0.3"]
+
+
+def test_a_sidecar_imports_wider_routes_and_what_their_delegates_lead_to():
+    documents = (
+        obj("Sidecar", f"egress: [{{hosts: [./{HOST}]}}]"),
+        obj("VirtualService", "hosts: ['*.local'], http: [{delegate: {name: inner}}]"),
+        obj("VirtualService", "http: [{route: [{destination: {host: a.test}}]}]", "inner"),
+        entry("10.0.0.1", "a/it"),
+    )
+    assert fate("http://web", *documents) == ["outbound|80||a.test"]
+    assert "outbound|80||a.test" in served(CLUSTER, *documents)
+
+
+def test_the_meshs_defaults_for_export():
+    stranger, random = Workload(namespace="else"), rule("loadBalancer: {simple: RANDOM}")
+    assert TO_WEB not in served(CLUSTER, settings("defaultServiceExportTo: [.]"), proxy=stranger)
+    assert fate("http://web", settings("defaultVirtualServiceExportTo: [.]"), answering(201, name="a/it")) == [TO_WEB]
+    found = served(CLUSTER, settings("defaultDestinationRuleExportTo: [.]"), random, proxy=stranger)
+    assert found[TO_WEB]["lb_policy"] == "LEAST_REQUEST"
+
+
+@pytest.mark.parametrize(("export", "status"), [("*", 201), (".", 202)])
+def test_of_rival_virtual_services_the_older_wins_unless_the_other_is_private(export, status):
+    older = answering(201, name="else/it", creationTimestamp="2020")
+    assert fate("http://web", older, answering(202, f"hosts: [web], exportTo: ['{export}']")) == status
+
+
+def test_a_virtual_service_for_another_port_does_not_hide_the_next():
+    assert fate("http://web", answering(201, name="a", match="{port: 81}"), answering(202, name="b")) == 202
+
+
+def test_a_host_without_a_service_is_served_on_the_ports_of_the_other_hosts():
+    other = obj("Service", "ports: [{name: http, port: 90}]", "other")
+    assert fate("http://a.test:90", other, answering(201, "hosts: [other, a.test]")) == 201
+
+
+def test_tls_routes_for_a_part_of_a_wildcard_service():
+    wide = obj("ServiceEntry", "hosts: ['*.test'], ports: [{number: 443, name: tls, protocol: TLS}]")
+    narrow = obj(
+        "VirtualService", "hosts: [a.test], tls: [{match: [{sniHosts: [a.test]}], route: [{destination: {host: web}}]}]"
+    )
+    assert [fate(f"https://{name}.test", wide, narrow) for name in "ab"] == [[TO_WEB], ["outbound|443||*.test"]]
+
+
+def test_at_a_gateway_whatever_takes_everything_comes_last():
+    bound = "hosts: [a.test], gateways: [it]"
+    both = answering(201, bound, "a", "{uri: {regex: '.*'}}"), answering(202, bound, "b", "{uri: {exact: /b}}")
+    assert fate("http://a.test/b", SERVER, *both, source="it") == 202
+
+
+def test_a_delegate_in_another_namespace_keeps_its_roots_gateway():
+    root = obj(
+        "VirtualService",
+        "hosts: [a.test], gateways: [it], http: [{match: [{gateways: [it]}], delegate: {name: it, namespace: a}}]",
+    )
+    assert fate("http://a.test", SERVER, root, answering(201, "hosts: []", "a/it"), source="it") == 201
+
+
+def test_an_external_name_is_another_name_of_its_target_unless_it_leads_in_a_circle():
+    aliases = alias("a", "b"), alias("b", "web"), alias("c", "d"), alias("d", "c")
+    routed = obj("VirtualService", "hosts: [a.test], http: [{route: [{destination: {host: a}}]}]")
+    assert [fate(host, *aliases, routed) for host in ("a", "a.test", "c")] == [
+        [TO_WEB],
+        [TO_WEB],
+        ["PassthroughCluster"],
+    ]
+
+
+@pytest.mark.parametrize(("export", "policy"), [("*", "RANDOM"), (".", "LEAST_REQUEST")])
+def test_the_meshs_default_rule_does_not_hide_a_services_own_from_the_root_namespace(export, policy):
+    rules = (
+        rule("", "istio-system/all", f"host: '*.local', exportTo: ['{export}']"),
+        rule("loadBalancer: {simple: RANDOM}"),
+    )
+    assert served(CLUSTER, *rules, proxy=Workload("router", "istio-system"))[TO_WEB]["lb_policy"] == policy
+
+
+def test_a_subsets_port_settings_inherit_nothing():
+    subset = "host: web, subsets: [{name: a, trafficPolicy: {portLevelSettings: [{port: {number: 80}}]}}]"
+    assert (
+        "transport_socket_matches"
+        in served(CLUSTER, rule("tls: {mode: DISABLE}", more=subset))[f"outbound|80|a|{HOST}"]
+    )
+
+
+def test_the_proxy_protocol_leaves_mutual_tls_on():
+    mutual, _ = served(CLUSTER, rule("proxyProtocol: {}"))[TO_WEB]["transport_socket_matches"]
+    assert [one["name"].rpartition(".")[2] for one in values(mutual, "transport_socket")] == ["proxy_protocol", "tls"]
+
+
+def test_an_upgrade_to_http2_ends_at_the_servers_proxy():
+    found = served(CLUSTER, rule("connectionPool: {http: {h2UpgradePolicy: UPGRADE}}"))
+    assert [values(found[name], "http2_protocol_options") for name in (TO_WEB, "inbound|8080||")] == [[{}], []]
+
+
+def test_a_target_port_counts_without_resolution():
+    moved = obj("ServiceEntry", "hosts: [a.test], ports: [{number: 80, targetPort: 443, name: a, protocol: HTTP}]")
+    assert values(served(CLUSTER, moved), "upstream_port_override") == [443]
+
+
+def test_a_grpc_web_port_is_bridged():
+    service = obj("Service", "selector: {app: web}, ports: [{name: grpc-web-a, port: 90}]", "other")
+    assert "envoy.filters.http.grpc_web" in values(served(LISTENER, service)["virtualInbound"], "name")
+
+
+def test_the_least_version_of_mutual_tls():
+    found = served(LISTENER, settings("meshMTLS: {minProtocolVersion: TLSV1_3}"))
+    assert set(values(found, "tls_minimum_protocol_version")) == {"TLSv1_3"}
+
+
+def test_a_namespaces_log_providers_replace_the_meshs():
+    mesh = settings("accessLogFile: /a, extensionProviders: [{name: b, envoyFileAccessLog: {path: /b}}]")
+    found = served(LISTENER, mesh, obj("Telemetry", "accessLogging: [{providers: [{name: b}]}]"))
+    assert set(values(found, "path")) == {"/b"}
+
+
+def test_a_log_format_in_json_is_not_a_line_of_text():
+    mesh = settings("""accessLogFile: /a, accessLogEncoding: JSON, accessLogFormat: '{"a": "%PROTOCOL%"}'""")
+    assert values(served(LISTENER, mesh), "log_format")[0] == {"json_format": {"a": "%PROTOCOL%"}}
+
+
+def test_a_patch_that_names_no_filter_removes_none():
+    assert served(LISTENER, patch("HTTP_FILTER", "", "REMOVE")) == served(LISTENER)
+
+
+def test_patches_find_things_by_service_and_by_its_port():
+    found = served(CLUSTER, patch("CLUSTER", f"cluster: {{service: {HOST}}}", "MERGE", "alt_stat_name: a"))
+    assert {name for name, one in found.items() if "alt_stat_name" in one} == {TO_WEB, "inbound|8080||"}
+    change = patch("HTTP_ROUTE", "routeConfiguration: {portNumber: 80}", "INSERT_BEFORE", "name: a")
+    assert values(served(ROUTES, SERVER, change, proxy=GATEWAY)["http.8080"], "routes") == [[{"name": "a"}]]
+
+
+def test_patches_reach_the_default_chain_and_the_socket_of_automatic_mutual_tls():
+    change = patch("FILTER_CHAIN", "listener: {filterChain: {name: PassthroughFilterChain}}", "REMOVE")
+    assert "default_filter_chain" not in served(LISTENER, change)["0.0.0.0_80"]
+    context = "'@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext, sni: a"
+    change = patch(
+        "CLUSTER", "", "MERGE", f"transport_socket: {{name: envoy.transport_sockets.tls, typed_config: {{{context}}}}}"
+    )
+    assert values(served(CLUSTER, change)[TO_WEB], "sni") == ["a"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "connectTimeout: soon",
+        "pathNormalization: {normalization: merge_slashes}",
+        "defaultHttpRetryPolicy: {attempts: many}",
+        "extensionProviders: [{name: a, zipkin: {service: a, port: http}}]",
+        "accessLogFormat: text\naccessLogEncoding: JSON",
+    ],
+)
+def test_settings_that_generation_cannot_use_are_refused_by_name(text):
+    with pytest.raises(SettingsError, match=text.partition(":")[0]):
+        read_settings(text, MeshSettings())
+
+
+def test_nested_settings_without_effect_are_named():
+    text = "{defaultConfig: {proxyHeaders: {}, proxyMetadata: {time: x}}, extensionProviders: [{name: a, datadog: {}}]}"
+    assert read_settings(text, MeshSettings())[1] == ["defaultConfig.proxyHeaders", "extensionProviders[0].datadog"]
