@@ -82,7 +82,8 @@ def _mesh(layout: Layout) -> list[str]:
 
 
 def _registry(layout: Layout) -> list[str]:
-    return [*_registered("registry")(layout), f"--directory={layout.root / 'registry'}"]
+    places = [f"--directory={layout.root / 'registry'}", f"--runtime-directory={layout.root / 'runtime'}"]
+    return [*_registered("registry")(layout), *places]
 
 
 def _inference(layout: Layout) -> list[str]:

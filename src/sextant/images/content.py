@@ -5,8 +5,10 @@ Does not: know what a blob means, or delete one by itself.
 Upstream counterpart: containerd's local content store.
 """
 
+import contextlib
 import hashlib
 import os
+import stat
 from collections.abc import Iterator
 from pathlib import Path
 from types import TracebackType
@@ -21,9 +23,13 @@ _PIECE_BYTES = 1 << 20
 
 
 class ContentStore:
-    """Blobs below ``directory``: ``blobs/sha256/<hex>`` and ``ingest/<key>``."""
+    """Blobs below ``directory``: ``blobs/sha256/<hex>`` and ``ingest/<key>``.
 
-    def __init__(self, directory: Path) -> None:
+    A new blob that the store in ``neighbour`` has too becomes a hard link to it: each store still deletes by itself.
+    """
+
+    def __init__(self, directory: Path, neighbour: Path | None = None) -> None:
+        self._neighbour = neighbour
         self.blobs = directory / "blobs" / "sha256"
         self.ingests = directory / "ingest"
         self.blobs.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -69,8 +75,28 @@ class ContentStore:
     def ingest_path(self, digest: str) -> Path:
         return self.ingests / digest.replace(":", "-")
 
+    def share(self, digest: str) -> None:
+        """Give up our copy for the neighbour's, if that is intact and our own user's."""
+        if self._neighbour is None:
+            return
+        own = self.path(digest)
+        link = self.ingests / f"shared-{own.name}"
+        with contextlib.suppress(OSError):  # it has none, or lies on another file system: the copy stays
+            os.link(self._neighbour / "blobs" / "sha256" / own.name, link, follow_symlinks=False)
+            if _is_trustworthy(link, own.name):
+                link.replace(own)
+        link.unlink(missing_ok=True)
+
     def delete(self, digest: str) -> None:
         self.path(digest).unlink(missing_ok=True)
+
+
+def _is_trustworthy(path: Path, sha256: str) -> bool:
+    status = path.lstat()
+    if not stat.S_ISREG(status.st_mode) or status.st_uid != os.geteuid() or status.st_mode & stat.S_IWOTH:
+        return False
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest() == sha256
 
 
 class Ingest:
@@ -110,6 +136,7 @@ class Ingest:
             raise ImageError(f"{stored} bytes were stored for {digest}, which has {size}")
         os.fsync(self._file.fileno())
         self._path.replace(self._store.path(digest))
+        self._store.share(digest)
         fsync_dir(self._store.blobs)
 
     def __enter__(self) -> Self:

@@ -23,6 +23,7 @@ from sextant.images.oci.manifest import (
 from sextant.images.oci.reference import is_digest, is_path, is_tag
 from sextant.images.registry.audit import AuditLog
 from sextant.images.registry.errors import ProtocolError
+from sextant.images.registry.node import PREFIX, NodeImages, NodeRepository
 from sextant.images.registry.storage import Storage, StoredRepository
 from sextant.images.registry.uploads import Uploads
 from sextant.wire.http.messages import BodyTooLargeError, Request, Response
@@ -47,7 +48,8 @@ class _Call:
 
 
 class DistributionAPI:
-    def __init__(self, storage: Storage, uploads: Uploads, audit: AuditLog) -> None:
+    def __init__(self, storage: Storage, uploads: Uploads, audit: AuditLog, node: NodeImages | None = None) -> None:
+        self._node = node
         self._storage = storage
         self._uploads = uploads
         self._audit = audit
@@ -72,11 +74,18 @@ class DistributionAPI:
         if method == "GET" and request.path in ("/v2", "/v2/"):
             return Response(200, [_JSON], b"{}")
         if method == "GET" and request.path == "/v2/_catalog":
-            return _page(request, "repositories", self._storage.names())
+            names = {*self._storage.names(), *(self._node.names() if self._node else ())}
+            return _page(request, "repositories", sorted(names))
         found = _ROUTE.fullmatch(unquote(request.path))
         if found is None or (method, found[2]) not in self._routes:
             raise ProtocolError(405 if found else 404, "UNSUPPORTED", "the operation is unsupported")
+        if self._node and method != "GET" and found[1].startswith(PREFIX):
+            raise ProtocolError(403, "DENIED", f"the images below {PREFIX} are the node's, and can only be pulled")
         return await self._routes[method, found[2]](_Call(request, user, self._storage.repository(found[1]), found[3]))
+
+    def _source(self, call: _Call) -> StoredRepository | NodeRepository:
+        name = call.repository.name
+        return self._node.repository(name) if self._node and name.startswith(PREFIX) else call.repository
 
     async def _change(self, action: str, record: dict[str, str], change: Callable[[], None]) -> None:
         """Log a change durably, then make it: the log has every change, in their order."""
@@ -89,11 +98,11 @@ class DistributionAPI:
         await asyncio.to_thread(run)
 
     async def _get_manifest(self, call: _Call) -> Response:
-        found = call.repository.manifest(call.target)
+        found, data = self._source(call).read_manifest(call.target)
         if call.request.method == "GET":
             self._audit.append("pull", call.record(found.digest, call.target), durable=False)
         headers = [("content-type", found.media_type), (_DIGEST, found.digest), ("etag", f'"{found.digest}"')]
-        return Response(200, headers, self._storage.content.read(found.digest))
+        return Response(200, headers, data)
 
     async def _put_manifest(self, call: _Call) -> Response:
         try:
@@ -123,7 +132,7 @@ class DistributionAPI:
         return Response(202)
 
     async def _get_blob(self, call: _Call) -> Response:
-        path = call.repository.blob(call.target)
+        path = self._source(call).blob(call.target)
         size = path.stat().st_size
         span = _span(call.request.headers.get("range"), size)
         start, end = span or (0, size)
@@ -184,7 +193,7 @@ class DistributionAPI:
         return Response(200, headers, write_index(one for one in found if wanted in ("", one.artifact_type)))
 
     async def _list_tags(self, call: _Call) -> Response:
-        return _page(call.request, "tags", call.repository.tags(), name=call.repository.name)
+        return _page(call.request, "tags", self._source(call).tags(), name=call.repository.name)
 
 
 def _parameter(request: Request, name: str) -> str:

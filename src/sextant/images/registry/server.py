@@ -1,5 +1,6 @@
 """The registry as a system: its configuration, its listener, and who is let in."""
 
+import os
 from contextlib import AsyncExitStack, closing
 from pathlib import Path
 from typing import Annotated
@@ -14,6 +15,7 @@ from sextant.foundation.registry import Deps, Factory
 from sextant.images.registry.api import DistributionAPI
 from sextant.images.registry.audit import FILE_NAME, AuditLog
 from sextant.images.registry.errors import ProtocolError
+from sextant.images.registry.node import NodeImages
 from sextant.images.registry.storage import Storage
 from sextant.images.registry.uploads import Uploads
 from sextant.images.registry.users import Users
@@ -40,6 +42,10 @@ class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     allow_delete: Annotated[bool, Meta(description="Let clients delete tags, manifests and blobs.")] = False
     insecure: Annotated[bool, Meta(description="Listen beyond loopback without both TLS and --htpasswd.")] = False
     max_blob_bytes: Annotated[int, Meta(description="The largest blob; 16 GiB by default.", gt=0)] = 16 << 30
+    runtime_directory: Annotated[
+        str, Meta(description="A node's runtime directory: blobs that both have are stored once.")
+    ] = ""
+    serve_node_images: Annotated[bool, Meta(description="Serve that node's images too, below node/.")] = False
 
 
 class RegistryServer:
@@ -51,6 +57,8 @@ class RegistryServer:
     def __init__(self, config: RegistryConfig) -> None:
         if not config.directory:
             raise ConfigError("the registry needs --directory, the place for its images")
+        if config.serve_node_images and not config.runtime_directory:
+            raise ConfigError("--serve-node-images needs --runtime-directory, such as /var/lib/sextant/runtime")
         if bool(config.tls_certificate) != bool(config.tls_key):
             raise ConfigError("--tls-certificate and --tls-key belong together")
         if not (is_loopback(config.host) or config.insecure or (config.htpasswd and config.tls_key)):
@@ -64,11 +72,15 @@ class RegistryServer:
 
     async def start(self, host: Host) -> None:
         config, directory = self._config, Path(self._config.directory)
+        runtime = Path(config.runtime_directory) if config.runtime_directory else None
+        node = NodeImages(runtime) if runtime and config.serve_node_images else None
+        if runtime and node and not os.access(runtime / "images", os.R_OK):
+            host.logger.warning("no images of a node are served until %s can be read", runtime / "images")
         async with AsyncExitStack() as stack:
-            storage = stack.enter_context(Storage(directory))
+            storage = stack.enter_context(Storage(directory, runtime / "content" if runtime else None))
             self._audit = stack.enter_context(closing(AuditLog(directory / FILE_NAME, host.clock)))
             uploads = stack.enter_context(closing(Uploads(storage.content, host.clock, config.max_blob_bytes)))
-            self._api = DistributionAPI(storage, uploads, self._audit)
+            self._api = DistributionAPI(storage, uploads, self._audit, node)
             tls = ServerTLS(config.tls_certificate, config.tls_key) if config.tls_key else None
             server = HttpServer(
                 self._handle, [TCPListener(config.host, config.port, tls)], Limits(body_seconds=120.0), host.clock

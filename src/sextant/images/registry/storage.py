@@ -21,7 +21,7 @@ FORMAT = "1"
 class Storage:
     """A registry's directory, held by one process while it is entered."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, neighbour: Path | None = None) -> None:
         make_dir(directory)
         version = directory / "registry-format"
         if not version.exists():
@@ -30,7 +30,7 @@ class Storage:
             write_atomic(version, f"{FORMAT}\n")
         if (found := version.read_text().strip()) != FORMAT:
             raise InvalidArgumentError(f"{directory} has format {found}; this version reads format {FORMAT}")
-        self.content = ContentStore(directory)
+        self.content = ContentStore(directory, neighbour)
         self._repositories = directory / "repositories"
         self._lock = LockFile(directory / "lock")
 
@@ -99,6 +99,10 @@ class StoredRepository:
             return parse_descriptor(orjson.loads(self._entry("manifests", digest).read_bytes()), target)
         except FileNotFoundError:
             raise unknown from None
+
+    def read_manifest(self, target: str) -> tuple[Descriptor, bytes]:
+        found = self.manifest(target)
+        return found, self._content.read(found.digest)
 
     def referrers(self, digest: str) -> list[Descriptor]:
         found = (f"sha256:{name}" for name in sorted(_names(self._entry("referrers", digest))))

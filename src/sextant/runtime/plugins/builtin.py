@@ -57,7 +57,8 @@ class Pods(NamedTuple):
 
 
 def _content(_: JSONObject, deps: Deps) -> ContentStore:
-    return ContentStore(deps["context"].config.root / "content")
+    config = deps["context"].config
+    return ContentStore(config.root / "content", neighbour=config.data_dir / "registry")
 
 
 def _chosen_snapshotter(context: Context) -> str:

@@ -1,0 +1,71 @@
+"""The images of a node as repositories, read straight from its runtime's records and content store."""
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+
+import orjson
+
+from sextant.images.oci.manifest import Descriptor, Manifest, parse_manifest
+from sextant.images.oci.reference import is_path, parse_reference
+from sextant.images.registry.errors import ProtocolError
+
+PREFIX = "node/"
+
+
+class NodeRepository:
+    """``manifests`` has the digest for each tag, and for each digest itself."""
+
+    def __init__(self, name: str, blobs: Path, manifests: dict[str, str]) -> None:
+        self.name = name
+        self._blobs = blobs
+        self._manifests = manifests
+
+    def tags(self) -> list[str]:
+        if not self._manifests:
+            raise ProtocolError(404, "NAME_UNKNOWN", f"repository name not known to registry: {self.name}")
+        return sorted(target for target, digest in self._manifests.items() if target != digest)
+
+    def read_manifest(self, target: str) -> tuple[Descriptor, bytes]:
+        try:
+            data = self._path(self._manifests[target]).read_bytes()
+        except (KeyError, FileNotFoundError):
+            raise ProtocolError(404, "MANIFEST_UNKNOWN", f"manifest unknown: {self.name} has no {target!r}") from None
+        return Descriptor.of(parse_manifest(data).media_type, data), data
+
+    def blob(self, digest: str) -> Path:
+        for one in set(self._manifests.values()):
+            manifest = parse_manifest(self.read_manifest(one)[1])
+            parts = (manifest.config, *manifest.layers) if isinstance(manifest, Manifest) else ()
+            if any(part.digest == digest for part in parts) and self._path(digest).exists():
+                return self._path(digest)
+        raise ProtocolError(404, "BLOB_UNKNOWN", f"blob unknown to registry: {digest}")
+
+    def _path(self, digest: str) -> Path:
+        return self._blobs / digest.removeprefix("sha256:")
+
+
+class NodeImages:
+    """What the runtime below ``root`` lists at the moment of asking. Nothing there is written, and it need not run."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+
+    def names(self) -> set[str]:
+        return {name for name, _, _ in self._references() if is_path(name)}
+
+    def repository(self, name: str) -> NodeRepository:
+        manifests: dict[str, str] = {}
+        for found, tag, digest in self._references():
+            if found == name:
+                manifests |= {digest: digest, tag or digest: digest}
+        return NodeRepository(name, self._root / "content/blobs/sha256", manifests)
+
+    def _references(self) -> Iterator[tuple[str, str, str]]:
+        """Repository, tag if any, and the manifest's digest."""
+        for file in self._root.glob("images/*.json"):
+            with contextlib.suppress(FileNotFoundError):  # removed meanwhile
+                image = orjson.loads(file.read_bytes())
+                for one in map(parse_reference, (*image["tags"], *image["digests"])):
+                    name = PREFIX + one.repository.lower().replace(":", "_")
+                    yield name, "" if one.digest else one.tag, image["manifest"]
