@@ -1,7 +1,5 @@
 """The root of the project's errors, and how an error is told to a person."""
 
-import asyncio
-
 
 class SextantError(Exception):
     """The root of every error that Sextant raises for its users to catch."""
@@ -12,6 +10,8 @@ def flatten(exc: BaseException) -> list[BaseException]:
 
     Cancellations are dropped where a real error stands beside them: they are its consequence.
     """
+    import asyncio  # noqa: PLC0415 - short-lived workers raise our errors, and would take twice as long to start
+
     leaves = _leaves(exc)
     causes = [leaf for leaf in leaves if not isinstance(leaf, asyncio.CancelledError)]
     return causes or leaves

@@ -266,6 +266,46 @@ def test_implied_directories_take_their_attributes_from_below(tmp_path: Path) ->
     assert (stat.S_IMODE(status.st_mode), status.st_uid) == (0o1777, 5)
 
 
+@pytest.mark.parametrize("side", ["upper", "lower"])
+def test_attributes_of_implied_directories_do_not_pass_through_links(tmp_path: Path, side: str) -> None:
+    outside = apply(tmp_path / "outside", archive(directory("b", mode=0o700, uid=7)))
+    layers = {"lower": [directory("a", mode=0o777), directory("a/b", mode=0o777, uid=5)], "upper": [member("a/b/f")]}
+    layers[side].append(link("a", str(outside)))
+    lower, upper = (apply(tmp_path / name, archive(*members)) for name, members in layers.items())
+    before = [path.stat() for path in (outside, outside / "b", upper / "a/b")]
+    adopt_directories(upper, ["a", "a/b"], [lower])
+    assert [path.stat() for path in (outside, outside / "b", upper / "a/b")] == before
+
+
+def test_the_last_time_of_a_directory_counts(root: Path) -> None:
+    apply(root, archive(directory("d", mtime=1), directory("d", mtime=2)))
+    assert (root / "d").stat().st_mtime == 2
+
+
+@pytest.mark.parametrize("form", [tarfile.PAX_FORMAT, tarfile.GNU_FORMAT])
+@pytest.mark.parametrize("seconds", [-62135596800, -1, 1 << 40])
+def test_impossible_times_are_1970(tmp_path: Path, seconds: int, form: int) -> None:
+    assert (apply(tmp_path, archive(member("f", mtime=seconds), form=form)) / "f").stat().st_mtime == 0
+
+
+def test_a_layer_may_end_with_its_last_file_but_not_within(root: Path) -> None:
+    whole = archive(member("f", b"12345"))
+    assert (apply(root, whole[:517]) / "f").read_bytes() == b"12345"
+    with pytest.raises(ImageError, match="1 bytes too early"):
+        apply(root, whole[:516])
+
+
+def test_zstd_may_begin_with_a_skippable_frame() -> None:
+    packed = bytes.fromhex("532a4d18 01000000 ff") + zstandard.compress(b"tar")
+    assert b"".join(decompress(iter([packed]))) == b"tar"
+
+
+def test_merging_layers_keeps_hard_links(tmp_path: Path) -> None:
+    target = apply(tmp_path / "rootfs", archive())
+    merge_layers([apply(tmp_path / "0", archive(member("a/f", b"x"), link("b/g", "a/f", tarfile.LNKTYPE)))], target)
+    assert (target / "a/f").samefile(target / "b/g")
+
+
 def test_merging_layers_applies_their_whiteouts(tmp_path: Path) -> None:
     base = apply(
         tmp_path / "0",

@@ -17,6 +17,7 @@ _SYS_OPENAT2 = 437
 _RESOLVE_NO_MAGICLINKS = 0x02
 _RESOLVE_IN_ROOT = 0x10
 _MAX_LINKS = 255
+_ATTEMPTS = 128
 _DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
@@ -36,11 +37,13 @@ def has_openat2() -> bool:
 
 def _openat2(root: int, path: bytes, flags: int = _DIRECTORY_FLAGS) -> int:
     how = _OpenHow(flags, 0, _RESOLVE_IN_ROOT | _RESOLVE_NO_MAGICLINKS)
-    result: int = _LIBC.syscall(_SYS_OPENAT2, root, path, ctypes.byref(how), ctypes.sizeof(how))
-    if result < 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number), os.fsdecode(path))
-    return result
+    for _ in range(_ATTEMPTS):  # a path through ".." fails if anything on the machine is renamed or mounted meanwhile
+        result: int = _LIBC.syscall(_SYS_OPENAT2, root, path, ctypes.byref(how), ctypes.sizeof(how))
+        if result >= 0:
+            return result
+        if (number := ctypes.get_errno()) != errno.EAGAIN:
+            break
+    raise OSError(number, os.strerror(number), os.fsdecode(path))
 
 
 def open_in_root(root: int, path: str, flags: int = os.O_RDONLY | os.O_CLOEXEC) -> int:

@@ -32,7 +32,7 @@ OPAQUE = ".wh..wh..opq"
 # In a user namespace overlayfs reads user.* instead, nobody can write trusted.*, and only whiteouts can be made as devices.
 _IS_NAMESPACED = is_in_user_namespace()
 OPAQUE_XATTR = "user.overlay.opaque" if _IS_NAMESPACED else "trusted.overlay.opaque"
-_IGNORED_XATTRS = ("trusted." if _IS_NAMESPACED else "trusted.overlay.", "user.overlay.")
+_IGNORED_XATTRS = ("trusted.", "user.overlay.")
 _CACHED_DIRECTORIES = 128
 
 
@@ -61,7 +61,8 @@ class LayerApplier:
         self._root = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self._limits = limits
         self._directories: OrderedDict[str, int] = OrderedDict()
-        self._times: list[tuple[str, int]] = []
+        self._times: dict[str, int] = {}
+        self._implied: dict[str, None] = {}
         self.applied = Applied()
 
     def __enter__(self) -> Self:
@@ -88,8 +89,9 @@ class LayerApplier:
             else:
                 self._entry(parent, base, path, entry, reader)
         self._forget_directories()
-        for path, mtime_ns in reversed(self._times):
+        for path, mtime_ns in self._times.items():
             self._set_directory_time(path, mtime_ns)
+        self.applied.implied = [path for path in self._implied if path not in self._times]
         return self.applied
 
     def _count(self, entry: Entry) -> None:
@@ -107,8 +109,7 @@ class LayerApplier:
             self._regular(parent, base, entry, reader)
         elif entry.kind == SYMLINK:
             self._make(parent, base, lambda: os.symlink(entry.link, base, dir_fd=parent))
-            _give(base, entry, dir_fd=parent, follow_symlinks=False)
-            os.utime(base, ns=(entry.mtime_ns, entry.mtime_ns), dir_fd=parent, follow_symlinks=False)
+            _set_attributes_at(parent, base, entry)
         elif entry.kind == HARDLINK:
             self._hard_link(parent, base, path, entry)
         elif entry.kind in (CHAR, BLOCK_DEVICE, FIFO):
@@ -139,7 +140,7 @@ class LayerApplier:
     def _make_implied(self, parent: int, name: str, path: str) -> None:
         os.mkdir(name, 0o755, dir_fd=parent)
         os.chmod(name, 0o755, dir_fd=parent)  # noqa: S103 - what every runtime gives an implied directory
-        self.applied.implied.append(path)
+        self._implied[path] = None
 
     def _forget_directories(self) -> None:
         while self._directories:
@@ -162,14 +163,12 @@ class LayerApplier:
                 os.setxattr(descriptor, OPAQUE_XATTR, b"y")
         finally:
             os.close(descriptor)
-        if path in self.applied.implied:
-            self.applied.implied.remove(path)
-        self._times.append((path, entry.mtime_ns))
+        self._times[path] = entry.mtime_ns
 
     def _apply_root(self, entry: Entry) -> None:
         if entry.kind == DIRECTORY:
             _set_attributes(self._root, entry)
-            self._times.append(("", entry.mtime_ns))
+            self._times[""] = entry.mtime_ns
 
     def _set_directory_time(self, path: str, mtime_ns: int) -> None:
         try:
@@ -235,9 +234,7 @@ class LayerApplier:
         if _IS_NAMESPACED and entry.kind != FIFO:
             return
         self._make(parent, base, lambda: os.mknod(base, kind | 0o600, os.makedev(*entry.device), dir_fd=parent))
-        _give(base, entry, dir_fd=parent, follow_symlinks=False)
-        os.chmod(base, entry.mode, dir_fd=parent)
-        os.utime(base, ns=(entry.mtime_ns, entry.mtime_ns), dir_fd=parent, follow_symlinks=False)
+        _set_attributes_at(parent, base, entry)
 
     def _whiteout(self, parent: int, base: str) -> None:
         """Hide what lower layers have; what this layer has of that name stays, whichever entry comes first."""
@@ -288,8 +285,8 @@ def clean_path(name: str, limit: int) -> str:
     if "\0" in name:
         raise ImageError(f"layer: the path {name!r} is none")
     path = posixpath.normpath(f"/{name}").lstrip("/")
-    parts = path.split("/")
-    if len(os.fsencode(path)) > limit or any(len(os.fsencode(part)) > 255 for part in parts):
+    raw = os.fsencode(path)
+    if len(raw) > limit or (len(raw) > 255 and max(map(len, raw.split(b"/"))) > 255):
         raise ImageError(f"layer: the path {name[:80]!r}... is longer than {limit} bytes, or a part of it than 255")
     return path
 
@@ -313,10 +310,24 @@ def _set_attributes(descriptor: int, entry: Entry) -> None:
     # in this order: chown takes setuid bits and capabilities away
     _give(descriptor, entry)
     os.fchmod(descriptor, entry.mode)
-    for name, value in entry.xattrs.items():
+    _set_xattrs(descriptor, entry.xattrs)
+
+
+def _set_attributes_at(parent: int, base: str, entry: Entry) -> None:
+    """For symbolic links and devices, which are never opened or followed."""
+    _give(base, entry, dir_fd=parent, follow_symlinks=False)
+    if entry.kind != SYMLINK:
+        os.chmod(base, entry.mode, dir_fd=parent)
+    possible = {name: value for name, value in entry.xattrs.items() if not name.startswith("user.")}
+    _set_xattrs(f"/proc/self/fd/{parent}/{base}", possible, follow_symlinks=False)
+    os.utime(base, ns=(entry.mtime_ns, entry.mtime_ns), dir_fd=parent, follow_symlinks=False)
+
+
+def _set_xattrs(place: int | str, xattrs: dict[str, bytes], *, follow_symlinks: bool = True) -> None:
+    for name, value in xattrs.items():
         if not name.startswith(_IGNORED_XATTRS):
             try:
-                os.setxattr(descriptor, name, value)
+                os.setxattr(place, name, value, follow_symlinks=follow_symlinks)
             except OSError as problem:
                 # other systems have attributes that Linux does not, such as com.apple.provenance
                 if problem.errno != errno.ENOTSUP and not name.startswith("security.selinux"):

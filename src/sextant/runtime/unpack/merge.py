@@ -10,27 +10,39 @@ from sextant.runtime.unpack.layer import OPAQUE_XATTR, is_whiteout
 
 
 def adopt_directories(layer: Path, implied: Sequence[str], lowers: Sequence[Path]) -> None:
-    """Copy owner, mode and times of directories that the archive left out from the first lower layer that has them."""
+    """Copy the attributes of directories that the archive left out from the first lower layer that has them."""
     for path in implied:
+        if not _is_directory(_status_inside(layer, path)):
+            continue  # replaced by a later entry
         for lower in lowers:
-            status = _lstat(lower / path)
-            if status is None:
-                continue
-            if stat.S_ISDIR(status.st_mode):
-                target = layer / path
-                os.chown(target, status.st_uid, status.st_gid)
-                target.chmod(stat.S_IMODE(status.st_mode))
-                os.utime(target, ns=(status.st_atime_ns, status.st_mtime_ns))
+            if (status := _status_inside(lower, path)) is not None:
+                if _is_directory(status):
+                    _copy_attributes(lower / path, layer / path, status)
+                break
+
+
+def _status_inside(layer: Path, path: str) -> os.stat_result | None:
+    """Of ``path``, or of the first thing on the way to it that is no directory: a link could lead to the host's files."""
+    place, status = layer, None
+    for part in path.split("/"):
+        place /= part
+        if not _is_directory(status := _lstat(place)):
             break
+    return status
+
+
+def _is_directory(status: os.stat_result | None) -> bool:
+    return status is not None and stat.S_ISDIR(status.st_mode)
 
 
 def merge_layers(layers: Sequence[Path], target: Path) -> None:
     """Copy ``layers``, base first, into ``target``, applying their whiteouts."""
     for layer in layers:
-        _merge(layer, target)
+        _merge(layer, target, {})
 
 
-def _merge(source: Path, target: Path) -> None:
+def _merge(source: Path, target: Path, copies: dict[int, Path]) -> None:
+    """``copies`` are this layer's files of several names, by inode."""
     if _is_opaque(source):
         for child in list(target.iterdir()):
             _remove(child)
@@ -41,14 +53,17 @@ def _merge(source: Path, target: Path) -> None:
         if is_whiteout(status):
             _remove(place)
         elif stat.S_ISDIR(status.st_mode):
-            if existing is None or not stat.S_ISDIR(existing.st_mode):
+            if not _is_directory(existing):
                 _remove(place)
                 place.mkdir()
-            _merge(child, place)
+            _merge(child, place, copies)
             _copy_attributes(child, place, status)
         else:
             _remove(place)
-            _copy(child, place, status)
+            if status.st_nlink > 1 and (first := copies.setdefault(status.st_ino, place)) != place:
+                os.link(first, place, follow_symlinks=False)
+            else:
+                _copy(child, place, status)
 
 
 def _copy(source: Path, target: Path, status: os.stat_result) -> None:

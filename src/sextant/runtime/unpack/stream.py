@@ -24,6 +24,7 @@ _MAX_BYTES = 512 << 30
 _GZIP_WINDOW = 31
 _ISAL: Any = isal_zlib  # its stubs call the error class an instance
 _GZIP_MAGIC, _ZSTD_MAGIC = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+_ZSTD_SKIPPABLE = 0x184D2A50
 
 
 def read_pieces(path: Path) -> Iterator[bytes]:
@@ -52,7 +53,7 @@ def decompress(pieces: Iterator[bytes]) -> Iterator[bytes]:
     first = next(pieces, b"")
     if first.startswith(_GZIP_MAGIC):
         return _gunzip(first, pieces)
-    if first.startswith(_ZSTD_MAGIC):
+    if first.startswith(_ZSTD_MAGIC) or int.from_bytes(first[:4], "little") & ~0xF == _ZSTD_SKIPPABLE:
         return _unzstd(first, pieces)
     return _plain(first, pieces)
 

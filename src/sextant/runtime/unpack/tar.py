@@ -1,8 +1,9 @@
 """A streaming tar parser: ustar, PAX, GNU long names, base-256 numbers and sparse files."""
 
+import re
+import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from decimal import Decimal, InvalidOperation
 
 from sextant.runtime.errors import ImageError
 
@@ -10,7 +11,8 @@ BLOCK = 512
 MAX_META_BYTES = 1 << 20
 _MAX_ID = (1 << 32) - 2
 _MAX_SIZE = 1 << 62
-_MAX_SECONDS = 1 << 33
+_MAX_NANOSECONDS = (1 << 63) - 1
+_PAX_TIME = re.compile(rb"(-?)([0-9]{1,19})(?:\.([0-9]*))?")
 REGULAR, HARDLINK, SYMLINK, CHAR, BLOCK_DEVICE, DIRECTORY, FIFO = b"0", b"1", b"2", b"3", b"4", b"5", b"6"
 _XATTR_PREFIX = "SCHILY.xattr."
 
@@ -90,7 +92,6 @@ class TarReader:
         self._source = source
         self._left = 0
         self._padding = 0
-        self._globals: dict[str, bytes] = {}
 
     def __iter__(self) -> Iterator[Entry]:
         while (entry := self._next()) is not None:
@@ -107,19 +108,22 @@ class TarReader:
         return taken
 
     def _next(self) -> Entry | None:
-        attributes = dict(self._globals)
+        attributes: dict[str, bytes] = {}
         long_name = long_link = None
         while True:
-            self._source.skip(self._left + self._padding)
-            self._left = self._padding = 0
+            self._source.skip(self._left)
+            self._left = 0
+            # "umoci insert" ends its layers with the last byte of the last file
+            while self._padding and (taken := self._source.read_some(self._padding)):
+                self._padding -= len(taken)
             header = self._read_header()
             if header is None:
                 return None
             kind, size = header[156:157], _number(header[124:136], "size")
-            if kind in b"xg" and kind:
-                (attributes if kind == b"x" else self._globals).update(parse_pax(self._read_meta(size)))
-                if kind == b"g":
-                    attributes = {**self._globals, **attributes}
+            if kind == b"x":
+                attributes = parse_pax(self._read_meta(size))
+            elif kind == b"g":
+                self._read_meta(size)  # other runtimes and scanners ignore it, and an image must be the same to all
             elif kind == b"L":
                 long_name = self._read_meta(size).rstrip(b"\0")
             elif kind == b"K":
@@ -135,12 +139,12 @@ class TarReader:
         if not block.strip(b"\0"):
             return None
         stored = _number(block[148:156], "checksum")
-        if sum(block) - sum(block[148:156]) + 256 != stored:
+        if _byte_sum(block) - sum(block[148:156]) + 256 != stored:
             raise ImageError("layer: a tar header has a wrong checksum")
         return block
 
     def _read_meta(self, size: int) -> bytes:
-        if size > MAX_META_BYTES:
+        if not 0 <= size <= MAX_META_BYTES:
             raise ImageError(f"layer: a tar extension header has {size} bytes, the limit is {MAX_META_BYTES}")
         data = self._source.read(size)
         self._source.skip(-size % BLOCK)
@@ -234,6 +238,11 @@ def parse_pax(data: bytes) -> dict[str, bytes]:
     return values
 
 
+def _byte_sum(block: bytes) -> int:
+    """``sum(block)``, quicker: the low half of Adler-32 is that sum, as long as 256 bytes cannot make it overflow."""
+    return (zlib.adler32(block[:256], 0) & 0xFFFF) + (zlib.adler32(block[256:], 0) & 0xFFFF)
+
+
 def _plain_name(header: bytes) -> bytes:
     name = _text(header[:100])
     if header[257:263] == b"ustar\0":
@@ -272,16 +281,14 @@ def _attribute_number(attributes: dict[str, bytes], key: str, raw: bytes) -> int
 
 
 def _mtime(attributes: dict[str, bytes], header: bytes) -> int:
-    if "mtime" not in attributes:
-        seconds = Decimal(_number(header[136:148], "mtime"))
+    """Times before 1970 and after 2262 are 1970, as in containerd: some builders write the year 1."""
+    if not (text := attributes.get("mtime")):
+        value = _number(header[136:148], "mtime") * 1_000_000_000
+    elif found := _PAX_TIME.fullmatch(text):
+        value = int(found[1] + found[2] + (found[3] or b"")[:9].ljust(9, b"0"))
     else:
-        try:
-            seconds = Decimal(attributes["mtime"].decode("ascii"))
-        except (InvalidOperation, UnicodeDecodeError) as problem:
-            raise ImageError(f"layer: mtime {attributes['mtime'][:40]!r} is not a number") from problem
-    if not seconds.is_finite() or abs(seconds) > _MAX_SECONDS:
-        raise ImageError(f"layer: mtime {str(seconds)[:40]} is out of range")
-    return int(seconds * 1_000_000_000)
+        raise ImageError(f"layer: mtime {text[:40]!r} is not a number")
+    return value if 0 <= value <= _MAX_NANOSECONDS else 0
 
 
 def _sparse_pairs(raw: bytes, count: int) -> list[tuple[int, int]]:
