@@ -41,6 +41,7 @@ _PLUGINS = [
     {"type": "portmap", "capabilities": {"portMappings": True}},
 ]
 _BOOT = 'mount -t tmpfs -o size=2g run /run && mount -t tmpfs lib /var/lib && mount --make-rshared / && ip link set lo up && "$@"; exit'
+APART = ["unshare", "--net", "--ipc", "--uts", "--pid", "--mount-proc", "--kill-child", "bash", "-c", _BOOT, "init"]
 
 
 class Images(dict[str, bytes]):
@@ -136,20 +137,7 @@ def machine(command: list[str], images: Images) -> Iterator[Machine]:
         (root / "hosts/_default/hosts.toml").write_text(
             'server = "http://127.0.0.1:5000"\n[host."http://127.0.0.1:5000"]\n'
         )
-        apart = [
-            "unshare",
-            "--net",
-            "--ipc",
-            "--uts",
-            "--pid",
-            "--mount-proc",
-            "--kill-child",
-            "bash",
-            "-c",
-            _BOOT,
-            "init",
-        ]
-        process = subprocess.Popen([*apart, *command, "--config", root / "config.toml"], stdout=log, stderr=log)
+        process = subprocess.Popen([*APART, *command, "--config", root / "config.toml"], stdout=log, stderr=log)
         try:
             while not (root / "cri.sock").exists():
                 if process.poll() is not None:

@@ -5,13 +5,17 @@ The peer is ``$SEXTANT_CONTAINERD`` or ``containerd`` on the path; ``$SEXTANT_BE
 
 import asyncio
 import os
+import subprocess
+import sys
 import sysconfig
 from collections.abc import Awaitable, Iterable
 from pathlib import Path
 
+import orjson
+
 from bench import Result, Scenario
 from bench._machine import CLOCK
-from bench._runtimes import OURS, PEER, Images, Machine, machine
+from bench._runtimes import APART, OURS, PEER, Images, Machine, machine
 from sextant.foundation.cgroups import CgroupTree
 from sextant.images.oci.layout import FileEntry
 from sextant.node.cri import CRIClient, channel_to
@@ -26,6 +30,24 @@ FIGURES = {
     "pods at once": ("pods/s", f"{PODS} of them together"),
     "memory with pods": ("MiB", "everything, with all those pods running"),
 }
+_HELLO = Path(__file__).parents[1] / "examples/01-hello/build"
+# Prints the node's memory when idle and after each round of the pods on standard input.
+_CHURN = """export SEXTANT_DATA_DIR=/run/data KUBECONFIG=/run/data/kubeconfig KUBECACHEDIR=/run/cache
+exec 3>&1 >/dev/null
+cat >/run/pods.json
+memory() { sleep 2; awk '/^Rss:/ { print $2 / 1024 }' /proc/$(pgrep -f 'sextant ru[n] node')/smaps_rollup >&3; }
+"$0" -m sextant up --detach --only node
+trap '"$0" -m sextant down' EXIT
+"$0" "$1" /run/hello.tar
+"$0" -m sextant image load /run/hello.tar
+memory
+for round in $(seq 11); do
+    kubectl create --validate=false -f /run/pods.json
+    kubectl wait --for=condition=Ready --timeout=5m pod --all
+    kubectl delete pod --all
+    memory
+done
+"""
 
 
 async def start_pods(cri: CRIClient, *names: str) -> None:
@@ -77,5 +99,18 @@ def measure() -> Iterable[Result]:
         yield Result(name, ours, unit, how, peer, cpu, peer_cpu)
 
 
+def measure_node() -> Iterable[Result]:
+    container = {"name": "main", "image": "sextant.local/hello:1", "command": ["sleep", "inf"]}
+    spec = {"containers": [container], "terminationGracePeriodSeconds": 1}
+    pod = orjson.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"generateName": "churn-"}, "spec": spec})
+    printed = subprocess.check_output([*APART, "bash", "-ec", _CHURN, sys.executable, _HELLO], input=pod * 20)
+    idle, warm, *later = map(float, printed.split())
+    yield Result("idle node", idle, "MiB", "resident set of runtime and agent, which are one process")
+    yield Result("after 20 pods", warm, "MiB", "they have come and gone")
+    yield Result("after 120 pods", later[4], "MiB", "20 at a time")
+    yield Result("after 220 pods", later[9], "MiB", "20 at a time")
+
+
 def scenarios() -> Iterable[Scenario]:
     yield Scenario("cri", "pulling, starting pods, and memory", measure)
+    yield Scenario("node", "memory of runtime and agent while pods come and go; needs kubectl", measure_node)
