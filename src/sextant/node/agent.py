@@ -145,6 +145,7 @@ class NodeAgent:
         """What pods may depend on from their first moment: plug-ins, policies, the way to other nodes."""
         config = self._config
         host.spawn(self._devices.serve(host), name="device plug-ins")
+        (config.data_dir / "plugins").mkdir(parents=True, exist_ok=True, mode=0o750)  # manifests of drivers expect it
         watcher = PluginWatcher(
             config.data_dir / "plugins_registry",
             {"CSIPlugin": self._drivers, "DevicePlugin": self._devices},

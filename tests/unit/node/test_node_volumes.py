@@ -279,6 +279,11 @@ def opened(volume: Path, sub: str) -> str:
         os.close(descriptor)
 
 
+def test_a_new_part_is_as_open_as_its_volume(tmp_path: Path) -> None:
+    tmp_path.chmod(0o777)
+    assert Path(opened(tmp_path, "new/deep")).stat().st_mode == tmp_path.stat().st_mode
+
+
 def test_a_part_is_made_when_missing_and_links_inside_are_followed(tmp_path: Path) -> None:
     volume = tmp_path / "v"
     (volume / "real").mkdir(parents=True)

@@ -120,6 +120,8 @@ class VolumeManager:
     async def remove(self, uid: str) -> None:
         """Unmount and delete everything of a pod; safe when there is nothing."""
         self._claims = {key: claim for key, claim in self._claims.items() if key[0] != uid}
+        if (parts := self.pod_dir(uid) / "volume-subpaths").exists():  # they would keep a driver's disk in use
+            await asyncio.to_thread(unmount_below, parts)
         await self._csi.unpublish(uid)
         await asyncio.to_thread(_remove_tree, self.pod_dir(uid))
 

@@ -59,7 +59,7 @@ def _open_part(parent: int, name: str, mode: int, sub: str) -> int:
         try:
             found = os.open(name, flags, dir_fd=parent)
         except FileNotFoundError:
-            os.mkdir(name, mode, dir_fd=parent)
+            _make_directory(parent, name, mode)
             found = os.open(name, flags, dir_fd=parent)
     except OSError as error:
         raise SubPathError(f"subPath {sub!r}: {os.strerror(error.errno or errno.EIO)}") from error
@@ -67,6 +67,16 @@ def _open_part(parent: int, name: str, mode: int, sub: str) -> int:
         os.close(found)
         raise SubPathError(f"subPath {sub!r} has become a link while it was opened")
     return found
+
+
+def _make_directory(parent: int, name: str, mode: int) -> None:
+    """With exactly ``mode``, whatever the umask: who may write to the volume may write to its parts."""
+    os.mkdir(name, mode, dir_fd=parent)
+    made = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
+    try:
+        os.fchmod(made, mode)
+    finally:
+        os.close(made)
 
 
 def bind(volume: Path, sub: str, place: Path) -> Path:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from sextant.runtime.errors import InvalidArgumentError
+from sextant.runtime.system.mounts import is_shared
 
 PROPAGATION = {
     "": "rprivate",
@@ -79,6 +80,8 @@ def requested_mount(request: dict[str, Any]) -> dict[str, Any]:
         if not request.get("readonly") or propagation != "rprivate":
             raise InvalidArgumentError(f"mount {target!r}: recursiveReadOnly needs readonly and private propagation")
         access = "rro"
+    if propagation == "rshared" and not is_shared(source):  # pods would write beside a driver's volume, and lose it
+        raise InvalidArgumentError(f"mount {target!r}: {host} is not on a shared mount; try 'mount --make-rshared /'")
     extra = request.get("mountOptions") or []
     if not set(extra) <= {"noexec", "nodev", "nosuid"}:
         raise InvalidArgumentError(f"mount {target!r}: options {extra} (valid values: noexec, nodev, nosuid)")

@@ -71,6 +71,17 @@ def unmount(target: Path) -> None:
             raise OSError(number, f"umount: {os.strerror(number)}", str(target))
 
 
+def is_shared(path: Path) -> bool:
+    """Whether mounts that a container makes below ``path`` can reach the host."""
+    descriptor = os.open(path, os.O_PATH | os.O_CLOEXEC)
+    try:
+        number = Path(f"/proc/self/fdinfo/{descriptor}").read_bytes().partition(b"mnt_id:")[2].split()[0]
+    finally:
+        os.close(descriptor)
+    lines = Path("/proc/self/mountinfo").read_bytes().splitlines()
+    return any(line.startswith(number + b" ") and b" shared:" in line.partition(b" - ")[0] for line in lines)
+
+
 def mount_overlay(directory: Path, lowers: Sequence[str], upper: str, work: str, target: Path) -> None:
     """Mount an overlay; ``lowers`` (topmost first), ``upper`` and ``work`` are relative to ``directory``."""
     options = f"lowerdir={':'.join(lowers)},upperdir={upper},workdir={work},index=off"
