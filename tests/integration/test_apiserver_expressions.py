@@ -44,13 +44,6 @@ def test_rules_are_checked_with_their_definition(schema, message):
     assert message in errors[0].detail if message else not errors
 
 
-def test_a_bomb_of_literals_does_not_run():
-    with pytest.raises(CostLimitError):
-        compile_expression(
-            "1 / 0 == 1 ? true : " + "[0,1,2,3,4,5,6,7,8,9].all(x, " * 9 + "true" + ")" * 9, {}
-        ).evaluate({})
-
-
 @pytest.mark.parametrize(
     "source",
     [
@@ -194,7 +187,7 @@ async def test_others_are_answered_while_a_policy_works_through_a_large_object()
         client, answered = cluster.client(), 0
         await enforce(client, source, rule)
         await create(50)
-        bomb = asyncio.ensure_future(create(1000))
+        bomb = asyncio.ensure_future(create(500))  # too few keys for the cost to be foreseen
         while not bomb.done():
             await client.request("GET", "/livez")
             await CLOCK.sleep(0)

@@ -5,12 +5,15 @@ evaluation may cost is bounded.
 Upstream counterpart: github.com/google/cel-go with k8s.io/apiserver/pkg/cel.
 """
 
-from collections.abc import Mapping, Sequence
+import math
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from sextant.apimachinery.cel.checking import Checker
 from sextant.apimachinery.cel.estimation import estimate
-from sextant.apimachinery.cel.evaluation import PER_CALL, Budget, CostLimitError, Maker, Run, Scope
+from sextant.apimachinery.cel.evaluation import PER_CALL, SLICE, Budget, CostLimitError, Maker, Run, Scope
+from sextant.apimachinery.cel.foresight import Least, least_cost
 from sextant.apimachinery.cel.functions import Overload
 from sextant.apimachinery.cel.library import KUBERNETES
 from sextant.apimachinery.cel.schema import type_of_schema, unescape
@@ -28,23 +31,35 @@ __all__ = [
     "type_of_schema",
 ]
 
-_HOPELESS = 10 * PER_CALL
+_Foresee = Callable[[Mapping[str, Any]], Least]
 
 
 class Program:
     """A checked expression. ``type`` is that of its value; ``variables`` are those that it looks at."""
 
-    __slots__ = ("_run", "source", "type", "variables", "worst_cost")
+    __slots__ = ("_foresee", "_run", "source", "type", "variables", "worst_cost")
 
-    def __init__(self, source: str, found: Type, run: Run, variables: frozenset[str], worst_cost: int) -> None:
+    def __init__(
+        self,
+        source: str,
+        found: Type,
+        run: Run,
+        variables: frozenset[str],
+        worst_cost: int,
+        foresee: _Foresee | None = None,
+    ) -> None:
         self.source = source
         self.type = found
         self._run = run
         self.variables = variables
         self.worst_cost = worst_cost
+        self._foresee = foresee
 
-    def evaluate(self, variables: Mapping[str, Any], budget: Budget | None = None) -> Any:
+    def evaluate(self, variables: Mapping[str, Any], budget: Budget | None = None, *, must_hold: bool = False) -> Any:
         """Return the value for these variables, which are JSON documents or values of the language.
+
+        A long evaluation ends early when no value is within its budget. ``must_hold`` is for callers that refuse on false
+        and on errors alike: it then also ends when only false is.
 
         Raises:
             EvaluationError: there is none.
@@ -54,10 +69,26 @@ class Program:
         budget = budget or Budget()
         held_back = max(budget.left - PER_CALL, 0)
         budget.left -= held_back
+        outer = budget.review
+        budget.review = self._foresee and partial(
+            _review, self._foresee, variables, budget, budget.left, must_hold=must_hold
+        )
         try:
             return self._run(Scope(dict(variables), budget))
         finally:
             budget.left += held_back
+            budget.review = outer
+
+
+def _review(foresee: _Foresee, variables: Mapping[str, Any], budget: Budget, limit: int, *, must_hold: bool) -> None:
+    """Look ahead once, when the evaluation has had a whole slice."""
+    if limit - budget.left < SLICE:
+        return
+    budget.review = None
+    least = foresee(variables)
+    # What cannot be true at any cost is left to say so.
+    if (least.if_true if must_hold and least.if_true < math.inf else least.cost) > limit:
+        budget.spend(budget.left + 1)
 
 
 def compile_expression(
@@ -73,13 +104,9 @@ def compile_expression(
     checker = Checker(source, variables, functions)
     try:
         found = checker.check(tree)
-        run, cost = Maker(checker.chosen, unescape).make(tree), estimate(tree).cost
+        maker = Maker(checker.chosen, unescape)
+        run, cost = maker.make(tree), estimate(tree).cost
     except RecursionError:
         raise CompileError(source, [(0, "expression recursion limit exceeded")]) from None
-    if cost > _HOPELESS and "self" not in variables:  # without a schema the estimate comes from literals alone
-        run = _exhaust
-    return Program(source, found, run, frozenset(checker.used & variables.keys()), cost)
-
-
-def _exhaust(scope: Scope) -> None:
-    scope.budget.spend(PER_CALL + 1)
+    foresee = partial(least_cost, tree, maker) if maker.looping else None
+    return Program(source, found, run, frozenset(checker.used & variables.keys()), cost, foresee)

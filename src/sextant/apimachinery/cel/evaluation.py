@@ -28,6 +28,8 @@ PER_CALL: Final = 1_000_000
 SLICE: Final = 5_000
 AFTER_SLICE: Final[ContextVar[Callable[[], None] | None]] = ContextVar("after_slice", default=None)
 """Called whenever a budget has paid another ``SLICE``, which takes some milliseconds."""
+FALLBACKS: Final = frozenset({"or", "orValue"})
+"""Methods of optionals whose argument is evaluated only where there is no value."""
 
 
 class CostLimitError(EvaluationError):
@@ -35,12 +37,13 @@ class CostLimitError(EvaluationError):
 
 
 class Budget:
-    """What evaluations may cost together; a step costs 1."""
+    """What evaluations may cost together; a step costs 1. ``review`` is called after each slice."""
 
-    __slots__ = ("_slice_left", "left")
+    __slots__ = ("_slice_left", "left", "review")
 
     def __init__(self, limit: int = PER_CALL) -> None:
         self.left = limit
+        self.review: Callable[[], None] | None = None
         self._slice_left = SLICE
 
     def spend(self, cost: int) -> None:
@@ -52,6 +55,8 @@ class Budget:
             self._slice_left = SLICE
             if (pause := AFTER_SLICE.get()) is not None:
                 pause()
+            if self.review is not None:
+                self.review()
 
 
 class Scope:
@@ -73,8 +78,17 @@ class Maker:
     def __init__(self, chosen: Mapping[Call, Sequence[Overload]], unescape: Callable[[str], str]) -> None:
         self._chosen = chosen
         self._unescape = unescape
+        self.looping: set[Node] = set()
+        """The parts made so far that are or contain a macro over a list or map."""
 
     def make(self, node: Node) -> Run:
+        before = len(self.looping)
+        run = self._closure(node)
+        if isinstance(node, Loop) or len(self.looping) > before:
+            self.looping.add(node)
+        return run
+
+    def _closure(self, node: Node) -> Run:
         match node:
             case Literal():
                 value = node.value
@@ -139,8 +153,18 @@ class Maker:
             return run
         return lambda scope: _optionally(_present(operand(scope)), name, read)
 
+    def _inlined(self, node: Node) -> Run:
+        """As a key or as a branch, a path costs upstream nothing for its variable."""
+        run = self.make(node)
+
+        def refunded(scope: Scope) -> Any:
+            scope.budget.left += 1
+            return run(scope)
+
+        return refunded if _is_path(node) else run
+
     def _index(self, node: Call) -> Run:
-        held, key = (self.make(one) for one in node.arguments)
+        held, key = self.make(node.arguments[0]), self._inlined(node.arguments[1])
         kind = node.arguments[0].type
         read = reader(_value_type(kind.params[0] if kind.name == "optional_type" else kind))
         is_optional = node.function == "_[?_]"
@@ -152,8 +176,9 @@ class Maker:
                 found = _present(value)
                 if not found.has_value:
                     return NONE
+                place = key(scope)
                 try:
-                    return Optional(_at(found.value, key(scope), read), has_value=True)
+                    return Optional(_at(found.value, place, read), has_value=True)
                 except _MissingError:
                     return NONE
             return _at(value, key(scope), read)
@@ -166,12 +191,17 @@ class Maker:
             case "_&&_" | "_||_":
                 return _logical([self.make(one) for one in node.arguments], decisive=node.function == "_||_")
             case "_?_:_":
-                return _choice(*(self.make(one) for one in node.arguments))
+                return _choice(self.make(node.arguments[0]), *map(self._inlined, node.arguments[1:]))
             case "_[_]" | "_[?_]":
                 return self._index(node)
+            case "@in" if texts := _constant_texts(node.arguments[1]):  # upstream makes it a set, which is free
+                sought = self.make(node.arguments[0])
+                return lambda scope: type(value := sought(scope)) is str and value in texts
         call, cost = dispatcher(self._chosen[node])
         given = [*([node.target] if node.target is not None else []), *node.arguments]
         arguments = [self.make(one) for one in given]
+        if node.function in FALLBACKS:
+            return _fallback(node.function, call, *arguments)
         if node.function in ("_==_", "_!=_") and has_unordered_lists(given[0].type):
             arguments = [partial(self._in_order, one, given[0].type) for one in arguments]
         return _applied(node.function, call, cost, arguments)
@@ -260,37 +290,54 @@ class Maker:
         condition = self.make(node.condition) if node.condition is not None else None
         result = self.make(node.result) if node.result is not None else None
         element = node.over.type.params[-1] if node.over.type.params else None
-        read = reader(element)
+        read, cost = reader(element), turn_cost(node)
 
         def run(scope: Scope) -> Any:
             many = over(scope)
             if not isinstance(many, list | Mapping):
                 raise no_overload(kind, many)
             inner = Scope(dict(scope.values), scope.budget)
-            pairs = many.items() if isinstance(many, Mapping) else enumerate(many)
-            turns = _Turns(inner, variables, pairs, read, is_map=isinstance(many, Mapping))
+            turns = _Turns(inner, variables, many, read, cost)
             return _MACROS[kind](turns, condition, result)
 
         return run
 
 
+def _is_path(node: Node | None) -> bool:
+    """Whether this is a variable, or a field or element of one."""
+    if isinstance(node, Select):
+        return not (node.is_test or node.is_optional) and _is_path(node.operand)
+    if isinstance(node, Call):
+        return node.function == "_[_]" and _is_path(node.arguments[0])
+    return isinstance(node, Name) and node.type.name != "type"
+
+
+def turn_cost(node: Loop) -> int:
+    """What each turn costs besides its expressions: upstream's expansion of the macro reads and extends its result."""
+    if node.kind == "map" and node.condition is None:
+        return 12 if _is_path(node.result) else 2  # upstream makes a list of each result, free if it is constant
+    return {"all": 3, "exists": 4}.get(node.kind, 0)
+
+
 class _Turns:
-    """The turns of a macro: sets its variables for each element and pays for it."""
+    """The turns of a macro: sets its variables for each element and pays for it, at least 1."""
 
     def __init__(
-        self, scope: Scope, variables: tuple[str, ...], pairs: Any, read: Callable[[Any], Any] | None, *, is_map: bool
+        self, scope: Scope, variables: tuple[str, ...], many: Any, read: Callable[[Any], Any] | None, cost: int
     ) -> None:
         self.scope = scope
         self._variables = variables
-        self._pairs = pairs
+        self._is_map = isinstance(many, Mapping)
+        self._pairs = many.items() if self._is_map else enumerate(many)
         self._read = read
-        self._is_map = is_map
+        self._cost = cost
 
     def __iter__(self) -> Any:
         """Yield the key and the element of each turn."""
-        values, spend, names, read = self.scope.values, self.scope.budget.spend, self._variables, self._read
+        values, budget, names, read = self.scope.values, self.scope.budget, self._variables, self._read
         for key, raw in self._pairs:
-            spend(1)
+            before = budget.left
+            budget.spend(self._cost)
             value = raw if read is None else read(raw)
             if len(names) == 2:
                 values[names[0]], values[names[1]] = key, value
@@ -298,6 +345,8 @@ class _Turns:
             else:
                 values[names[0]] = element = key if self._is_map else value
                 yield key, element
+            if budget.left == before:
+                budget.spend(1)
 
 
 def _quantified(turns: _Turns, condition: Run | None, _: Run | None, *, decisive: bool) -> bool:
@@ -383,6 +432,23 @@ def _applied(name: str, call: Callable[..., Any], cost: Cost | None, arguments: 
         except (TypeError, AttributeError) as error:
             # the checker let it through as dyn, and now it has a type that the function does not know
             raise no_overload(name, *given) from error
+
+    return run
+
+
+def _constant_texts(node: Node) -> frozenset[str]:
+    """The elements of a list that has only literal strings."""
+    items = node.items if isinstance(node, ListOf) else []
+    texts = [one.value for one in items if isinstance(one, Literal) and type(one.value) is str]
+    return frozenset(texts if len(texts) == len(items) else ())
+
+
+def _fallback(name: str, call: Callable[..., Any], first: Run, other: Run) -> Run:
+    def run(scope: Scope) -> Any:
+        value = first(scope)
+        if type(value) is not Optional:
+            raise no_overload(name, value)
+        return call(value, None if value.has_value else other(scope))
 
     return run
 

@@ -5,9 +5,9 @@
 
 import datetime as dt
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from sextant.foundation.errors import SextantError
 
@@ -68,6 +68,31 @@ class TypeValue:
     """What ``type(x)`` returns."""
 
     name: str
+
+
+class Lazy(dict[str, Any]):
+    """Values that are found when they are first asked for."""
+
+    def __init__(self, makers: Mapping[str, Callable[[], Any]]) -> None:
+        super().__init__()
+        self._makers = makers
+
+    def __missing__(self, name: str) -> Any:
+        found = self[name] = self._makers[name]()
+        return found
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._makers
+
+    def so_far(self) -> "Lazy":
+        """Return a copy in which the values that were not asked for yet are errors."""
+        copy = Lazy(dict.fromkeys(self._makers, _not_yet))
+        copy.update(self)
+        return copy
+
+
+def _not_yet() -> NoReturn:
+    raise EvaluationError("not evaluated yet")
 
 
 EPOCH: Final = dt.datetime(1970, 1, 1)  # noqa: DTZ001 - all times here are UTC

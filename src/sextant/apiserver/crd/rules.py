@@ -178,8 +178,9 @@ class _Check:
         before = Optional(old, has_value=True) if is_optional and old is not ABSENT else NONE if is_optional else old
         variables = {"self": value, "oldSelf": before}
         kind = str(schema.get("type") or "")
+        is_ratcheted = is_same and not rule.is_transition
         try:
-            holds = rule.program.evaluate(variables, self._budget)
+            holds = rule.program.evaluate(variables, self._budget, must_hold=not is_ratcheted)
         except CostLimitError as error:
             text = f"'{error}': no further validation rules will be run due to call cost exceeds limit for rule: {rule.shown}"
             yield field.invalid(path, kind, text)
@@ -189,7 +190,7 @@ class _Check:
             text = mismatch if str(error).startswith("no such overload") else f"{error} evaluating"
             yield field.invalid(path, kind, f"{text} rule: {rule.shown}")
             return
-        if holds is True or (is_same and not rule.is_transition):
+        if holds is True or is_ratcheted:
             return
         text = self._message(rule, variables)
         shown = field.OMITTED if kind in ("object", "array") else value

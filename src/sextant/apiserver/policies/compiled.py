@@ -1,12 +1,13 @@
 """Policies with their expressions compiled, and the values that they are asked with."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.cel import Budget, CompileError, EvaluationError, Program, compile_expression
 from sextant.apimachinery.cel.types import DYN, STRING, Type, object_of
+from sextant.apimachinery.cel.values import Lazy
 from sextant.apiserver.admission.expressions import VARIABLES
 from sextant.foundation.jsonio import JSONObject
 
@@ -70,7 +71,7 @@ class Compiled:
     def values(self, variables: Mapping[str, Any], budget: Budget) -> dict[str, Any]:
         """Return ``variables`` with the policy's own, which get their values when they are looked at."""
         found = dict(variables)
-        found["variables"] = _Lazy({name: partial(_value, name, one, found, budget) for name, one in self.named})
+        found["variables"] = Lazy({name: partial(_value, name, one, found, budget) for name, one in self.named})
         return found
 
 
@@ -81,21 +82,6 @@ def _value(name: str, program: Program | CompileError, values: Mapping[str, Any]
         return program.evaluate(values, budget)
     except EvaluationError as error:
         raise type(error)(f'composited variable "{name}" fails to evaluate: {error}') from error
-
-
-class _Lazy(dict[str, Any]):
-    """Values that are found when they are first asked for."""
-
-    def __init__(self, makers: Mapping[str, Callable[[], Any]]) -> None:
-        super().__init__()
-        self._makers = makers
-
-    def __missing__(self, name: str) -> Any:
-        found = self[name] = self._makers[name]()
-        return found
-
-    def __contains__(self, name: object) -> bool:
-        return name in self._makers
 
 
 class Policies:

@@ -103,7 +103,7 @@ def _broken(policy: Compiled, values: dict[str, Any], budget: Budget) -> Iterato
     for position, rule in enumerate(policy.spec.get("validations") or []):
         source = str(rule["expression"])
         try:
-            if policy.program(source).evaluate(values, budget) is True:
+            if policy.program(source).evaluate(values, budget, must_hold=policy.is_needed) is True:
                 continue
             wording = rule.get("messageExpression")
             text = worded(policy.program(str(wording)), values, budget) if wording else ""

@@ -31,22 +31,31 @@ from sextant.foundation.regex import PatternError, Regex
 STANDARD: Final = Library()
 define = STANDARD.define
 Number = int | float
+_SIZED: Final = (str, bytes, list, dict)
 
 
 def text_cost(text: Any, *_: Any) -> int:
     """A tenth of the characters that are looked at, at least 1."""
-    return 1 + (len(text) if isinstance(text, str | bytes) else 0) // 10
+    return ((len(text) if isinstance(text, str | bytes) else 0) + 9) // 10 or 1
 
 
 def both_cost(left: Any, right: Any) -> int:
     """Of an operator that looks at the whole of both sides."""
-    size = sum(len(one) for one in (left, right) if isinstance(one, str | bytes | list | Mapping))
-    return 1 + size // 10
+    return (_length(left) + _length(right) + 9) // 10 or 1
+
+
+def comparison_cost(left: Any, right: Any) -> int:
+    """A comparison ends with the shorter side."""
+    return (min(_length(left), _length(right)) + 9) // 10
+
+
+def _length(value: Any) -> int:
+    return len(value) if isinstance(value, _SIZED) else 1
 
 
 def pattern_cost(text: Any, pattern: Any, *_: Any) -> int:
     long = isinstance(text, str) and isinstance(pattern, str)
-    return 1 + (math.ceil(len(text) / 10) * math.ceil(len(pattern) / 4) if long else 0)
+    return math.ceil((len(text) + 1) / 10) * (math.ceil(len(pattern) / 4) or 1) if long else 1
 
 
 def int64(value: int) -> int:
@@ -154,12 +163,12 @@ def invert(value: Any) -> bool:
 
 
 # -------------------------------------------------------------------------------------------------------------- comparison
-@define("_==_(A,A) bool", cost=both_cost)
+@define("_==_(A,A) bool", cost=comparison_cost)
 def same(left: Any, right: Any) -> bool:
     return equal(left, right)
 
 
-@define("_!=_(A,A) bool", cost=both_cost)
+@define("_!=_(A,A) bool", cost=comparison_cost)
 def different(left: Any, right: Any) -> bool:
     return not equal(left, right)
 
@@ -185,33 +194,31 @@ def check_comparable(name: str, left: Any, right: Any) -> None:
         raise no_overload(name, left, right)
 
 
-@define(*_comparisons("_<_"), cost=both_cost)
+@define(*_comparisons("_<_"), cost=comparison_cost)
 def less(left: Any, right: Any) -> bool:
     check_comparable("_<_", left, right)
     return bool(left < right)
 
 
-@define(*_comparisons("_<=_"), cost=both_cost)
+@define(*_comparisons("_<=_"), cost=comparison_cost)
 def at_most(left: Any, right: Any) -> bool:
     check_comparable("_<=_", left, right)
     return bool(left <= right)
 
 
-@define(*_comparisons("_>_"), cost=both_cost)
+@define(*_comparisons("_>_"), cost=comparison_cost)
 def greater(left: Any, right: Any) -> bool:
     check_comparable("_>_", left, right)
     return bool(left > right)
 
 
-@define(*_comparisons("_>=_"), cost=both_cost)
+@define(*_comparisons("_>=_"), cost=comparison_cost)
 def at_least(left: Any, right: Any) -> bool:
     check_comparable("_>=_", left, right)
     return bool(left >= right)
 
 
-@define(
-    "@in(A,list<A>) bool", "@in(A,map<A,B>) bool", cost=lambda _, many: 1 + (len(many) if type(many) is list else 0)
-)
+@define("@in(A,list<A>) bool", "@in(A,map<A,B>) bool", cost=lambda _, many: len(many) if type(many) is list else 1)
 def contained(value: Any, many: Any) -> bool:
     if isinstance(many, Mapping):
         return key_in(many, value)
@@ -228,8 +235,8 @@ def key_in(many: Mapping[Any, Any], key: Any) -> bool:
 
 
 # --------------------------------------------------------------------------------------------------------- text and regexes
-@define("size(string) int", "size(bytes) int", "size(list<A>) int", "size(map<A,B>) int", cost=text_cost)
-@define("(string).size() int", "(bytes).size() int", "(list<A>).size() int", "(map<A,B>).size() int", cost=text_cost)
+@define("size(string) int", "size(bytes) int", "size(list<A>) int", "size(map<A,B>) int")
+@define("(string).size() int", "(bytes).size() int", "(list<A>).size() int", "(map<A,B>).size() int")
 def size(value: Any) -> int:
     """Text has as many code points, not bytes."""
     if not isinstance(value, str | bytes | list | Mapping):
@@ -237,17 +244,17 @@ def size(value: Any) -> int:
     return len(value)
 
 
-@define("(string).contains(string) bool", cost=both_cost)
+@define("(string).contains(string) bool", cost=text_cost)
 def contains(text: str, part: str) -> bool:
     return part in text
 
 
-@define("(string).startsWith(string) bool", cost=lambda _, part: 1 + len(part) // 10)
+@define("(string).startsWith(string) bool", cost=lambda _, part: text_cost(part))
 def starts_with(text: str, part: str) -> bool:
     return text.startswith(part)
 
 
-@define("(string).endsWith(string) bool", cost=lambda _, part: 1 + len(part) // 10)
+@define("(string).endsWith(string) bool", cost=lambda _, part: text_cost(part))
 def ends_with(text: str, part: str) -> bool:
     return text.endswith(part)
 

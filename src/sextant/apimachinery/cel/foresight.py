@@ -1,0 +1,123 @@
+"""What an expression costs at least for given variables, so that one that cannot end within its budget ends early.
+
+Only the turns of macros are counted, and only those that no element can cut short. Failing may always be cheaper.
+"""
+
+import math
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+from sextant.apimachinery.cel.evaluation import FALLBACKS, SLICE, Budget, Maker, Scope, turn_cost
+from sextant.apimachinery.cel.syntax import Call, Let, ListOf, Loop, Node, Select
+from sextant.apimachinery.cel.values import EvaluationError, Lazy
+
+_UNKNOWN: Final = object()
+_Known = dict[str, Any]
+
+
+class Least(NamedTuple):
+    """The least cost of being true and of being false; infinite for what cannot be. Other values have theirs in both.
+
+    ``size`` is the least number of the value's elements.
+    """
+
+    if_true: float = 0
+    if_false: float = 0
+    size: int = 0
+
+    @property
+    def cost(self) -> float:
+        return min(self.if_true, self.if_false)
+
+    def negated(self) -> "Least":
+        return Least(self.if_false, self.if_true)
+
+    def after(self, cost: float) -> "Least":
+        return Least(self.if_true + cost, self.if_false + cost, self.size)
+
+
+def least_cost(tree: Node, maker: Maker, variables: Mapping[str, Any]) -> Least:
+    """``maker`` has made ``tree``. Parts without macros are evaluated, on a small budget of their own."""
+    known = {name: one.so_far() if isinstance(one, Lazy) else one for name, one in variables.items()}
+    try:
+        return _Foresight(maker).least(tree, known)
+    except RecursionError:
+        return Least()
+
+
+class _Foresight:
+    """The variables of macros are not among the known ones: a part that has a value without them has it in every turn."""
+
+    def __init__(self, maker: Maker) -> None:
+        self._maker = maker
+        self._budget = Budget(4 * SLICE)
+
+    def least(self, node: Node | None, known: _Known) -> Least:
+        if node is not None and node not in self._maker.looping:
+            value = self._value(node, known)
+            size = len(value) if type(value) in (list, dict) else 0
+            return Least(math.inf if value is False else 0, math.inf if value is True else 0, size)
+        match node:
+            case Loop():
+                return self._loop(node, known)
+            case Call():
+                return self._call(node, known)
+            case Let(kind="bind"):
+                value = self._value(node.value, known)
+                inner = _without(known, node.name) if value is _UNKNOWN else {**known, node.name: value}
+                return self.least(node.result, inner)
+            case Select():
+                return Least().after(self.least(node.operand, known).cost)
+            case ListOf():
+                return Least().after(sum(self.least(one, known).cost for one in node.items))
+            case _:
+                return Least()
+
+    def _value(self, node: Node, known: _Known) -> Any:
+        if node in self._maker.looping:
+            return _UNKNOWN
+        try:
+            return self._maker.make(node)(Scope(known, self._budget))
+        except EvaluationError:
+            return _UNKNOWN
+
+    def _call(self, node: Call, known: _Known) -> Least:
+        parts = [self.least(one, known) for one in (node.target, *node.arguments) if one is not None]
+        match node.function:
+            case "!_":
+                return parts[0].negated()
+            case "_&&_":
+                return _conjunction(parts)
+            case "_||_":
+                return _conjunction([one.negated() for one in parts]).negated()
+            case "_?_:_":
+                yes, no = parts[1].after(parts[0].if_true), parts[2].after(parts[0].if_false)
+                return Least(min(yes.if_true, no.if_true), min(yes.if_false, no.if_false))
+            case name if name in {"_[_]", "_[?_]", *FALLBACKS}:
+                return Least().after(parts[0].cost)
+            case _:
+                return Least().after(sum(one.cost for one in parts))
+
+    def _loop(self, node: Loop, known: _Known) -> Least:
+        over, inner = self.least(node.over, known), _without(known, *node.variables)
+        step = self.least(node.condition or node.result, inner).after(turn_cost(node))
+        if node.kind == "all":
+            found = _every(over.size, step)
+        elif node.kind == "exists":
+            found = _every(over.size, step.negated()).negated()
+        else:
+            size = over.size if node.kind == "map" and node.condition is None else 0
+            found = Least(size=size).after(over.size and over.size * max(step.cost, 1))
+        return found.after(over.cost)
+
+
+def _conjunction(parts: list[Least]) -> Least:
+    return Least(sum(one.if_true for one in parts), min(one.if_false for one in parts))
+
+
+def _every(turns: int, step: Least) -> Least:
+    return Least(turns and turns * step.if_true, step.if_false)
+
+
+def _without(known: _Known, *names: str) -> _Known:
+    return {name: value for name, value in known.items() if name not in names}
