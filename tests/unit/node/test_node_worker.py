@@ -337,6 +337,25 @@ async def test_a_changed_image_starts_the_container_anew(world: World) -> None:
     await world.until(restarted)
 
 
+async def test_a_pod_stays_ready_while_its_image_is_swapped_for_one_that_is_present(world: World) -> None:
+    await world.start()
+    pod = world.pod_of("web")
+    pod["spec"]["containers"].append({"name": "other", "image": "busybox:2"})
+    await world.create(pod)
+    await world.until_ready("web")
+    patch = [{"op": "replace", "path": "/spec/containers/0/image", "value": "busybox:2"}]
+    async with await world.client.watch(r.PODS, "default", bookmarks=False) as watch:
+        await world.client.patch(r.PODS, "web", patch, "default", content_type="application/json-patch+json")
+        was_ready = False
+        async for event in watch:
+            status = event.object["status"]
+            is_ready = world.condition(status, "Ready") == "True"
+            assert is_ready or not was_ready
+            was_ready = is_ready
+            if is_ready and status["containerStatuses"][0]["restartCount"]:
+                break
+
+
 async def test_a_deleted_pod_says_how_it_ended_while_a_finalizer_holds_it(world: World) -> None:
     await world.start()
     pod = world.pod_of("held")

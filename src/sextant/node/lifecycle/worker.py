@@ -189,6 +189,8 @@ class PodWorker:
             self._retry = min(self._retry, _pause(after))
             if not after.is_idle and not after.finish and not self._is_held_up(after):
                 self._retry = AT_ONCE_SECONDS
+                if _is_swap(plan, after):
+                    return
             plan.waiting = after.waiting
         if self._resizer.conditions(self.pod):
             self._retry = min(self._retry, RETRY_SECONDS)
@@ -407,6 +409,12 @@ class PodWorker:
         await services.remove_logs(log_directory(self.pod, services.log_root))
         if not self.is_removed:
             await services.delete_pod(self.pod)
+
+
+def _is_swap(done: Plan, after: Plan) -> bool:
+    """Whether containers were only stopped for their successors. Like the kubelet, the node does not report that gap."""
+    starting = {start.name for start in after.start}
+    return bool(done.kill) and not done.start and all(kill.name in starting and not kill.cause for kill in done.kill)
 
 
 def _pause(plan: Plan) -> float:
