@@ -31,7 +31,7 @@ from sextant.controllers.ttl import TTLAfterFinishedController
 from sextant.controllers.volumes.attachments import VolumeAttacher
 from sextant.controllers.volumes.binder import VolumeBinder
 from sextant.controllers.volumes.ephemeral import EphemeralVolumes
-from sextant.controllers.volumes.protection import ClaimProtection
+from sextant.controllers.volumes.protection import ClaimProtection, VolumeProtection
 from sextant.controllers.volumes.provisioner import LocalProvisioner
 
 CONTROLLERS: dict[str, Callable[[ControllerContext], Controller]] = {
@@ -59,6 +59,7 @@ CONTROLLERS: dict[str, Callable[[ControllerContext], Controller]] = {
     "resourcequota-controller": ResourceQuotaController,
     "persistentvolume-binder-controller": VolumeBinder,
     "persistentvolumeclaim-protection-controller": ClaimProtection,
+    "persistentvolume-protection-controller": VolumeProtection,
     "node-ipam-controller": RangeAllocator,
     "node-gateway-approving-controller": GatewayApprover,
     "persistentvolume-attach-detach-controller": VolumeAttacher,
@@ -97,5 +98,6 @@ SERVICE_ACCOUNTS: dict[str, str] = {
     "podcertificaterequest-cleaner-controller": "podcertificaterequestcleaner",
     "persistentvolume-binder-controller": "persistent-volume-binder",
     "persistentvolumeclaim-protection-controller": "pvc-protection-controller",
+    "persistentvolume-protection-controller": "pv-protection-controller",
     "local-volume-provisioner": "persistent-volume-binder",
 }

@@ -71,6 +71,31 @@ async def test_a_claim_is_bound_and_its_volume_released(world):
     await world.until(released)
 
 
+async def test_a_deleted_volume_stays_while_it_is_bound(world):
+    async def has_phase(name, wanted):
+        return await phase(world, r.PERSISTENTVOLUMES, name) == wanted
+
+    async def protected():
+        return (await world.get(r.PERSISTENTVOLUMES, "used"))["metadata"].get("finalizers")
+
+    namespace = await world.namespace()
+    for name in ("used", "free"):
+        made = await world.client.create(r.PERSISTENTVOLUMES, volume(name))
+        assert made["metadata"]["finalizers"] == ["kubernetes.io/pv-protection"]
+    body = {"metadata": {"name": "c"}, "spec": claim(storageClassName="", volumeName="used")["spec"]}
+    await world.client.create(r.PERSISTENTVOLUMECLAIMS, body, namespace)
+    await world.until(lambda: has_phase("used", "Bound"))
+    await world.client.patch(r.PERSISTENTVOLUMES, "used", {"metadata": {"finalizers": None}})
+    await world.until(protected)
+
+    for name in ("used", "free"):
+        await world.client.delete(r.PERSISTENTVOLUMES, name)
+    await world.until(lambda: has_phase("free", None))
+    assert await has_phase("used", "Bound")
+    await world.client.delete(r.PERSISTENTVOLUMECLAIMS, "c", namespace)
+    await world.until(lambda: has_phase("used", None))
+
+
 async def test_a_class_may_wait_for_the_first_pod_and_names_its_provisioner(world):
     namespace = await world.namespace()
     await world.until(lambda: world.get(r.SERVICEACCOUNTS, "default", namespace))

@@ -1,14 +1,16 @@
 """Volumes behind claims: which are mounted, what is said of the others, and what is deleted."""
 
+import asyncio
 import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from sextant.client.resources import PERSISTENTVOLUMES
 from sextant.node.volumes.claims import ClaimError, give_to_group, read_only_claims
 from sextant.node.volumes.manager import VolumeManager
-from sextant.node.volumes.reclaim import is_to_go
+from sextant.node.volumes.reclaim import VolumeReclaimer, is_to_go
 from sextant.node.volumes.sources import Context, VolumeSourceError
 
 NEEDS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to change owners")
@@ -154,3 +156,27 @@ def test_which_volumes_a_node_deletes(changes: dict[str, str], expected: bool) -
         "status": {"phase": of["phase"]},
     }
     assert is_to_go(volume, "n", Path("/data/volumes")) is expected
+
+
+async def test_data_go_with_a_volume_that_was_deleted_before_its_release(world: Any, tmp_path: Path) -> None:
+    marks = {"pv.kubernetes.io/provisioned-by": "sextant.dev/local", "volume.kubernetes.io/selected-node": "n"}
+    spec = {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "persistentVolumeReclaimPolicy": "Delete"}
+    for name in ("first", "kept", "pv"):
+        (tmp_path / name).mkdir()
+        volume = persistent(local={"path": str(tmp_path / name)}, **spec)
+        await world.client.create(PERSISTENTVOLUMES, {**volume, "metadata": {"name": name, "annotations": marks}})
+        await world.client.delete(PERSISTENTVOLUMES, name)
+
+    async def release(name: str) -> None:
+        await world.client.patch(PERSISTENTVOLUMES, name, {"status": {"phase": "Released"}}, subresource="status")
+
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(VolumeReclaimer(world.client, "n", tmp_path).run())
+        await release("first")
+        await world.until(lambda: not (tmp_path / "first").exists())
+        await world.client.patch(PERSISTENTVOLUMES, "kept", {"metadata": {"finalizers": None}})
+        await release("pv")
+        await world.client.patch(PERSISTENTVOLUMES, "pv", {"metadata": {"finalizers": None}})
+        await world.until(lambda: not (tmp_path / "pv").exists())
+        task.cancel()
+    assert (tmp_path / "kept").exists()

@@ -1,17 +1,18 @@
-"""Lets go of deleted claims when no pod uses them any more.
+"""Lets go of deleted claims when no pod uses them any more, and of deleted volumes when no claim is bound to them.
 
-Upstream counterpart: pkg/controller/volume/pvcprotection.
+Upstream counterparts: pkg/controller/volume/pvcprotection and pvprotection.
 """
 
 from sextant.apimachinery.meta import finalizers
 from sextant.client.controller.runner import Result, Runner
-from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS
+from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.pods import is_finished
 from sextant.controllers.volumes.binder import claims_of_pod
 from sextant.foundation.jsonio import JSONObject
 
 FINALIZER = "kubernetes.io/pvc-protection"
+VOLUME_FINALIZER = "kubernetes.io/pv-protection"
 
 
 class ClaimProtection:
@@ -48,3 +49,33 @@ class ClaimProtection:
 
 def _is_held(claim: JSONObject) -> bool:
     return bool(claim["metadata"].get("deletionTimestamp")) and FINALIZER in finalizers(claim)
+
+
+class VolumeProtection:
+    """A volume that is to go stays while it is bound. One that was stored without the finalizer gets it."""
+
+    def __init__(self, context: ControllerContext) -> None:
+        self._client = context.client
+        volumes = context.informers.informer(PERSISTENTVOLUMES)
+        self._volumes = volumes.store
+        self.runner = Runner("pv-protection", self.sync, context.clock)
+        self.runner.watch(volumes)
+
+    async def run(self) -> None:
+        await self.runner.run()
+
+    async def sync(self, key: str) -> Result | None:
+        volume = self._volumes.get(key)
+        if volume is None:
+            return None
+        held, is_deleted = finalizers(volume), volume["metadata"].get("deletionTimestamp")
+        if not is_deleted and VOLUME_FINALIZER not in held:
+            wanted = [*held, VOLUME_FINALIZER]
+        elif is_deleted and VOLUME_FINALIZER in held and (volume.get("status") or {}).get("phase") != "Bound":
+            wanted = [name for name in held if name != VOLUME_FINALIZER]
+        else:
+            return None
+        await self._client.update(
+            PERSISTENTVOLUMES, {**volume, "metadata": {**volume["metadata"], "finalizers": wanted}}
+        )
+        return None

@@ -21,7 +21,14 @@ class VolumeReclaimer:
         self._client, self._node, self._own = client, node, own
         self._informer = SharedInformer(client, PERSISTENTVOLUMES)
         self._runner = Runner("volume-reclaimer", self._sync, client.clock)
-        self._runner.watch(self._informer)
+        self._gone: dict[str, JSONObject] = {}
+        self._runner.watch(self._informer, when=self._remember)
+
+    def _remember(self, old: JSONObject | None, new: JSONObject | None) -> bool:
+        """A volume that was deleted before its claim goes as soon as it is released, before its data."""
+        if new is None and old is not None:
+            self._gone[old["metadata"]["name"]] = old
+        return True
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -29,12 +36,15 @@ class VolumeReclaimer:
             group.create_task(self._runner.run())
 
     async def _sync(self, name: str) -> Result | None:
-        volume = self._informer.store.get(name)
+        gone = self._gone.pop(name, None)
+        volume = self._informer.store.get(name) or gone
         if volume is None or not is_to_go(volume, self._node, self._own):
             return None
         place = self._own / name
         if place.exists():
             await asyncio.to_thread(shutil.rmtree, place)
+        if volume is gone or volume["metadata"].get("deletionTimestamp"):
+            return None
         try:
             options = DeleteOptions(uid=volume["metadata"]["uid"])
             await self._client.delete(PERSISTENTVOLUMES, name, options=options)

@@ -1,16 +1,18 @@
-"""StorageObjectInUseProtection: a claim that is deleted stays until no pod uses it; a controller then lets it go."""
+"""StorageObjectInUseProtection: a claim or volume that is deleted stays while it is in use; a controller then lets it go."""
 
+from sextant.apimachinery.meta import finalizers
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
 
 FINALIZER = "kubernetes.io/pvc-protection"
+_FINALIZERS = {"persistentvolumeclaims": FINALIZER, "persistentvolumes": "kubernetes.io/pv-protection"}
 
 
 class StorageObjectInUseProtection(PassivePlugin):
     name = "StorageObjectInUseProtection"
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.operation != CREATE or not request.concerns("", "persistentvolumeclaims") or request.new is None:
+        if request.operation != CREATE or request.new is None:
             return
-        finalizers = request.new["metadata"].setdefault("finalizers", [])
-        if FINALIZER not in finalizers:
-            finalizers.append(FINALIZER)
+        for resource, finalizer in _FINALIZERS.items():
+            if request.concerns("", resource) and finalizer not in finalizers(request.new):
+                request.new["metadata"]["finalizers"] = [*finalizers(request.new), finalizer]
