@@ -30,6 +30,7 @@ from sextant.cli.wiring import identity
 from sextant.client.kubeconfig import load_file
 from sextant.foundation import extras, yamlio
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
 from sextant.testing.ports import free_port
 
@@ -87,6 +88,14 @@ def test_a_full_disk_is_told_before_the_start(tmp_path, monkeypatch):
     monkeypatch.setattr(requirements, "LEAST_FREE_BYTES", 1 << 60)
     with pytest.raises(click.ClickException, match=rf"no room for the cluster's state: \d+ MiB .* disk of {tmp_path}"):
         requirements.require_room(Layout(tmp_path))
+
+
+@pytest.mark.parametrize("name", ["admission", "audit-policy", "authentication", "encryption"])
+def test_a_faulty_file_of_the_api_server_is_told_before_the_start(tmp_path, name):
+    requirements.require_api_files(Layout(tmp_path))
+    (tmp_path / f"{name}.yaml").write_text("kind: Other")
+    with pytest.raises(SextantError, match=f"{name}.yaml"):
+        requirements.require_api_files(Layout(tmp_path))
 
 
 def test_a_failed_write_names_the_file(tmp_path):

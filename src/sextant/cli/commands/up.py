@@ -85,6 +85,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: 
     for part in stop_leftovers(layout):
         click.echo(f"{part.name} had lost its supervisor (process {part.pid}): it is started again", err=True)
     requirements.require_room(layout)
+    requirements.require_api_files(layout)
     settings = settings_for(load_settings(layout) or ClusterSettings(), **choices)
     requirements.require_extras(settings)
     requirements.require_ports(settings, layout)

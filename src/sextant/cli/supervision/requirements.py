@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+from pkgutil import resolve_name
 
 import click
 
@@ -18,6 +19,12 @@ NODE_PROGRAMS = {"runc": "runc", "nft": "nftables", "ip": "iproute2"}
 EXAMPLE_PROGRAMS = {"busybox": "busybox-static"}
 """What the examples' images are built from."""
 LEAST_FREE_BYTES = 64 << 20
+_API_FILES = {
+    "admission.yaml": "admission.config:read_admission_settings",
+    "audit-policy.yaml": "audit.policy:read_audit_policy",
+    "authentication.yaml": "authn.config:read_authentication_config",
+    "encryption.yaml": "persistence.ciphers:read_encryption_config",
+}
 
 
 def install_programs() -> None:
@@ -67,6 +74,13 @@ def can_run_rootless() -> bool:
         text = f"pods reach no other networks and images must be loaded: missing {lack.what} (as root: {lack.remedy})"
         click.echo(text, err=True)
     return True
+
+
+def require_api_files(layout: Layout) -> None:
+    """Raise where a configuration file would end every start of the API server. Only the readers in use are loaded."""
+    for name, reader in _API_FILES.items():
+        if (layout.root / name).exists():
+            resolve_name(f"sextant.apiserver.{reader}")(layout.root / name)
 
 
 def require_room(layout: Layout) -> None:
