@@ -12,6 +12,7 @@ from sextant.client.cache.informer import Deleted, EventHandler, SharedInformer,
 from sextant.client.events import EventRecorder
 from sextant.client.resources import ENDPOINTSLICES, NODES, PODS, SERVICES
 from sextant.client.rest import RestClient, Selection
+from sextant.client.reviews import Reviews
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.component import Host
@@ -162,7 +163,9 @@ class NodeAgent:
             measures = NodeMeasures(
                 self._config, self._cri, self._pods, self._counts, self._services.volumes.claims, host.clock
             )
-            self._server = KubeletServer(self._config, self._cri, self._pods, self._config.tls, measures)
+            self._server = KubeletServer(
+                self._config, self._cri, self._pods, self._config.tls, measures, Reviews(self._client)
+            )
             await self._server.start(host)
 
     def _guard(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:

@@ -67,7 +67,9 @@ class Delegates:
         return self._delegates.get((group, version)) or self._mounted.get((group, version))
 
     def all(self) -> list[Delegate]:
-        return list((self._mounted | self._delegates).values())
+        """Those to announce. Of a group that is put no mounted version is, or clients might prefer it."""
+        taken = {group for group, _ in self._delegates}
+        return [*(one for one in self._mounted.values() if one.group not in taken), *self._delegates.values()]
 
     def for_path(self, path: str) -> Delegate | None:
         if not path.startswith("/apis/"):

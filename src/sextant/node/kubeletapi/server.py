@@ -1,4 +1,4 @@
-"""The kubelet API: what the API server asks a node for. HTTPS, client certificates of the API server or cluster masters only.
+"""The kubelet API: what the API server and collectors of metrics ask a node for, over HTTPS.
 
 Upstream counterpart: kubelet's ``server``.
 """
@@ -9,6 +9,7 @@ from urllib.parse import unquote
 
 import orjson
 
+from sextant.client.reviews import Reviews
 from sextant.cri.carriers import FORWARD_PROTOCOL, TUNNEL_PROTOCOL, is_spdy
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Host
@@ -16,6 +17,7 @@ from sextant.foundation.flows import local_addresses
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.cri import CRIClient, CRIError
+from sextant.node.kubeletapi.access import ALLOWED_GROUP, ALLOWED_NAMES, authorize
 from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, V4, V4_BASE64, Dialect
 from sextant.node.kubeletapi.podlogs import PodLogs, is_true
 from sextant.node.kubeletapi.requesterror import RequestError
@@ -31,8 +33,8 @@ from sextant.wire.http.messages import (
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.tls import ServerTLS
 
-ALLOWED_NAMES = frozenset({"kube-apiserver-kubelet-client", "system:kube-apiserver"})
-ALLOWED_GROUP = "system:masters"
+__all__ = ["ALLOWED_GROUP", "ALLOWED_NAMES", "PORT_FORWARD_PROTOCOLS", "KubeletServer"]
+
 PORT_FORWARD_PROTOCOLS = (TUNNEL_PROTOCOL, V4, V4_BASE64, FORWARD_PROTOCOL)
 
 logger = logging.getLogger("sextant.node.server")
@@ -48,7 +50,9 @@ class KubeletServer:
         pods: Callable[[], list[JSONObject]],
         tls: KubeletTLS,
         measures: NodeMeasures | None = None,
+        reviews: Reviews | None = None,
     ) -> None:
+        self._reviews = reviews
         self._config = config
         self._cri = cri
         self._pods = pods
@@ -90,7 +94,7 @@ class KubeletServer:
         parts = [unquote(part) for part in request.path.strip("/").split("/")]
         if parts == ["healthz"]:
             return Response(200, [("content-type", "text/plain")], b"ok")
-        _authorize(request)
+        await authorize(request, parts[0], self._config.name, self._reviews)
         match parts:
             case ["pods"]:
                 body = {"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": self._pods()}
@@ -166,11 +170,3 @@ class KubeletServer:
             return await relay_spdy(request, url)
         dialect = Dialect(protocol or V4)
         return await relay_websocket(url, protocol, V4, dialect.to_runtime, dialect.to_client)
-
-
-def _authorize(request: Request) -> None:
-    identity = request.peer.identity
-    if identity is None:
-        raise RequestError(401, "Unauthorized")
-    if identity.common_name not in ALLOWED_NAMES and ALLOWED_GROUP not in identity.organizations:
-        raise RequestError(403, f"Forbidden (user={identity.common_name}, resource=nodes, subresource=proxy)")

@@ -1,0 +1,37 @@
+"""Asks the cluster who somebody is and what they may do, for servers that leave both to it."""
+
+import hashlib
+
+import orjson
+
+from sextant.client.rest import RestClient
+from sextant.foundation.jsonio import JSONObject
+
+_ANSWERS_KEPT = 4096
+_ANSWER_SECONDS = 10.0
+
+
+class Reviews:
+    """An answer counts for ten seconds."""
+
+    def __init__(self, client: RestClient) -> None:
+        self._client = client
+        self._answers: dict[bytes, tuple[float, JSONObject]] = {}
+
+    async def token(self, spec: JSONObject) -> JSONObject:
+        """Return the status of a TokenReview."""
+        return await self._ask("/apis/authentication.k8s.io/v1/tokenreviews", spec)
+
+    async def access(self, spec: JSONObject) -> JSONObject:
+        """Return the status of a SubjectAccessReview."""
+        return await self._ask("/apis/authorization.k8s.io/v1/subjectaccessreviews", spec)
+
+    async def _ask(self, path: str, spec: JSONObject) -> JSONObject:
+        key, now = hashlib.sha256(orjson.dumps(spec)).digest(), self._client.clock.monotonic()
+        known = self._answers.get(key)
+        if known is None or known[0] <= now:
+            review = await self._client.call("POST", path, body={"spec": spec})
+            if len(self._answers) >= _ANSWERS_KEPT:
+                del self._answers[next(iter(self._answers))]
+            known = self._answers[key] = (now + _ANSWER_SECONDS, review.get("status") or {})
+        return known[1]

@@ -1,0 +1,44 @@
+"""Who may ask the node what. The API server and cluster masters may do all; the cluster decides who else reads figures and pods.
+
+Unlike with the kubelet, ``nodes/proxy`` opens neither logs nor streams: those always pass the API server's admission and audit.
+"""
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.reviews import Reviews
+from sextant.foundation.jsonio import JSONObject
+from sextant.node.kubeletapi.requesterror import RequestError
+from sextant.wire.http.messages import Request, TransportError
+
+ALLOWED_NAMES = frozenset({"kube-apiserver-kubelet-client", "system:kube-apiserver"})
+ALLOWED_GROUP = "system:masters"
+_SUBRESOURCES = {"metrics": ("metrics",), "stats": ("stats",), "pods": ("pods", "proxy")}
+
+
+async def authorize(request: Request, section: str, node: str, reviews: Reviews | None) -> None:
+    """Raise RequestError unless the sender may have what lies under ``section``, the first part of the path."""
+    identity = request.peer.identity
+    if identity is not None and (identity.common_name in ALLOWED_NAMES or ALLOWED_GROUP in identity.organizations):
+        return
+    subresources = _SUBRESOURCES.get(section, ())
+    try:
+        subject = await _subject(request, reviews)
+        for subresource in subresources:
+            asked = {"verb": "get", "version": "v1", "resource": "nodes", "subresource": subresource, "name": node}
+            if reviews and (await reviews.access({**subject, "resourceAttributes": asked})).get("allowed") is True:
+                return
+    except (StatusError, TransportError) as error:
+        raise RequestError(503, "the API server could not be asked about this request") from error
+    named = subresources[0] if subresources else "proxy"
+    raise RequestError(403, f"Forbidden (user={subject['user']}, resource=nodes, subresource={named})")
+
+
+async def _subject(request: Request, reviews: Reviews | None) -> JSONObject:
+    """Return the sender as a SubjectAccessReview names users."""
+    if (identity := request.peer.identity) is not None:
+        return {"user": identity.common_name, "groups": [*identity.organizations, "system:authenticated"]}
+    scheme, _, token = (request.headers.get("authorization") or "").partition(" ")
+    if reviews and scheme.lower() == "bearer" and token.strip() and token.isascii():
+        answer = await reviews.token({"token": token.strip()})
+        if answer.get("authenticated") is True:
+            return {"user" if key == "username" else key: value for key, value in answer["user"].items()}
+    raise RequestError(401, "Unauthorized")
