@@ -9,6 +9,10 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.net.bridge import BridgeConfig
 
 STATE_DIR = Path("/run/sextant")
+DEFAULT_SYSCTLS: Mapping[str, str] = {
+    "net.ipv4.ip_unprivileged_port_start": "0",
+    "net.ipv4.ping_group_range": "0 2147483647",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +56,7 @@ class RuntimeConfig:
     plugins: Mapping[str, JSONObject] = field(default_factory=dict)
     disabled_plugins: tuple[str, ...] = ()
     required_plugins: tuple[str, ...] = ()
+    default_sysctls: Mapping[str, str] = field(default_factory=lambda: DEFAULT_SYSCTLS)
 
     @property
     def root(self) -> Path:

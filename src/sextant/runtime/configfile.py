@@ -29,6 +29,10 @@ _REFUSED = {
     "enable_tls_streaming",
     "privileged_without_host_devices",
 }
+_SYSCTL_SWITCHES = {
+    "enable_unprivileged_ports": "net.ipv4.ip_unprivileged_port_start",
+    "enable_unprivileged_icmp": "net.ipv4.ping_group_range",
+}
 
 logger = logging.getLogger("sextant.runtime.config")
 
@@ -53,6 +57,10 @@ def configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
     if (version := take(document, "version", 2)) not in (2, 3, 4):
         raise ConfigError(f"config version {version} is not supported (valid values: 2, 3, 4)")
     plugins = _table(document, "plugins")
+    if "cri" in plugins:
+        raise ConfigError(
+            f'plugins.cri is of config version 1, which is not supported: write plugins."{CRI_SECTIONS[0]}"'
+        )
     cri: JSONObject = {}
     for name in CRI_SECTIONS:
         cri = _merged(cri, _table(plugins, name))
@@ -64,6 +72,7 @@ def configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
     conf_dir, address = take(cri, "cni.conf_dir", "") or base.cni_conf_dir, take(grpc, "address", "")
     if not (port := take(cri, "stream_server_port", "") or str(base.stream_port)).isdecimal():
         raise ConfigError(f"stream_server_port: {port!r} is not a port")
+    unset = {name for key, name in _SYSCTL_SWITCHES.items() if not take(cri, key, True)}
     config = replace(
         base,
         data_dir=Path(take(document, "root", "") or base.data_dir).absolute(),
@@ -80,6 +89,7 @@ def configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
         cni_bin_dirs=_paths(take(cri, "cni.bin_dir", ""), *_texts(cri, "cni.bin_dirs")) or base.cni_bin_dirs,
         cdi_dirs=(_paths(*_texts(cri, "cdi_spec_dirs")) or base.cdi_dirs) if take(cri, "enable_cdi", True) else (),
         with_apparmor=not take(cri, "disable_apparmor", False),
+        default_sysctls={name: value for name, value in base.default_sysctls.items() if name not in unset},
         plugins=plugins,
         disabled_plugins=disabled,
         required_plugins=_texts(document, "required_plugins"),

@@ -86,7 +86,10 @@ async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: 
         findings.tier = "rootless"
     if not cgroups.version:
         findings.clamped.append("no control groups: limits of CPU and memory are not enforced, and usage is not known")
-    findings.clamps = Clamps(from_mask(mask), minimum, cgroup_version=cgroups.version)
+    has_swap_limit = cgroups.version == 2 or (cgroups.root / "memory/memory.memsw.limit_in_bytes").exists()
+    findings.clamps = Clamps(
+        from_mask(mask), minimum, cgroup_version=cgroups.version, has_swap_limit=has_swap_limit, is_rootless=is_rootless
+    )
     path = find_program(binary)
     findings.problem = _missing(binary, path, cgroups)
     if findings.problem:
@@ -160,12 +163,7 @@ async def _try_containers(runc: Runc, root: Path, findings: Findings) -> None:
     error = await _smoke(runc, root, findings.clamps)
     if not error:
         return
-    weaker = Clamps(
-        findings.clamps.capabilities,
-        findings.clamps.oom_score_adj_minimum,
-        has_seccomp=False,
-        cgroup_version=findings.clamps.cgroup_version,
-    )
+    weaker = replace(findings.clamps, has_seccomp=False)
     if not await _smoke(runc, root, weaker):
         findings.clamps = weaker
         findings.clamped.append(f"no seccomp: {error}")

@@ -55,6 +55,7 @@ def test_a_file_with_its_imports_under_the_flags(tmp_path: Path, capsys, caplog,
     [
         ("root = 1", "root: 1 is not"),
         ("version = 1", "version 1"),
+        ("plugins.cri.enable_selinux = true", "version 1"),
         ("root =", "failed to load TOML"),
         ('plugins."io.containerd.cri.v1.runtime".enable_selinux = true', "not supported: cri.enable_selinux"),
     ],
@@ -63,6 +64,11 @@ def test_what_cannot_be_obeyed_is_refused(tmp_path: Path, capsys, text: str, mes
     (tmp_path / "config.toml").write_text(text)
     assert served("-c", tmp_path / "config.toml") == 1
     assert message in capsys.readouterr().err
+
+
+def test_low_ports_can_be_kept_for_root(tmp_path: Path) -> None:
+    (tmp_path / "config.toml").write_text('plugins."io.containerd.cri.v1.runtime".enable_unprivileged_ports = false')
+    assert list(served("-c", tmp_path / "config.toml").default_sysctls) == ["net.ipv4.ping_group_range"]
 
 
 def test_apparmor_profiles(tmp_path: Path) -> None:
@@ -86,7 +92,7 @@ def test_cdi_devices(tmp_path: Path) -> None:
         "process": {"env": ["W=0"], "user": {"additionalGids": []}},
         "linux": {"devices": [], "resources": {"devices": []}},
     }
-    cdi.inject(spec, ["example.com/w=a"], [tmp_path])
+    cdi.inject(spec, cdi.requested({"annotations": {"cdi.k8s.io/w": "example.com/w=a"}}), [tmp_path])
     assert spec["process"]["env"] == ["W=1"]
     assert spec["linux"]["resources"]["devices"] == [
         {"allow": True, "access": "r", "type": "c", "major": 1, "minor": 3}

@@ -1,5 +1,6 @@
 """The OCI spec that a CRI config becomes."""
 
+import os
 import signal
 from pathlib import Path
 from typing import Any
@@ -66,6 +67,7 @@ def test_process_and_namespaces_of_a_plain_container() -> None:
     ("config", "image", "expected"),
     [
         ({}, {"Entrypoint": ["e"], "Cmd": ["c"]}, ["e", "c"]),
+        ({}, {"Entrypoint": [""], "Cmd": ["c"]}, ["c"]),
         ({"args": ["a"]}, {"Entrypoint": ["e"], "Cmd": ["c"]}, ["e", "a"]),
         ({"command": ["x"]}, {"Entrypoint": ["e"], "Cmd": ["c"]}, ["x"]),
         ({"command": ["x"], "args": ["a"]}, {"Cmd": ["c"]}, ["x", "a"]),
@@ -106,6 +108,8 @@ def test_capabilities_add_drop_and_all() -> None:
 
     assert resolve([], ["ALL"]) == []
     assert resolve(["NET_BIND_SERVICE"], ["ALL"]) == ["CAP_NET_BIND_SERVICE"]
+    assert "CAP_NET_RAW" not in resolve(["NET_RAW"], ["NET_RAW"])
+    assert len(capabilities.resolve([], ["ALL"], privileged=True, available=ALL)) == len(ALL)
     assert len(resolve(["all"], [])) == len(ALL)
     assert "CAP_CHOWN" not in resolve(["ALL"], ["CAP_CHOWN"])
     with pytest.raises(InvalidArgumentError, match="NOT_ONE"):
@@ -218,3 +222,51 @@ def test_unknown_names_are_refused_and_links_stay_inside(rootfs: Path) -> None:
     (rootfs / "etc" / "passwd").symlink_to("/etc/passwd")
     with pytest.raises(InvalidArgumentError, match="unable to find user daemon"):
         resolve_user(rootfs, image_user="daemon")
+
+
+def test_odd_user_databases_are_refused(rootfs: Path) -> None:
+    with pytest.raises(InvalidArgumentError, match="out of range"):
+        resolve_user(rootfs, image_user=f"web:{1 << 32}")
+    (rootfs / "etc/group").unlink()
+    os.mkfifo(rootfs / "etc/group")
+    with pytest.raises(InvalidArgumentError, match="not a regular file"):
+        resolve_user(rootfs, image_user="web")
+
+
+def test_ambient_capabilities_are_in_every_set() -> None:
+    config = context(capabilities={"dropCapabilities": ["ALL"], "addAmbientCapabilities": ["NET_ADMIN"]})
+    assert list(build_spec(given(config))["process"]["capabilities"].values()) == [["CAP_NET_ADMIN"]] * 5
+
+
+@pytest.mark.parametrize("asked", [{"seccomp": {}}, {"seccompProfilePath": "runtime/default"}])
+def test_every_way_to_ask_for_the_default_seccomp_profile(asked: dict[str, Any]) -> None:
+    rules = build_spec(given(context(**asked)))["linux"]["seccomp"]["syscalls"]
+    assert [rule["args"][0]["valueTwo"] for rule in rules if rule["names"] == ["socket"]] == [38, 40]
+
+
+def test_a_local_seccomp_profile_is_never_passed_over(tmp_path: Path) -> None:
+    config = context(seccompProfilePath=f"localhost/{tmp_path}/p")
+    for text, message in (("{}", "no defaultAction"), ('{"defaultAction": "SCMP_ACT_LOG"}', "not supported")):
+        (tmp_path / "p").write_text(text)
+        with pytest.raises(InvalidArgumentError, match=message):
+            build_spec(given(config, clamps=Clamps(ALL, has_seccomp=False)))
+
+
+def test_the_hosts_network_brings_none_of_its_mounts() -> None:
+    spec = build_spec(given(context(namespaceOptions={"pid": "NODE"}), namespaces={}))
+    kinds = {mount["destination"]: mount["type"] for mount in spec["mounts"]}
+    assert (kinds["/sys"], kinds["/proc"]) == ("sysfs", "proc")
+
+
+def test_swap_is_limited_where_it_can_be() -> None:
+    asked = {"memoryLimitInBytes": 5}
+    assert oci_resources(asked, Clamps(ALL, has_swap_limit=True)) == {"memory": {"limit": 5, "swap": 5}}
+    assert oci_resources({**asked, "memorySwapLimitInBytes": 9}, Clamps(ALL)) == {"memory": {"limit": 5}}
+
+
+def test_an_images_volumes_lie_inside_it(rootfs: Path) -> None:
+    (rootfs / "link").symlink_to("/etc")
+    found = mounts.writable_volumes(rootfs, ["/link", "../new", "/"], (os.getuid(), os.getgid()))
+    assert [(one["destination"], one["source"]) for one in found] == [
+        (name, f"{rootfs}{name}") for name in ("/etc", "/new")
+    ]

@@ -68,7 +68,7 @@ def _enter_namespaces(config: dict[str, Any], parent: socket.socket) -> None:
         with contextlib.suppress(OSError):  # an older kernel does without
             _write("/proc/sys/" + key.replace(".", "/"), value)
     for key, value in config.get("sysctls", {}).items():
-        _write("/proc/sys/" + key.replace(".", "/"), value)
+        _write("/proc/sys/" + key.translate(str.maketrans("./", "/.")), value)
     pause = os.fork() if "pid" in pins else 0
     if "pid" in pins and not pause:
         run_pause()

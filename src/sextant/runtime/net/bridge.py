@@ -128,6 +128,9 @@ class BridgeNetwork:
     async def _write_rules(self) -> None:
         network, bridge = self.pool.network, self.config.name
         ports = "\n".join(rule for rules in self._host_ports.values() for rule in rules)
+        # a pod that calls its own host port would not answer its own address by way of the node
+        served = filter(None, map(self.pool.address_of, self._host_ports))
+        hairpins = "\n".join(f"  ip saddr {one} ip daddr {one} masquerade" for one in served)
         ruleset = f"""
 table ip {self.table}
 delete table ip {self.table}
@@ -136,6 +139,7 @@ table ip {self.table} {{
   type nat hook postrouting priority 100
   ip saddr {network} ip daddr != {network} oifname != "{bridge}" oifname != "{self.config.tunnel}" ip daddr != 224.0.0.0/4 masquerade
   ip saddr 127.0.0.0/8 oifname "{bridge}" masquerade
+{hairpins}
  }}
  chain hostports {{
 {ports}

@@ -18,6 +18,7 @@ from sextant.runtime.errors import InternalError, InvalidArgumentError, Unavaila
 from sextant.runtime.system.records import RecordStore
 
 _INTERFACE = "eth0"
+_VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0")
 _UNLIMITED_BURST = (1 << 32) - 1
 
 
@@ -68,11 +69,7 @@ class CNINetwork:
         for plugin in attachment["network"]["plugins"]:
             attachment["result"] = await self._call("ADD", pod, plugin, attachment)
         self._records.put(pod, attachment)
-        result = attachment["result"]
-        texts = [one["address"] for one in result.get("ips") or ()] or [
-            result[key]["ip"] for key in ("ip4", "ip6") if key in result
-        ]
-        if not texts:
+        if not (texts := _addresses(attachment["result"])):
             raise InternalError(f"failed to find network info for sandbox {pod!r}")
         return str(min(map(ip_interface, texts), key=lambda address: address.version).ip)
 
@@ -95,7 +92,7 @@ class CNINetwork:
             plugins = document.get("plugins") or [document]
             for plugin in plugins:
                 self._program(plugin["type"])
-            return {"name": document["name"], "cniVersion": document.get("cniVersion", "0.1.0"), "plugins": plugins}
+            return {"name": document["name"], "cniVersion": _version(document), "plugins": plugins}
         except (OSError, ValueError, KeyError, AttributeError, TypeError) as error:
             raise UnavailableError(f"failed to load CNI config {files[0]}: {error!r}") from error
 
@@ -108,8 +105,9 @@ class CNINetwork:
     async def _call(self, command: str, pod: str, plugin: JSONObject, attachment: JSONObject) -> JSONObject:
         network, wanted = attachment["network"], plugin.get("capabilities") or {}
         request = {**plugin, "name": network["name"], "cniVersion": network["cniVersion"]}
-        request["runtimeConfig"] = {key: value for key, value in attachment["capabilities"].items() if wanted.get(key)}
-        if "result" in attachment:
+        if offered := {key: value for key, value in attachment["capabilities"].items() if wanted.get(key)}:
+            request["runtimeConfig"] = offered
+        if "result" in attachment and (command == "ADD" or network["cniVersion"] >= "0.4.0"):
             request["prevResult"] = attachment["result"]
         environment = {
             "PATH": search_path(),
@@ -131,6 +129,21 @@ class CNINetwork:
                 f"{failed}: {reply.get('msg') or outcome.err.decode(errors='replace')} {reply.get('details', '')}".strip()
             )
         return reply
+
+
+def _version(network: JSONObject) -> str:
+    """The newest one that both the file and this runtime know."""
+    stated = network.get("cniVersion") or _VERSIONS[0]
+    return str(max({stated, *network.get("cniVersions", ())} & set(_VERSIONS), default=stated))
+
+
+def _addresses(result: JSONObject) -> list[str]:
+    """Those of the pod's own interface: a chain may have made others."""
+    names = {number: one.get("name") for number, one in enumerate(result.get("interfaces") or ())}
+    own = [
+        one["address"] for one in result.get("ips") or () if names.get(one.get("interface"), _INTERFACE) == _INTERFACE
+    ]
+    return own or [result[key]["ip"] for key in ("ip4", "ip6") if key in result]
 
 
 def _arguments(pod: str, metadata: JSONObject) -> str:

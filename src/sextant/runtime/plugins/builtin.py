@@ -154,7 +154,9 @@ async def _pods(_: JSONObject, deps: Deps) -> Pods:
     metadata: Metadata = deps["metadata"].single()
     config, clock, state, network = context.config, context.clock, metadata.state, deps["network"].single()
     default = deps["runtime"].single(config.default_handler)
-    sandboxes = SandboxService(state, network, clock, tuple(deps["runtime"]), config.default_handler)
+    sandboxes = SandboxService(
+        state, network, clock, tuple(deps["runtime"]), config.default_handler, config.default_sysctls
+    )
     context.cleanup.push_async_callback(sandboxes.close)
     sandboxes.containers = containers = ContainerService(
         state=state,

@@ -27,6 +27,7 @@ from sextant.runtime.pods.usermounts import UserMounts
 from sextant.runtime.spec import cdi
 from sextant.runtime.spec.builder import Clamps, SpecInput, build_spec, namespace_mode, oci_resources, security_context
 from sextant.runtime.spec.idmaps import id_maps
+from sextant.runtime.spec.mounts import writable_volumes
 from sextant.runtime.spec.users import User, resolve_user
 from sextant.runtime.system.keyed import KeyedLocks
 from sextant.runtime.tasks.monitor_link import MonitorGoneError, MonitorLink
@@ -150,18 +151,22 @@ class ContainerService:
                 clamps=self._clamps,
             )
         )
-        if devices := [one["name"] for one in container.config.get("CDIDevices") or ()]:
+        if devices := cdi.requested(container.config):
             await asyncio.to_thread(cdi.inject, spec, devices, self._cdi_dirs)
         spec = self.handler(container).adapt(spec)
+        is_frozen = spec["root"] == {"path": str(rootfs), "readonly": True}
         maps = id_maps(sandbox.config)
         if id_maps(container.config) not in (None, maps):
             raise InvalidArgumentError("user namespace config for sandbox is different from container")
         if maps:
             volumes = [one for one in container.config.get("mounts") or () if not one.get("image")]
             mapped = [one["containerPath"] for one in volumes if one.get("uidMappings")]
+            mapped += {"/etc/hostname", "/etc/hosts", "/etc/resolv.conf"} - {one["containerPath"] for one in volumes}
             await asyncio.to_thread(
                 self._user_mounts.stage, container.id, spec, Path(sandbox.namespaces["user"]), maps, mapped
             )
+        if is_frozen and (declared := process.get("Volumes")):
+            spec["mounts"][:0] = writable_volumes(Path(spec["root"]["path"]), declared, maps.root if maps else (0, 0))
         (bundle / "config.json").write_bytes(orjson.dumps(spec))
 
     def _namespaces(self, container: Container, sandbox: Sandbox) -> dict[str, str]:
@@ -469,7 +474,7 @@ class ContainerService:
 
     async def update_resources(self, container: Container, linux: dict[str, Any]) -> None:
         """Change limits; they are kept in the config, so that a created container starts with them."""
-        resources = oci_resources(linux)
+        resources = oci_resources(linux, self._clamps)
         if container.state == RUNNING:
             await self.handler(container).update(container.id, resources)
         elif container.state == CREATED:

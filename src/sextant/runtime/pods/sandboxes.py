@@ -7,12 +7,14 @@ import secrets
 import shutil
 import signal
 import socket
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Protocol
 
+from sextant.cri.sysctls import dotted, path_of
 from sextant.foundation.clock import Clock
 from sextant.foundation.extras import how_to_install, is_installed
+from sextant.runtime.config import DEFAULT_SYSCTLS
 from sextant.runtime.errors import CRIError, InvalidArgumentError, UnavailableError
 from sextant.runtime.net.network import PodNetwork
 from sextant.runtime.pods.state import NOT_READY, READY, Sandbox, State
@@ -31,7 +33,6 @@ from sextant.runtime.tasks.monitor_link import (
 logger = logging.getLogger("sextant.runtime.sandboxes")
 HANDLERS = ("", "runc")
 _SHM_OPTIONS = "mode=1777,size=65536k"
-_DEFAULT_SYSCTLS = {"net.ipv4.ip_unprivileged_port_start": "0", "net.ipv4.ping_group_range": "0 2147483647"}
 _IPC_SYSCTLS = ("kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.")
 
 
@@ -59,6 +60,7 @@ class SandboxService:
         clock: Clock,
         handlers: Sequence[str] = HANDLERS,
         default_handler: str = "runc",
+        default_sysctls: Mapping[str, str] = DEFAULT_SYSCTLS,
     ) -> None:
         self._state = state
         self._network = network
@@ -66,6 +68,7 @@ class SandboxService:
         self.locks = KeyedLocks()
         self._handlers = handlers
         self._default_handler = default_handler
+        self._default_sysctls = default_sysctls
         self._launcher = MonitorLauncher(state.sandbox_directory)
 
     async def close(self) -> None:
@@ -109,7 +112,7 @@ class SandboxService:
             sandbox.namespaces[name] = str(pin)
         if "net" in sandbox.namespaces and self._network.problem:
             raise UnavailableError(self._network.problem)
-        sandbox.monitor_pid = await self._launcher.start(directory, _monitor_config(sandbox))
+        sandbox.monitor_pid = await self._launcher.start(directory, _monitor_config(sandbox, self._default_sysctls))
         if "net" in sandbox.namespaces:
             ports = sandbox.config.get("portMappings") or []
             sandbox.address = await self._network.attach(
@@ -226,15 +229,16 @@ def _check_options(config: dict[str, Any]) -> None:
             raise InvalidArgumentError(f"sysctl {name!r} is not allowed with the host's network namespace")
         if name.startswith(_IPC_SYSCTLS) and namespace_mode(config, "ipc") != "POD":
             raise InvalidArgumentError(f"sysctl {name!r} is not allowed with the host's IPC namespace")
-        if not name.startswith(("net.", *_IPC_SYSCTLS)) or "/" in name or ".." in name:
+        namespaced = ("net.", *_IPC_SYSCTLS, *(["user."] if id_maps(config) else []))
+        if not name.startswith(namespaced) or {"", ".", ".."} & set(path_of(name).split("/")):
             raise InvalidArgumentError(f"sysctl {name!r} is not namespaced")
 
 
 def _sysctls(config: dict[str, Any]) -> dict[str, str]:
-    return {str(key): str(value) for key, value in ((config.get("linux") or {}).get("sysctls") or {}).items()}
+    return {dotted(key): str(value) for key, value in ((config.get("linux") or {}).get("sysctls") or {}).items()}
 
 
-def _monitor_config(sandbox: Sandbox) -> dict[str, Any]:
+def _monitor_config(sandbox: Sandbox, default_sysctls: Mapping[str, str]) -> dict[str, Any]:
     ranges = zip(("uid_map", "gid_map"), id_maps(sandbox.config) or (), strict=False)
     return {
         "sandbox": sandbox.id,
@@ -242,7 +246,7 @@ def _monitor_config(sandbox: Sandbox) -> dict[str, Any]:
         "hostname": str(sandbox.config.get("hostname") or ""),
         "namespaces": sandbox.namespaces,
         "sysctls": _sysctls(sandbox.config),
-        "defaultSysctls": _DEFAULT_SYSCTLS if "net" in sandbox.namespaces else {},
+        "defaultSysctls": dict(default_sysctls) if "net" in sandbox.namespaces else {},
     }
 
 
@@ -254,6 +258,10 @@ def _write_files(directory: Path, sandbox: Sandbox) -> None:
         if sandbox.address:
             lines.append(f"{sandbox.address}\t{hostname}")
         _write(directory / "hosts", "\n".join(lines) + "\n")
+    else:
+        _write(directory / "hostname", socket.gethostname() + "\n")
+        if (hosts := Path("/etc/hosts")).exists():
+            _write(directory / "hosts", hosts.read_text(errors="replace"))
     dns = sandbox.config.get("dnsConfig") or {}
     lines = []
     if dns.get("searches"):

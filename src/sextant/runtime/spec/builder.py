@@ -35,6 +35,8 @@ class Clamps:
     has_seccomp: bool = True
     cgroup_version: int = 1
     has_apparmor: bool = False
+    has_swap_limit: bool = False
+    is_rootless: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,13 +71,16 @@ def build_spec(given: SpecInput) -> dict[str, Any]:
         raise InvalidArgumentError("no privileged container allowed in sandbox")
     requested = context.get("capabilities") or {}
     granted = caps.resolve(
-        requested.get("addCapabilities") or [],
+        [*(requested.get("addCapabilities") or ()), *_ambient(context)],
         requested.get("dropCapabilities") or [],
         privileged=privileged,
         available=given.clamps.capabilities,
     )
     mounts = _mounts(given, privileged=privileged)
-    filter_profile = seccomp.profile(context.get("seccomp") or {}, granted, privileged=privileged)
+    asked = seccomp.requested(context)
+    filter_profile = seccomp.profile(asked, granted, privileged=privileged)
+    if filter_profile and asked["profileType"] == "Localhost" and not given.clamps.has_seccomp:
+        raise InvalidArgumentError("seccomp is not supported on this node")
     linux: dict[str, Any] = {
         "namespaces": _namespaces(given),
         "devices": _devices(given, privileged=privileged),
@@ -85,7 +90,7 @@ def build_spec(given: SpecInput) -> dict[str, Any]:
     if given.clamps.cgroup_version:
         linux["cgroupsPath"] = given.cgroups_path
         rules = _device_rules(given, privileged=privileged)
-        linux["resources"] = {**oci_resources(_resources(given.config)), "devices": rules}
+        linux["resources"] = {**oci_resources(_resources(given.config), given.clamps), "devices": rules}
     if propagation := mount_rules.rootfs_propagation(mounts):
         linux["rootfsPropagation"] = propagation
     if filter_profile and given.clamps.has_seccomp:
@@ -101,7 +106,8 @@ def build_spec(given: SpecInput) -> dict[str, Any]:
 
 
 def _process(given: SpecInput, context: dict[str, Any], granted: list[str]) -> dict[str, Any]:
-    ambient = [f"CAP_{name.upper().removeprefix('CAP_')}" for name in _ambient(context)]
+    named = {name.upper().removeprefix("CAP_") for name in _ambient(context)}
+    ambient = [name for name in granted if name.removeprefix("CAP_") in named]
     sets = {"bounding": granted, "effective": granted, "permitted": granted}
     if ambient:
         sets |= {"inheritable": ambient, "ambient": ambient}
@@ -128,7 +134,8 @@ def command(config: dict[str, Any], image: dict[str, Any]) -> list[str]:
     """Join command and args as Kubernetes defines: a command without args drops the image's Cmd."""
     entry, args = list(config.get("command") or []), list(config.get("args") or [])
     if not entry:
-        entry = list(image.get("Entrypoint") or [])
+        # ENTRYPOINT [""] takes back that of the base image
+        entry = [] if image.get("Entrypoint") == [""] else list(image.get("Entrypoint") or [])
         args = args or list(image.get("Cmd") or [])
     if not entry and not args:
         raise InvalidArgumentError("no command specified")
@@ -174,6 +181,7 @@ def _mounts(given: SpecInput, *, privileged: bool) -> list[dict[str, Any]]:
         host_pid=namespace_mode(given.config, "pid") == "NODE",
         host_ipc="ipc" not in given.namespaces,
         cgroup_version=given.clamps.cgroup_version,
+        is_rootless=given.clamps.is_rootless,
     )
     read_only = bool(security_context(given.config).get("readonlyRootfs"))
     defaults += mount_rules.pod_mounts(given.files, read_only_rootfs=read_only)
@@ -184,8 +192,11 @@ def _resources(config: dict[str, Any]) -> dict[str, Any]:
     return (config.get("linux") or {}).get("resources") or {}
 
 
-def oci_resources(resources: dict[str, Any]) -> dict[str, Any]:
-    """Translate CRI ``LinuxContainerResources``; zero means "not set", as in proto3."""
+def oci_resources(resources: dict[str, Any], clamps: Clamps | None = None) -> dict[str, Any]:
+    """Translate CRI ``LinuxContainerResources``; zero means "not set", as in proto3.
+
+    Where ``clamps`` say that swap can be limited, it is no way round a memory limit.
+    """
     cpu = {
         "period": int(resources.get("cpuPeriod") or 0),
         "quota": int(resources.get("cpuQuota") or 0),
@@ -197,6 +208,8 @@ def oci_resources(resources: dict[str, Any]) -> dict[str, Any]:
         "limit": int(resources.get("memoryLimitInBytes") or 0),
         "swap": int(resources.get("memorySwapLimitInBytes") or 0),
     }
+    if clamps is not None:
+        memory["swap"] = (memory["swap"] or memory["limit"]) if clamps.has_swap_limit else 0
     pages = [{"pageSize": h["pageSize"], "limit": int(h["limit"])} for h in resources.get("hugepageLimits") or []]
     document = {
         "cpu": {key: value for key, value in cpu.items() if value},
@@ -212,21 +225,30 @@ def _device_rules(given: SpecInput, *, privileged: bool) -> list[dict[str, Any]]
         return [{"allow": True, "access": "rwm"}]
     rules: list[dict[str, Any]] = [{"allow": False, "access": "rwm"}]
     for request in given.config.get("devices") or []:
-        device = device_node(str(request["hostPath"]), str(request.get("containerPath") or request["hostPath"]))
-        rule = {key: device[key] for key in ("type", "major", "minor")}
-        rules.append({"allow": True, "access": str(request.get("permissions") or "rwm"), **rule})
+        for device in _requested_devices(request):
+            rule = {key: device[key] for key in ("type", "major", "minor")}
+            rules.append({"allow": True, "access": str(request.get("permissions") or "rwm"), **rule})
     return rules
 
 
 def _devices(given: SpecInput, *, privileged: bool) -> list[dict[str, Any]]:
-    devices = [
-        device_node(str(request["hostPath"]), str(request.get("containerPath") or request["hostPath"]))
-        for request in given.config.get("devices") or []
-    ]
+    devices = [device for request in given.config.get("devices") or [] for device in _requested_devices(request)]
     if privileged:
         taken = {device["path"] for device in devices}
         devices += [device for device in _host_devices() if device["path"] not in taken]
     return devices
+
+
+def _requested_devices(request: dict[str, Any]) -> list[dict[str, Any]]:
+    """One device, or all those in a directory such as /dev/snd."""
+    host = Path(request["hostPath"])
+    target = Path(request.get("containerPath") or host)
+    found = [host]
+    if host.is_dir():
+        found = sorted(
+            one for one in host.rglob("*") if stat.S_IFMT(one.lstat().st_mode) in (stat.S_IFCHR, stat.S_IFBLK)
+        )
+    return [device_node(str(one), str(target / one.relative_to(host))) for one in found]
 
 
 def device_node(host: str, path: str) -> dict[str, Any]:

@@ -25,15 +25,15 @@ def from_mask(mask: int) -> frozenset[str]:
 
 
 def resolve(add: Sequence[str], drop: Sequence[str], *, privileged: bool, available: frozenset[str]) -> list[str]:
-    """Return the container's capabilities as ``CAP_…`` names: the default, less ``drop``, plus ``add``.
+    """Return the container's capabilities as ``CAP_…`` names: the default, plus ``add``, less ``drop``.
 
-    What this process itself lacks cannot be given and is left out.
+    A privileged container has all, whatever it drops. What this process itself lacks cannot be given and is left out.
     """
     added, dropped = [_normal(name) for name in add], [_normal(name) for name in drop]
-    chosen = set(ALL) if privileged or "ALL" in added else set(DEFAULT)
+    chosen = set(ALL) if "ALL" in added else set(DEFAULT)
     if "ALL" in dropped:
         chosen = set()
-    chosen = (chosen - set(dropped)) | (set(added) - {"ALL"})
+    chosen = set(ALL) if privileged else (chosen | set(added)) - set(dropped)
     return [f"CAP_{name}" for name in ALL if name in chosen and name in available]
 
 

@@ -12,6 +12,13 @@ from sextant.runtime.spec.builder import device_node
 logger = logging.getLogger("sextant.runtime.cdi")
 
 
+def requested(config: JSONObject) -> list[str]:
+    """The devices that a container's config names: in the field, or in the annotations that came before it."""
+    notes = (config.get("annotations") or {}).items()
+    annotated = [name for key, text in notes if key.startswith("cdi.k8s.io/") for name in text.split(",")]
+    return [*(one["name"] for one in config.get("CDIDevices") or ()), *annotated]
+
+
 def inject(spec: JSONObject, names: Sequence[str], directories: Sequence[Path]) -> None:
     """Add the devices called ``vendor/class=name``; of two files the later directory's counts."""
     known = {

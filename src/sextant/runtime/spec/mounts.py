@@ -2,12 +2,14 @@
 
 import functools
 import os
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from sextant.runtime.errors import InvalidArgumentError
 from sextant.runtime.system.mounts import is_shared
+from sextant.runtime.unpack.inroot import open_directory
 
 PROPAGATION = {
     "": "rprivate",
@@ -28,17 +30,24 @@ class PodFiles:
 
 
 def kernel_mounts(
-    *, privileged: bool, host_network: bool, host_pid: bool, host_ipc: bool, cgroup_version: int
+    *,
+    privileged: bool,
+    host_network: bool,
+    host_pid: bool,
+    host_ipc: bool,
+    cgroup_version: int,
+    is_rootless: bool = False,
 ) -> list[dict[str, Any]]:
     read_only = [] if privileged else ["ro"]
     quiet = ["nosuid", "noexec", "nodev"]
+    # Only without root, where the kernel may refuse new ones: a bound tree brings the mounts below it along, writable.
+    is_bound = is_rootless and host_network
     mounts = [
-        _bind("/proc", "/proc", [*quiet, "rw"]) if host_pid and host_network else _fs("/proc", "proc", "proc", quiet),
+        _bind("/proc", "/proc", [*quiet, "rw"]) if host_pid and is_bound else _fs("/proc", "proc", "proc", quiet),
         _fs("/dev", "tmpfs", "tmpfs", ["nosuid", "strictatime", "mode=755", "size=65536k"]),
         _fs("/dev/pts", "devpts", "devpts", ["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"]),
-        # a new sysfs shows its own network namespace; the host's is only bound
         _bind("/sys", "/sys", [*quiet, *read_only])
-        if host_network
+        if is_bound
         else _fs("/sys", "sysfs", "sysfs", [*quiet, *read_only]),
     ]
     if not host_ipc and "mqueue" in _file_systems():
@@ -62,6 +71,29 @@ def pod_mounts(files: PodFiles, *, read_only_rootfs: bool) -> list[dict[str, Any
     if files.shm:
         mounts.append(_bind("/dev/shm", files.shm, ["rprivate", "rw"]))  # noqa: S108 - the name inside the container
     return mounts
+
+
+def writable_volumes(rootfs: Path, paths: Iterable[str], owner: tuple[int, int] = (0, 0)) -> list[dict[str, Any]]:
+    """An image's ``VOLUME``s in a read-only root: each directory bound onto itself, before anything else is mounted."""
+    sources = set()
+    root = os.open(rootfs, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        for path in paths:
+            try:
+                directory = open_directory(root, path, functools.partial(_make_directory, owner))
+            except OSError as problem:
+                raise InvalidArgumentError(f"the image's volume {path!r}: {problem.strerror}") from problem
+            sources.add(Path(f"/proc/self/fd/{directory}").readlink().relative_to(rootfs.resolve()))
+            os.close(directory)
+    finally:
+        os.close(root)
+    return [_bind(f"/{one}", str(rootfs / one), ["rprivate", "rw"]) for one in sorted(sources) if one.parts]
+
+
+def _make_directory(owner: tuple[int, int], parent: int, name: str, _path: str) -> None:
+    os.mkdir(name, dir_fd=parent)
+    os.chown(name, *owner, dir_fd=parent)
+    os.chmod(name, 0o755, dir_fd=parent)  # noqa: S103 - whatever the umask
 
 
 def requested_mount(request: dict[str, Any]) -> dict[str, Any]:
@@ -92,7 +124,9 @@ def merge(defaults: list[dict[str, Any]], requested: list[dict[str, Any]]) -> li
     """Let a requested mount replace a default at the same place; parents come before what lies below them."""
     taken = {os.path.normpath(mount["destination"]) for mount in requested}
     kept = [mount for mount in defaults if os.path.normpath(mount["destination"]) not in taken]
-    return kept + sorted(requested, key=lambda mount: os.path.normpath(mount["destination"]).count("/"))
+    if "/dev" in taken:  # it brings its own terminals and queues
+        kept = [mount for mount in kept if mount["destination"] not in ("/dev/pts", "/dev/mqueue")]
+    return sorted(kept + requested, key=lambda mount: os.path.normpath(mount["destination"]).count("/"))
 
 
 def rootfs_propagation(mounts: list[dict[str, Any]]) -> str:

@@ -21,7 +21,7 @@ _ALWAYS = (
 _BY_CAPABILITY = {
     "CAP_SYS_ADMIN": (
         "bpf", "clone3", "fanotify_init", "fsconfig", "fsmount", "fsopen", "fspick", "lookup_dcookie", "mount",
-        "mount_setattr", "move_mount", "open_tree", "perf_event_open", "pivot_root", "quotactl", "quotactl_fd",
+        "mount_setattr", "move_mount", "open_tree", "open_tree_attr", "perf_event_open", "pivot_root", "quotactl", "quotactl_fd",
         "setdomainname", "sethostname", "setns", "syslog", "umount", "umount2", "unshare",
     ),
     "CAP_BPF": ("bpf",),
@@ -31,11 +31,15 @@ _BY_CAPABILITY = {
     "CAP_SYS_MODULE": ("delete_module", "finit_module", "init_module"),
     "CAP_SYS_NICE": ("get_mempolicy", "mbind", "set_mempolicy", "set_mempolicy_home_node"),
     "CAP_SYS_PACCT": ("acct",),
+    "CAP_SYS_PTRACE": ("kcmp", "pidfd_getfd", "process_madvise"),
     "CAP_SYS_RAWIO": ("iopl", "ioperm"),
     "CAP_SYS_TIME": ("settimeofday", "stime", "clock_settime", "clock_settime64"),
     "CAP_SYS_TTY_CONFIG": ("vhangup",),
     "CAP_SYSLOG": ("syslog",),
 }  # fmt: skip
+# The kernel's crypto interface and the way to a hypervisor: no namespace confines them.
+_AF_ALG, _AF_VSOCK = 38, 40
+_CLONE_NEWUSER = 0x10000000
 
 
 def default_profile(capabilities: list[str]) -> dict[str, Any]:
@@ -48,19 +52,31 @@ def default_profile(capabilities: list[str]) -> dict[str, Any]:
     rules: list[dict[str, Any]] = [
         {"names": sorted(refused - {"clone3"}), "action": "SCMP_ACT_ERRNO", "errnoRet": errno.EPERM}
     ]
+    rules += [_refused_with("socket", family, mask=0xFFFFFFFF) for family in (_AF_ALG, _AF_VSOCK)]
     if "clone3" in refused:
-        rules += [missing, _refused_namespaces()]
+        rules += [missing, _refused_with("clone", _CLONE_NEWUSER, mask=_CLONE_NEWUSER)]
     return {"defaultAction": "SCMP_ACT_ALLOW", "architectures": _architectures(), "syscalls": rules}
 
 
-def _refused_namespaces() -> dict[str, Any]:
-    # clone(2) with CLONE_NEWUSER
-    condition = {"index": 0, "value": 0x10000000, "valueTwo": 0x10000000, "op": "SCMP_CMP_MASKED_EQ"}
-    return {"names": ["clone"], "action": "SCMP_ACT_ERRNO", "errnoRet": errno.EPERM, "args": [condition]}
+def _refused_with(call: str, first_argument: int, *, mask: int) -> dict[str, Any]:
+    condition = {"index": 0, "value": mask, "valueTwo": first_argument, "op": "SCMP_CMP_MASKED_EQ"}
+    return {"names": [call], "action": "SCMP_ACT_ERRNO", "errnoRet": errno.EPERM, "args": [condition]}
 
 
 def _architectures() -> list[str]:
     return ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32", "SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"]
+
+
+def requested(context: dict[str, Any]) -> dict[str, Any]:
+    """The ``SecurityProfile`` of a security context, out of the field or the text that came before it."""
+    if (asked := context.get("seccomp")) is not None:
+        return {"profileType": "RuntimeDefault", **asked}  # proto3 leaves out an enum's zero
+    older = str(context.get("seccompProfilePath") or "unconfined")
+    if older.startswith("localhost/"):
+        return {"profileType": "Localhost", "localhostRef": older}
+    if older not in ("unconfined", "runtime/default", "docker/default"):
+        raise InvalidArgumentError(f"seccomp profile {older!r}: want runtime/default, unconfined or localhost/PATH")
+    return {"profileType": "Unconfined" if older == "unconfined" else "RuntimeDefault"}
 
 
 def profile(request: dict[str, Any], capabilities: list[str], *, privileged: bool) -> dict[str, Any] | None:
@@ -75,7 +91,9 @@ def profile(request: dict[str, Any], capabilities: list[str], *, privileged: boo
         # It would be looked for wherever this process was started.
         raise InvalidArgumentError(f"seccomp profile {str(path)!r}: the path must be absolute")
     try:
-        loaded: dict[str, Any] = orjson.loads(path.read_bytes())
+        loaded = orjson.loads(path.read_bytes())
     except (OSError, orjson.JSONDecodeError) as problem:
         raise InvalidArgumentError(f"seccomp profile {str(path)!r}: {problem}") from problem
+    if not isinstance(loaded, dict) or not loaded.get("defaultAction"):
+        raise InvalidArgumentError(f"seccomp profile {str(path)!r}: it has no defaultAction")
     return loaded

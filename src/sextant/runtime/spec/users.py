@@ -24,13 +24,19 @@ def read_database(rootfs: Path, name: str) -> list[list[str]]:
     """Read a colon-separated file inside the image; links in it cannot lead to the machine's own files."""
     root = os.open(rootfs, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        descriptor = open_in_root(root, f"etc/{name}", os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
+        descriptor = open_in_root(root, f"etc/{name}", os.O_PATH | os.O_CLOEXEC)
     except OSError:
         return []  # absent or unreadable: names cannot be resolved, numbers still can
     finally:
         os.close(root)
-    with os.fdopen(descriptor, "rb") as file:
-        text = file.read(_MAX_BYTES).decode(errors="replace")
+    try:
+        found = Path(f"/proc/self/fd/{descriptor}")
+        if not found.is_file():  # a device in an image is one of this machine
+            raise InvalidArgumentError(f"/etc/{name} of the image is not a regular file")
+        with found.open("rb") as file:
+            text = file.read(_MAX_BYTES).decode(errors="replace")
+    finally:
+        os.close(descriptor)
     return [line.split(":") for line in text.splitlines() if line.count(":") >= 3 and not line.startswith("#")]
 
 
@@ -58,15 +64,17 @@ def resolve_user(
     elif image_group:
         primary = _lookup_group(group, image_group)
     extra = dict.fromkeys([primary, *groups, *(() if is_strict else _memberships(group, name))])
+    if wrong := [one for one in (number, *extra) if not 0 <= one < 0xFFFFFFFF]:  # cut to 32 bits it could be root
+        raise InvalidArgumentError(f"user or group id {wrong[0]} is out of range")
     return User(number, primary, tuple(extra))
 
 
 def _lookup_user(passwd: list[list[str]], wanted: str) -> tuple[int, str, int]:
     for entry in passwd:
-        matches = entry[2] == wanted if wanted.isdigit() else entry[0] == wanted
-        if matches and entry[2].isdigit() and entry[3].isdigit():
+        matches = entry[2] == wanted if wanted.isdecimal() else entry[0] == wanted
+        if matches and entry[2].isdecimal() and entry[3].isdecimal():
             return int(entry[2]), entry[0], int(entry[3])
-    if not wanted.isdigit():
+    if not wanted.isdecimal():
         raise InvalidArgumentError(f"unable to find user {wanted}: no matching entries in passwd file")
     if int(wanted) > 0x7FFFFFFF:
         raise InvalidArgumentError(f"uid {wanted} is larger than 2147483647")
@@ -74,15 +82,15 @@ def _lookup_user(passwd: list[list[str]], wanted: str) -> tuple[int, str, int]:
 
 
 def _lookup_group(group: list[list[str]], wanted: str) -> int:
-    if wanted.isdigit():
+    if wanted.isdecimal():
         return int(wanted)
     for entry in group:
-        if entry[0] == wanted and entry[2].isdigit():
+        if entry[0] == wanted and entry[2].isdecimal():
             return int(entry[2])
     raise InvalidArgumentError(f"unable to find group {wanted}: no matching entries in group file")
 
 
 def _memberships(group: list[list[str]], name: str) -> Iterator[int]:
     for entry in group:
-        if name and entry[2].isdigit() and name in entry[3].split(","):
+        if name and entry[2].isdecimal() and name in entry[3].split(","):
             yield int(entry[2])
