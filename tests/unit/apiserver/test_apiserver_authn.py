@@ -153,7 +153,7 @@ def bootstrap_secret(**changes: str) -> dict[str, Any]:
         "token-id": "abcdef",
         "token-secret": "0123456789abcdef",
         "usage-bootstrap-authentication": "true",
-        "auth-extra-groups": "system:bootstrappers:kubeadm:default-node-token,system:masters",
+        "auth-extra-groups": "system:bootstrappers:kubeadm:default-node-token",
     } | changes
     return {
         "type": "bootstrap.kubernetes.io/token",
@@ -167,7 +167,6 @@ async def test_bootstrap_tokens(clock: VirtualClock):
     answer = await tokens.authenticate_token("abcdef.0123456789abcdef", ())
     assert answer is not None
     assert answer.user.name == "system:bootstrap:abcdef"
-    # A secret cannot lift its token into any other group.
     assert answer.user.groups == ("system:bootstrappers", "system:bootstrappers:kubeadm:default-node-token")
     assert await tokens.authenticate_token("not-a-bootstrap-token", ()) is None
     await refuses(tokens.authenticate_token("abcdef.0000000000000000", ()))
@@ -181,6 +180,7 @@ async def test_bootstrap_tokens(clock: VirtualClock):
         {"expiration": "tomorrow"},
         {"usage-bootstrap-authentication": "false"},
         {"token-id": "aaaaaa"},
+        {"auth-extra-groups": "system:bootstrappers:a,system:masters"},
     ],
 )
 async def test_a_bootstrap_token_can_be_switched_off(clock: VirtualClock, changes: dict[str, str]):

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
 _MESSAGE_POLICIES = ("FallbackToLogsOnError", "File")
-_SECCOMP_TYPES = ("Localhost", "RuntimeDefault", "Unconfined")
+_PROFILE_TYPES = ("Localhost", "RuntimeDefault", "Unconfined")
 _RESTART_POLICIES = ("Always", "Never", "OnFailure")
 _HANDLERS = ("exec", "httpGet", "tcpSocket", "grpc")
 _LIFECYCLE_HANDLERS = ("exec", "httpGet", "tcpSocket", "sleep")
@@ -189,6 +189,9 @@ def _check_env_source(entry: JSONObject, path: Path) -> list[FieldError]:
             errors += check_field_reference(reference, _ENV_FIELDS, where)
         elif name == "resourceFieldRef":
             errors += checks.present(reference, ["resource"], where)
+        elif name == "fileKeyRef":
+            errors += checks.present(reference, ["key", "volumeName", "path"], where)
+            errors += relative_path(reference.get("path") or "", where.child("path"))
     return errors
 
 
@@ -227,6 +230,7 @@ def _check_mounts(container: JSONObject, volumes: set[str], path: Path) -> list[
     paths: set[str] = set()
     for entry, where in checks.items(container, "volumeMounts", path):
         errors += _check_mount(entry, volumes, paths, where)
+        errors += _check_submounts(entry, container, where)
         paths.add(entry.get("mountPath") or "")
     for entry, where in checks.items(container, "volumeDevices", path):
         errors += checks.present(entry, ["name", "devicePath"], where)
@@ -253,6 +257,25 @@ def _check_mount(entry: JSONObject, volumes: set[str], paths: set[str], path: Pa
             text = "subPathExpr and subPath are mutually exclusive"
             errors.append(field.invalid(path.child("subPathExpr"), entry["subPathExpr"], text))
         errors += relative_path(entry["subPathExpr"], path.child("subPathExpr"))
+    return errors
+
+
+def _check_submounts(mount: JSONObject, container: JSONObject, path: Path) -> list[FieldError]:
+    propagation, where = mount.get("mountPropagation", "None"), path.child("mountPropagation")
+    errors = checks.one_of(propagation, ("Bidirectional", "HostToContainer", "None"), where, required=False)
+    if propagation == "Bidirectional" and not (container.get("securityContext") or {}).get("privileged"):
+        errors.append(
+            field.forbidden(where, "Bidirectional mount propagation is available only to privileged containers")
+        )
+    recursion, where = mount.get("recursiveReadOnly"), path.child("recursiveReadOnly")
+    errors += checks.one_of(recursion, ("Disabled", "Enabled", "IfPossible"), where, required=False)
+    if recursion in ("Enabled", "IfPossible"):
+        if not mount.get("readOnly"):
+            errors.append(field.forbidden(where, "may only be specified when readOnly is true"))
+        if propagation != "None":
+            errors.append(
+                field.forbidden(where, "may only be specified when mountPropagation is None or not specified")
+            )
     return errors
 
 
@@ -317,6 +340,8 @@ def _check_one_handler(kind: str, handler: JSONObject, path: Path) -> list[Field
 def _check_security(context: JSONObject, path: Path) -> list[FieldError]:
     errors = check_ids(context, ("runAsUser", "runAsGroup"), path)
     errors += check_seccomp(context.get("seccompProfile"), path.child("seccompProfile"))
+    errors += check_apparmor(context.get("appArmorProfile"), path.child("appArmorProfile"))
+    errors += checks.one_of(context.get("procMount"), ("Default", "Unmasked"), path.child("procMount"), required=False)
     if context.get("allowPrivilegeEscalation") is False:
         if context.get("privileged"):
             errors.append(field.invalid(path, context, _ESCALATION_TEXT))
@@ -331,7 +356,7 @@ def check_seccomp(profile: JSONObject | None, path: Path) -> list[FieldError]:
     if not profile:
         return []
     where, name = path.child("localhostProfile"), profile.get("localhostProfile")
-    errors = checks.one_of(profile.get("type"), _SECCOMP_TYPES, path.child("type"))
+    errors = checks.one_of(profile.get("type"), _PROFILE_TYPES, path.child("type"))
     if profile.get("type") != "Localhost":
         text = "can only be set when seccomp type is Localhost"
         return errors + ([field.invalid(where, name, text)] if name else [])
@@ -342,6 +367,21 @@ def check_seccomp(profile: JSONObject | None, path: Path) -> list[FieldError]:
     if ".." in name.split("/"):
         errors.append(field.invalid(where, name, "must not contain '..'"))
     return errors
+
+
+def check_apparmor(profile: JSONObject | None, path: Path) -> list[FieldError]:
+    if profile is None:
+        return []
+    kind, where, name = profile.get("type"), path.child("localhostProfile"), profile.get("localhostProfile")
+    if not kind:
+        return [field.required(path.child("type"), "type is required when appArmorProfile is set")]
+    if kind not in _PROFILE_TYPES:
+        return [field.not_supported(path.child("type"), kind, _PROFILE_TYPES)]
+    if kind != "Localhost":
+        return [] if name is None else [field.invalid(where, name, "can only be set when AppArmor type is Localhost")]
+    if not name:
+        return [field.required(where, "must be set when AppArmor type is Localhost")]
+    return [] if name == name.strip() else [field.invalid(where, name, "must not be padded with whitespace")]
 
 
 def check_ids(context: JSONObject, names: Iterable[str], path: Path) -> list[FieldError]:

@@ -6,7 +6,13 @@ import re
 from typing import TYPE_CHECKING
 
 from sextant.api.strategies import checks
-from sextant.api.strategies.containers import check_containers, check_ephemeral, check_ids, check_seccomp
+from sextant.api.strategies.containers import (
+    check_apparmor,
+    check_containers,
+    check_ephemeral,
+    check_ids,
+    check_seccomp,
+)
 from sextant.api.strategies.resources import check_requirements
 from sextant.api.strategies.scheduling import check_scheduling
 from sextant.api.strategies.volumes import check_volumes
@@ -41,6 +47,8 @@ def check_pod_spec(spec: JSONObject, path: Path) -> list[FieldError]:
     errors += check_scheduling(spec, path)
     errors += _check_names(spec, path)
     errors += _check_security(spec, path)
+    errors += _check_host_users(spec, path)
+    errors += _check_env_files(spec, path)
     if isinstance(spec.get("resources"), dict):
         errors += check_requirements(spec["resources"], path.child("resources"))
     for entry, where in checks.items(spec, "readinessGates", path):
@@ -102,10 +110,49 @@ def _check_names(spec: JSONObject, path: Path) -> list[FieldError]:
     return errors
 
 
+def _every_container(spec: JSONObject, path: Path) -> list[tuple[JSONObject, Path]]:
+    keys = ("initContainers", "containers", "ephemeralContainers")
+    return [row for key in keys for row in checks.items(spec, key, path)]
+
+
+def _check_host_users(spec: JSONObject, path: Path) -> list[FieldError]:
+    if spec.get("hostUsers") is False:
+        names = {"hostNetwork": "hostNetwork", "hostPID": "HostPID", "hostIPC": "HostIPC"}  # as Kubernetes spells them
+        return [
+            field.forbidden(path.child(name), "when `hostUsers` is false")
+            for key, name in names.items()
+            if spec.get(key)
+        ]
+    return [
+        field.invalid(
+            where.child("securityContext", "procMount"), "Unmasked", "`hostUsers` must be false to use `Unmasked`"
+        )
+        for container, where in _every_container(spec, path)
+        if (container.get("securityContext") or {}).get("procMount") == "Unmasked"
+    ]
+
+
+def _check_env_files(spec: JSONObject, path: Path) -> list[FieldError]:
+    errors: list[FieldError] = []
+    volumes = {one.get("name"): one for one, _ in checks.items(spec, "volumes", path)}
+    for container, place in _every_container(spec, path):
+        for entry, row in checks.items(container, "env", place):
+            if name := ((entry.get("valueFrom") or {}).get("fileKeyRef") or {}).get("volumeName"):
+                where = row.child("valueFrom", "fileKeyRef", "volumeName")
+                if name not in volumes:
+                    errors.append(field.not_found(where, name))
+                elif "emptyDir" not in volumes[name]:
+                    errors.append(field.invalid(where, name, "referenced volume must be of type emptyDir"))
+    return errors
+
+
 def _check_security(spec: JSONObject, path: Path) -> list[FieldError]:
     context = spec.get("securityContext") or {}
     errors = check_ids(context, ("runAsUser", "runAsGroup", "fsGroup"), path.child("securityContext"))
     errors += check_seccomp(context.get("seccompProfile"), path.child("securityContext", "seccompProfile"))
+    errors += check_apparmor(context.get("appArmorProfile"), path.child("securityContext", "appArmorProfile"))
+    where = path.child("securityContext", "supplementalGroupsPolicy")
+    errors += checks.one_of(context.get("supplementalGroupsPolicy"), ("Merge", "Strict"), where, required=False)
     errors += _check_sysctls(context, path.child("securityContext"))
     if spec.get("hostPID") and spec.get("shareProcessNamespace"):
         text = "ShareProcessNamespace and HostPID cannot both be enabled"

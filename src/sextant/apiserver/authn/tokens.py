@@ -105,6 +105,7 @@ class BootstrapTokens:
             is_live = False
         return (
             is_live
+            and all(map(_BOOTSTRAP_EXTRA_GROUP.fullmatch, _extra_groups(secret)))
             and _text(secret, "token-id") == token_id
             and hmac.compare_digest(_text(secret, "token-secret").encode(), token_secret.encode())
             and _text(secret, "usage-bootstrap-authentication") == "true"
@@ -112,8 +113,8 @@ class BootstrapTokens:
 
 
 def _extra_groups(secret: JSONObject) -> Iterable[str]:
-    listed = _text(secret, "auth-extra-groups").split(",")
-    return sorted({name for name in listed if _BOOTSTRAP_EXTRA_GROUP.fullmatch(name)})
+    text = _text(secret, "auth-extra-groups")
+    return sorted(set(text.split(","))) if text else ()
 
 
 def _text(secret: JSONObject, key: str) -> str:
