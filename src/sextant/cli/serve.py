@@ -38,7 +38,16 @@ def run_loop(work: Coroutine[Any, Any, int]) -> int:
         import uvloop
     except ImportError:
         return asyncio.run(work)
-    return uvloop.run(work)
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        runner.get_loop().set_exception_handler(_report_loop_error)
+        return runner.run(work)
+
+
+def _report_loop_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """All but one: uvloop finishes a TLS handshake on a connection that a time-out has just closed, and calls that fatal."""
+    is_tls = context.get("message") == "Fatal error on SSL protocol"
+    if not (is_tls and str(context.get("exception")).endswith("the handler is closed")):
+        loop.default_exception_handler(context)
 
 
 def serve(

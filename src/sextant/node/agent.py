@@ -39,7 +39,7 @@ from sextant.node.operations import OperationCounts
 from sextant.node.plugins.devices import DeviceManager
 from sextant.node.plugins.drivers import CSIDrivers
 from sextant.node.plugins.watcher import PluginWatcher
-from sextant.node.pod.admission import Rejection, admit
+from sextant.node.pod.admission import Rejection, admit, forbidden_sysctl
 from sextant.node.pod.dns import DNSSettings
 from sextant.node.usage.measures import NodeMeasures
 from sextant.node.volumes.claims import persistent_directory
@@ -224,6 +224,8 @@ class NodeAgent:
 
     async def _admit(self, pod: JSONObject) -> Rejection | None:
         """Whether the node takes the pod; a refusal is checked against the Node as the API has it now."""
+        if rejection := forbidden_sysctl(pod, self._config.allowed_unsafe_sysctls):
+            return rejection
         if admit(pod, self._neighbours(pod), self._registration.node) is None:
             return None
         await self._registration.refresh()

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from sextant.foundation.config import ConfigError, read_mapping
 from sextant.node.net.network import NodeNetworkConfig
 
 
@@ -37,8 +38,20 @@ class NodeConfig:
     node_ip: str = ""
     tunnel_address: str = ""
     """Where the machines of other nodes reach this one, "" for a node that is alone."""
+    allowed_unsafe_sysctls: tuple[str, ...] = ()
 
     @property
     def internal_ip(self) -> str:
         """The address that others know the node by."""
         return self.node_ip or self.address
+
+
+def read_unsafe_sysctls(file: Path) -> tuple[str, ...]:
+    """``allowedUnsafeSysctls`` of a KubeletConfiguration, if there is that file. No other setting is taken."""
+    document = read_mapping(file) if file.exists() else {}
+    allowed = document.pop("allowedUnsafeSysctls", None) or []
+    if others := [str(key) for key in document if key not in ("apiVersion", "kind")]:
+        raise ConfigError(f"{file}: not supported: {', '.join(others)} (valid values: allowedUnsafeSysctls)")
+    if not isinstance(allowed, list) or not all(isinstance(one, str) for one in allowed):
+        raise ConfigError(f"{file}: allowedUnsafeSysctls: {allowed!r} is not a list of names")
+    return tuple(allowed)

@@ -31,6 +31,7 @@ CONTAINER_NAME = "io.kubernetes.container.name"
 CONTAINER_HASH = "io.kubernetes.container.hash"
 RESTART_COUNT = "io.kubernetes.container.restartCount"
 RESTART_STREAK = "sextant.dev/restart-streak"
+RESTART_ROUND = "sextant.dev/restart-round"
 # What ends a container when nobody can be asked for its pod's spec.
 GRACE_SECONDS = "io.kubernetes.pod.terminationGracePeriod"
 PRE_STOP = "io.kubernetes.container.preStopHandler"
@@ -256,6 +257,7 @@ def container_of(item: Mapping[str, Any], status: Mapping[str, Any]) -> Containe
         sandbox_id=item.get("podSandboxId") or "",
         spec_hash=annotations.get(CONTAINER_HASH) or "",
         streak=int(annotations.get(RESTART_STREAK) or 0),
+        round=int(annotations.get(RESTART_ROUND) or 0),
         exit_code=int(status.get("exitCode") or 0),
         reason=status.get("reason") or "",
         message=status.get("message") or "",

@@ -37,6 +37,10 @@ class Container:
     image_id: str = ""
     user: Mapping[str, Any] = field(default_factory=dict, compare=False)
     recursive_read_only: tuple[str, ...] = ()
+    round: int = 0
+    """How often the whole pod had begun again before this run."""
+    is_superseded: bool = False
+    """Whether it has begun again since."""
 
     @property
     def is_running(self) -> bool:

@@ -21,8 +21,9 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import make_dir, write_atomic
 from sextant.node.machine.enrolment import claim_range, discover_authority, renewal_time, request_certificate
+from sextant.wire.http.messages import TransportError
 
-_RETRY_SECONDS = 3600.0
+_CHECK_SECONDS = 600.0
 
 logger = logging.getLogger("sextant.join")
 
@@ -35,19 +36,36 @@ async def enrol(layout: Layout, settings: ClusterSettings, token: str, pins: Col
 
 
 def keep_certificates(layout: Layout, settings: ClusterSettings) -> None:
-    """Renew them if they are due, and end this process when they are next: its supervisor starts it again."""
+    """Renew them now if they are due, and whenever they are later: that ends this process, for its supervisor to restart."""
 
-    def seconds_left() -> float:
-        return renewal_time(load_file(node_kubeconfig(layout)).client_config().cert_data or b"") - SystemClock().now()
+    async def renew_later() -> None:
+        clock = SystemClock()
+        while True:
+            # in steps, since the machine may sleep or have its clock set
+            left = _seconds_left(layout)
+            await clock.sleep(min(left + 1, _CHECK_SECONDS) if left > 0 else _CHECK_SECONDS)
+            if await _renew_if_due(layout, settings):
+                os.kill(os.getpid(), signal.SIGTERM)
+                return
 
-    if seconds_left() <= 0:
-        try:
-            asyncio.run(_certify(layout, settings, load_file(node_kubeconfig(layout)).client_config()))
-        except (SextantError, OSError) as error:
-            logger.warning("the node's certificates were not renewed: %s", error)
-    timer = threading.Timer(max(seconds_left(), _RETRY_SECONDS), os.kill, (os.getpid(), signal.SIGTERM))
-    timer.daemon = True
-    timer.start()
+    asyncio.run(_renew_if_due(layout, settings))
+    threading.Thread(target=lambda: asyncio.run(renew_later()), name="certificates", daemon=True).start()
+
+
+def _seconds_left(layout: Layout) -> float:
+    return renewal_time(load_file(node_kubeconfig(layout)).client_config().cert_data or b"") - SystemClock().now()
+
+
+async def _renew_if_due(layout: Layout, settings: ClusterSettings) -> bool:
+    if _seconds_left(layout) > 0:
+        return False
+    try:
+        await _certify(layout, settings, load_file(node_kubeconfig(layout)).client_config())
+    except (SextantError, TransportError, OSError) as error:
+        logger.warning("the node's certificates were not renewed (expired ones need 'sextant join' again): %s", error)
+        return False
+    logger.info("the node's certificates were renewed")
+    return True
 
 
 async def _certify(layout: Layout, settings: ClusterSettings, requester: ClientConfig) -> ClusterSettings:

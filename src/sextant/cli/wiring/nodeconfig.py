@@ -7,7 +7,7 @@ from sextant.cli.layout import Layout
 from sextant.foundation.cgroups import DEFAULT_ROOT
 from sextant.imagepolicy.mirror import MirrorConfig
 from sextant.images.policy.pull import CLUSTER_FILE
-from sextant.node.config import KubeletTLS, NodeConfig
+from sextant.node.config import KubeletTLS, NodeConfig, read_unsafe_sysctls
 from sextant.node.net.network import NodeNetworkConfig
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.configfile import configured, read_document
@@ -49,4 +49,5 @@ def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:
         cgroup_root=DEFAULT_ROOT,
         node_ip=settings.node_ip or settings.gateway,
         tunnel_address=settings.advertise_address,
+        allowed_unsafe_sysctls=read_unsafe_sysctls(layout.root / "kubelet.yaml"),
     )

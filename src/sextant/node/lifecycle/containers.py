@@ -10,7 +10,7 @@ from typing import Any
 
 from sextant.foundation import tracing
 from sextant.foundation.jsonio import JSONObject
-from sextant.node.cri import CRIError
+from sextant.node.cri import RESTART_ROUND, CRIError
 from sextant.node.lifecycle.images import ImageError, ImagePending, PresentImage
 from sextant.node.lifecycle.shared import PodServices
 from sextant.node.observed import Observed
@@ -20,8 +20,10 @@ from sextant.node.pod.criconfig import container_config, log_directory
 from sextant.node.pod.environment import EnvironmentSourceError, environment
 from sextant.node.pod.hostsfile import hosts_mount
 from sextant.node.pod.pullsecrets import every_credential
+from sextant.node.pod.rounds import current_round
 from sextant.node.pod.spec import find_container
 from sextant.node.volumes.claims import read_only_claims
+from sextant.node.volumes.envfiles import file_variables
 from sextant.node.volumes.manager import container_mounts
 from sextant.node.volumes.sources import VolumeSourceError
 
@@ -121,8 +123,14 @@ class ContainerStarter:
             raise StartError("CreateContainerConfigError", problem)
         try:
             source = await services.environment_source(pod, container)
+            files = await asyncio.to_thread(file_variables, container, volumes)
             env = environment(
-                container, services.addressed(pod, observed), source, services.service_variables(pod), services.node()
+                container,
+                services.addressed(pod, observed),
+                source,
+                services.service_variables(pod),
+                services.node(),
+                files,
             )
             mounts = await asyncio.to_thread(self._mounts, pod, container, start, volumes, env, observed, parts)
         except (EnvironmentSourceError, VolumeSourceError) as error:
@@ -139,6 +147,7 @@ class ContainerStarter:
             target_id=target.id if target is not None and target.is_running else "",
             is_unified=services.cgroups.is_unified,
         )
+        config["annotations"][RESTART_ROUND] = str(current_round(pod, observed))
         security = config["linux"]["securityContext"]
         _default_user(security, image.image)
         if profile := security["seccomp"]["localhostRef"]:

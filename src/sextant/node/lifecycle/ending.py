@@ -119,6 +119,7 @@ class PodEnder:
     ) -> None:
         """A failing preStop hook is told and does not keep the container."""
         address = observed.sandbox.addresses[0] if observed.sandbox and observed.sandbox.addresses else ""
+        address = address or (self._pod.get("status") or {}).get("podIP", "")  # on the host's network
         services = self._services
         error = await run_hook(hook, spec, run.id, address, services.cri, services.clock, grace)
         if error:

@@ -20,6 +20,7 @@ from sextant.node.cri import CRIClient, CRIError
 from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt
 from sextant.node.observed import Container, Observed
 from sextant.node.pod.actions import Probes
+from sextant.node.pod.environment import expand
 from sextant.node.pod.spec import app_containers, init_containers
 from sextant.wire.http.messages import TransportError
 
@@ -125,9 +126,9 @@ class ProbeManager:
         verdict = self._verdicts[run.id, kind]
         try:
             error = await self._attempt(container[kind], container, run, address)
-        except UnsupportedHandlerError as unsupported:
+        except (UnsupportedHandlerError, CRIError) as problem:
             # neither success nor failure: a probe that the node cannot run kills nothing and makes nothing ready
-            self._report("ProbeError", f"{_title(kind)} probe errored: {unsupported}")
+            self._report("ProbeError", f"{_title(kind)} probe errored: {problem}")
             return False
         if error and run.id in self._running:
             self._report("Unhealthy", f"{_title(kind)} probe failed: {error}")
@@ -150,12 +151,19 @@ class ProbeManager:
         try:
             # the runtime itself ends a command in time; the margin is for its answer
             async with attentive_timeout(seconds + (EXEC_MARGIN_SECONDS if "exec" in probe else 0)):
-                return await attempt(probe, container, address, lambda command: self._exec(run.id, command, seconds))
+                return await attempt(
+                    probe,
+                    container,
+                    address,
+                    lambda command: self._exec(run.id, _expanded(command, container), seconds),
+                )
         except TimeoutError:
             return f"no answer within {seconds} s"
         except CRIError as error:
             if error.code == "DEADLINE_EXCEEDED":
                 return f"command timed out after {seconds}s"
+            if error.code == "UNAVAILABLE":  # the runtime is away, which says nothing of the container
+                raise
             return str(error)
         except (OSError, TransportError) as error:
             return str(error)
@@ -184,6 +192,12 @@ async def attentive_timeout(seconds: float) -> AsyncIterator[None]:
             yield
         finally:
             timer.cancel()
+
+
+def _expanded(command: list[str], container: JSONMapping) -> list[str]:
+    """As for the kubelet, ``$(NAME)`` knows only the values that stand in the spec."""
+    stated = {one["name"]: one.get("value") or "" for one in container.get("env") or ()}
+    return [expand(word, stated) for word in command]
 
 
 def _title(kind: str) -> str:

@@ -32,6 +32,7 @@ from sextant.node.pod.actions import FINAL_PHASES, Kill, Plan, Probes, Start, co
 from sextant.node.pod.containerstatus import Trouble, View
 from sextant.node.pod.criconfig import log_directory
 from sextant.node.pod.dns import dns_problems
+from sextant.node.pod.rounds import with_rounds
 from sextant.node.pod.spec import find_container, grace_seconds
 from sextant.node.pod.status import failed_status, pod_status
 from sextant.node.volumes.sources import NotYetError, VolumeSourceError
@@ -169,6 +170,9 @@ class PodWorker:
         observed = await self._observe()
         if not self.is_admitted and not await self._admit(observed):
             return
+        status = self._current().get("status") or {}
+        if observed.is_empty and status.get("phase") == "Failed" and not status.get("containerStatuses"):
+            return  # rejected: states of containers would hide the reason in ``kubectl get``
         if await self._resizer.sync(self.pod, observed):
             self._refreshed = -REFRESH_SECONDS  # downward API volumes show sizes
         probes = self._ask_probes(observed)
@@ -180,7 +184,7 @@ class PodWorker:
             await self._refresh_volumes(observed)
             await self._collect_garbage(observed)
         else:
-            if plan.finish:
+            if plan.finish or any(run.is_superseded for run in observed.running()):
                 self._report(observed, plan, probes)
             await self._carry_out(plan, observed)
             observed = await self._observe()
@@ -203,7 +207,7 @@ class PodWorker:
         return self._is_stuck or (is_only_starts and all(start.name in self._held for start in plan.start))
 
     async def _observe(self) -> Observed:
-        observed = await self._services.cri.observe(self.uid)
+        observed = with_rounds(self.pod, await self._services.cri.observe(self.uid))
         return await asyncio.to_thread(self._messages.fill, self.pod, observed)
 
     def _current(self) -> JSONObject:
@@ -313,7 +317,7 @@ class PodWorker:
         run = observed.latest(kill.name)
         if run is not None:
             grace = grace_seconds(self.pod) if stated is None else int(stated)
-            await finished_before(self._ender.stop_run(run, grace, observed), self._ending)
+            await finished_before(self._ender.stop_run(run, 0 if run.is_superseded else grace, observed), self._ending)
 
     async def _refresh_volumes(self, observed: Observed) -> None:
         """Changed ConfigMaps and Secrets and fresh tokens reach the running containers."""

@@ -118,7 +118,11 @@ def node_status(facts: NodeFacts, runtime: JSONObject, images: list[JSONObject],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": facts.kubelet_port}},
         "runtimeHandlers": list(health.handlers),
         "features": {"supplementalGroupsPolicy": health.has_group_policy},
-        "declaredFeatures": ["InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers"],
+        "declaredFeatures": [
+            "InPlacePodLevelResourcesVerticalScaling",
+            "InPlacePodVerticalScalingInitContainers",
+            "RestartAllContainersOnContainerExits",
+        ],
         "nodeInfo": _node_info(runtime),
         "images": [_image(image) for image in images[:50]],
         "conditions": [

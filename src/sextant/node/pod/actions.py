@@ -94,6 +94,8 @@ def compute(pod: JSONMapping, observed: Observed, probes: Probes, now: float, st
     sandbox = observed.sandbox
     if sandbox is None or not sandbox.is_ready:
         return _new_sandbox(pod, observed)
+    if superseded := [run for run in observed.runs() if run.is_superseded and run.is_running]:
+        return Plan([Kill(run.id, run.name, "All containers will be restarted") for run in superseded], deadline=left)
     planner = _Planner(pod, observed, probes, now, Plan(deadline=left))
     planner.run()
     return planner.plan
@@ -165,7 +167,7 @@ def _was_good(run: Container) -> bool:
 
 
 def _restarts(pod: JSONMapping, container: JSONMapping, run: Container) -> bool:
-    if not run.is_over:
+    if not run.is_over or run.is_superseded:
         return True
     if _is_outdated(container, run):
         return True
@@ -244,7 +246,8 @@ class _Planner:
 
     def _init(self) -> bool:
         """Advance the init containers; True when the app containers may run."""
-        are_apps_started = any(self._current(container["name"]) is not None for container in app_containers(self.pod))
+        apps = [self._current(container["name"]) for container in app_containers(self.pod)]
+        are_apps_started = any(run is not None and not run.is_superseded for run in apps)
         for init in init_containers(self.pod):
             may_go_on = self._sidecar(init) if is_sidecar(init) else are_apps_started or self._plain_init(init)
             if not may_go_on and not are_apps_started:
@@ -256,7 +259,7 @@ class _Planner:
         if run is None or run.state is State.CREATED:
             self.plan.start.append(_start(self.pod, init["name"], self.observed.latest(init["name"])))
             return False
-        if run.state is State.EXITED and run.exit_code == 0:
+        if run.state is State.EXITED and run.exit_code == 0 and not run.is_superseded:
             return True
         if run.is_over and _restarts(self.pod, init, run):
             self._restart_later(run)

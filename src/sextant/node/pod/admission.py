@@ -5,11 +5,21 @@ Upstream counterpart: kubelet's ``lifecycle`` predicate admit handler.
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 
+from sextant.cri.sysctls import dotted
 from sextant.foundation.jsonio import JSONMapping
 from sextant.node.pod.resources import amount, pod_amounts
 
 _LABELS = {"cpu": "cpu", "memory": "memory", "ephemeral-storage": "ephemeral-storage", "pods": "pods"}
+# Those with which a pod can neither harm its neighbours nor get round its limits.
+_SAFE_SYSCTLS = (
+    "kernel.shm_rmid_forced", "net.ipv4.ip_local_port_range", "net.ipv4.ip_local_reserved_ports",
+    "net.ipv4.ip_unprivileged_port_start", "net.ipv4.ping_group_range", "net.ipv4.tcp_fin_timeout",
+    "net.ipv4.tcp_keepalive_intvl", "net.ipv4.tcp_keepalive_probes", "net.ipv4.tcp_keepalive_time",
+    "net.ipv4.tcp_notsent_lowat", "net.ipv4.tcp_rmem", "net.ipv4.tcp_slow_start_after_idle", "net.ipv4.tcp_syncookies",
+    "net.ipv4.tcp_wmem",
+)  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +41,16 @@ def admit(pod: JSONMapping, others: Iterable[JSONMapping], node: JSONMapping) ->
     if any(_collides(port, used) for port in host_ports(pod) for used in taken):
         return _predicate("NodePorts", "node(s) didn't have free ports for the requested pod ports")
     return lacking(pod, others, node)
+
+
+def forbidden_sysctl(pod: JSONMapping, allowed_unsafe: Sequence[str]) -> Rejection | None:
+    """``allowed_unsafe`` are names, or patterns such as ``net.core.*``."""
+    for one in (pod["spec"].get("securityContext") or {}).get("sysctls") or ():
+        name = dotted(one["name"])
+        if not any(fnmatchcase(name, dotted(pattern)) for pattern in (*_SAFE_SYSCTLS, *allowed_unsafe)):
+            remedy = "see allowedUnsafeSysctls in the node's kubelet.yaml"
+            return _rejected("SysctlForbidden", f'forbidden sysctl: "{name}" not allowlisted ({remedy})')
+    return None
 
 
 def lacking(pod: JSONMapping, others: Sequence[JSONMapping], node: JSONMapping) -> Rejection | None:

@@ -3,6 +3,7 @@
 Upstream counterpart: kubelet's ``generatePodSandboxConfig`` and ``generateContainerConfig``.
 """
 
+import posixpath
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -10,6 +11,7 @@ from typing import Any
 import orjson
 
 from sextant.apimachinery.quantity import Quantity
+from sextant.cri.sysctls import dotted
 from sextant.foundation.jsonio import JSONObject
 from sextant.node import cri
 from sextant.node.pod.actions import Start
@@ -69,7 +71,9 @@ def sandbox_config(pod: Mapping[str, Any], attempt: int, dns: DNSSettings, logs:
         "linux": {
             "cgroupParent": cgroup_parent(pod),
             "securityContext": _sandbox_security(spec),
-            "sysctls": {one["name"]: one["value"] for one in (spec.get("securityContext") or {}).get("sysctls") or ()},
+            "sysctls": {
+                dotted(one["name"]): one["value"] for one in (spec.get("securityContext") or {}).get("sysctls") or ()
+            },
         },
     }
     if not spec.get("hostNetwork"):
@@ -176,26 +180,37 @@ def _ending_notes(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[
 
 
 def linux_resources(pod: Mapping[str, Any], container: Mapping[str, Any], memory_capacity: int) -> JSONObject:
-    """Shares from the CPU request, quota from the CPU limit, memory limit, and the OOM score of the pod's class."""
+    """Shares from the CPU request, quota from the CPU limit, memory limit, and the OOM score of the pod's class.
+
+    A container without a limit gets that of the pod: programs size themselves by what their own group shows.
+    """
+    whole = (pod["spec"].get("resources") or {}).get("limits") or {}
     resources = container.get("resources") or {}
     requests, limits = resources.get("requests") or {}, resources.get("limits") or {}
     cpu_request = _milli(requests.get("cpu", limits.get("cpu")))
     config: JSONObject = {"cpuShares": max(2, cpu_request * 1024 // 1000)}
-    if cpu_limit := _milli(limits.get("cpu")):
+    if cpu_limit := _milli(limits.get("cpu")) or _milli(whole.get("cpu")):
         config |= {"cpuPeriod": CPU_PERIOD, "cpuQuota": max(1000, cpu_limit * CPU_PERIOD // 1000)}
-    if memory := _units(limits.get("memory")):
+    if memory := _units(limits.get("memory")) or _units(whole.get("memory")):
         config["memoryLimitInBytes"] = memory
-    config["oomScoreAdj"] = _oom_score(pod, _units(requests.get("memory")), memory_capacity)
+    config["oomScoreAdj"] = _oom_score(pod, container, memory_capacity)
     return config
 
 
-def _oom_score(pod: Mapping[str, Any], memory_request: int, memory_capacity: int) -> int:
+def _oom_score(pod: Mapping[str, Any], container: Mapping[str, Any], memory_capacity: int) -> int:
     quality = quality_of_service(pod)
-    if quality == "Guaranteed":
+    if quality == "Guaranteed" or pod["spec"].get("priorityClassName") == "system-node-critical":
         return -997
     if quality != "Burstable":
         return 1000
-    return min(max(1000 - 1000 * memory_request // memory_capacity, 3), 999)
+    request = _memory_request(container)
+    if container in sidecars(pod):  # it is not to be killed before those that it serves
+        request = max(request, min(map(_memory_request, pod["spec"]["containers"])))
+    return min(max(1000 - 1000 * request // memory_capacity, 3), 999)
+
+
+def _memory_request(container: Mapping[str, Any]) -> int:
+    return _units(((container.get("resources") or {}).get("requests") or {}).get("memory"))
 
 
 def _milli(text: str | None) -> int:
@@ -293,7 +308,7 @@ def mount(host_path: Path | str, container_path: str, *, readonly: bool = False,
     """A CRI Mount."""
     return {
         "hostPath": str(host_path),
-        "containerPath": container_path,
+        "containerPath": posixpath.join("/", container_path),
         "readonly": readonly,
         "propagation": _PROPAGATION.get(propagation, "PROPAGATION_PRIVATE"),
     }

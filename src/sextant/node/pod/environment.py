@@ -33,9 +33,16 @@ def expand(text: str, values: Mapping[str, str]) -> str:
 
 
 def environment(
-    container: JSONMapping, pod: JSONMapping, source: Source, services: Mapping[str, str], node: JSONMapping
+    container: JSONMapping,
+    pod: JSONMapping,
+    source: Source,
+    services: Mapping[str, str],
+    node: JSONMapping,
+    files: Mapping[tuple[str, str, str], str] | None = None,
 ) -> dict[str, str]:
     """The variables in order: service variables, ``envFrom``, ``env``; later ones win and may refer to earlier ones.
+
+    ``files`` has the values of ``fileKeyRef``s by volume, path and key.
 
     Raises:
         EnvironmentSourceError: something named and not optional does not exist.
@@ -46,7 +53,8 @@ def environment(
         values.update(_from_whole(entry, source))
     known = {**services, **values}
     for variable in container.get("env") or ():
-        text = _value(variable, container, pod, source, node, known)
+        in_file = (variable.get("valueFrom") or {}).get("fileKeyRef")
+        text = _from_file(in_file, files or {}) if in_file else _value(variable, container, pod, source, node, known)
         if text is not None:
             values[variable["name"]] = known[variable["name"]] = text
     return {**services, **values}
@@ -81,6 +89,13 @@ def _value(
         return resource_value(origin["resourceFieldRef"], container, pod, node)
     kind, key = ("ConfigMap", "configMapKeyRef") if "configMapKeyRef" in origin else ("Secret", "secretKeyRef")
     return _from_key(kind, origin.get(key) or {}, pod, source)
+
+
+def _from_file(reference: JSONMapping, files: Mapping[tuple[str, str, str], str]) -> str | None:
+    volume, path, key = (reference.get(part, "") for part in ("volumeName", "path", "key"))
+    if not (value := files.get((volume, path, key))) and not reference.get("optional"):
+        raise EnvironmentSourceError(f'environment variable key "{key}" not found in file "{path}"')
+    return value or None
 
 
 def _from_key(kind: str, reference: JSONMapping, pod: JSONMapping, source: Source) -> str | None:
@@ -124,18 +139,21 @@ def _quoted(value: str) -> str:
 
 
 def resource_value(reference: JSONMapping, container: JSONMapping, pod: JSONMapping, node: JSONMapping) -> str:
-    """A request or limit in units of the divisor, rounded up; a missing limit is the node's allocatable."""
+    """A request or limit in units of the divisor, rounded up; a missing limit is the pod's, or else the node's allocatable."""
     if name := reference.get("containerName"):
         every = [*(pod["spec"].get("containers") or ()), *(pod["spec"].get("initContainers") or ())]
         container = next((one for one in every if one["name"] == name), container)
     which, _, resource = reference["resource"].partition(".")
     stated = ((container.get("resources") or {}).get(which) or {}).get(resource)
     allocatable = (node.get("status") or {}).get("allocatable") or {}
-    fallback = allocatable.get(resource, "0") if which == "limits" else "0"
+    if which == "limits":
+        whole = ((pod["spec"].get("resources") or {}).get("limits") or {}).get(resource)
+        bounds = (stated, whole, allocatable.get(resource))
+        stated = next((one for one in bounds if one and not Quantity.parse(one).is_zero), None)
     divisor = Quantity.parse(reference.get("divisor") or "1")
     if divisor.is_zero:
         divisor = Quantity.parse("1")
-    amount = Quantity.parse(stated if stated is not None else fallback)
+    amount = Quantity.parse(stated or "0")
     return str(-(-amount.milli_value() // divisor.milli_value()))
 
 

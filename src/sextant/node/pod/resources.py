@@ -18,7 +18,7 @@ def amount(resource: str, text: str | float) -> int:
 def pod_amounts(spec: JSONMapping, which: str) -> Amounts:
     """A pod's requests or limits: containers and sidecars together, or an init container with the sidecars before it.
 
-    A limit exists only if every container that runs for long has one.
+    A limit exists only if every container has one, init containers too.
     """
     apps = [_stated(container, which) for container in spec["containers"]]
     side: list[Amounts] = []
@@ -30,8 +30,8 @@ def pod_amounts(spec: JSONMapping, which: str) -> Amounts:
             side.append(stated)
     total = _sum([*apps, *side])
     if which == "limits":
-        everyone = [*apps, *side]
-        total = {name: value for name, value in total.items() if all(name in one for one in everyone)}
+        everyone = [*apps, *(_stated(init, which) for init in spec.get("initContainers") or ())]
+        total = {name: value for name, value in total.items() if all(one.get(name) for one in everyone)}
         peak = {name: value for name, value in peak.items() if name in total}
     total = _maximum(total, peak)
     pod_level = (spec.get("resources") or {}).get(which) or {}

@@ -9,6 +9,7 @@ import orjson
 from sextant.foundation.jsonio import JSONMapping
 
 DEFAULT_GRACE_SECONDS = 30
+RESTART_ALL = "RestartAllContainers"
 
 
 def init_containers(pod: JSONMapping) -> list[dict[str, Any]]:
@@ -53,16 +54,22 @@ def container_hash(container: JSONMapping) -> str:
     return hashlib.sha256(orjson.dumps(kept, option=orjson.OPT_SORT_KEYS)).hexdigest()[:16]
 
 
+def rule_action(container: JSONMapping, exit_code: int) -> str:
+    """What the first of its restart rules says that matches; "" if none does."""
+    for rule in container.get("restartPolicyRules") or ():
+        codes = rule.get("exitCodes") or {}
+        if (exit_code in (codes.get("values") or ())) == (codes.get("operator") == "In"):
+            return str(rule.get("action") or "")
+    return ""
+
+
 def restarts_after(pod: JSONMapping, container: JSONMapping, exit_code: int) -> bool:
     """Whether a run that ended with ``exit_code`` is to be followed by another.
 
     A container's own rules come before its own policy, and that before the pod's.
     """
-    for rule in container.get("restartPolicyRules") or ():
-        codes = rule.get("exitCodes") or {}
-        is_listed = exit_code in (codes.get("values") or ())
-        if rule.get("action") == "Restart" and is_listed == (codes.get("operator") == "In"):
-            return True
+    if rule_action(container, exit_code) in ("Restart", RESTART_ALL):
+        return True
     policy = container.get("restartPolicy") or pod["spec"].get("restartPolicy") or "Always"
     return bool(policy == "Always" or (policy == "OnFailure" and exit_code != 0))
 

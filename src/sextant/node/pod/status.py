@@ -13,6 +13,7 @@ from sextant.node.observed import State
 from sextant.node.pod.actions import FINAL_PHASES, lost_exit_code
 from sextant.node.pod.containerstatus import View, container_statuses, is_initialized, pod_has_ended
 from sextant.node.pod.resize import IN_PROGRESS, PENDING
+from sextant.node.pod.rounds import restarting_conditions
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
 
 _KEPT = ("qosClass", "nominatedNodeName", "resize", "reason", "message", "resourceClaimStatuses")
@@ -39,7 +40,7 @@ def pod_status(pod: Mapping[str, Any], view: View, now: float) -> JSONObject:
         status["ephemeralContainerStatuses"] = extras
     if whole := pod["spec"].get("resources"):
         status |= {"resources": whole, "allocatedResources": whole.get("requests") or {}}
-    wanted = [*_conditions(pod, view, phase, inits, apps), *view.resize]
+    wanted = [*_conditions(pod, view, phase, inits, apps), *view.resize, *restarting_conditions(pod, view.observed)]
     done = {PENDING, IN_PROGRESS} - {one["type"] for one in wanted}
     kept = [one for one in old.get("conditions") or () if one["type"] not in done]
     status["conditions"] = merge_conditions(kept, wanted, rfc3339(now))
@@ -85,6 +86,7 @@ def _phase(pod: Mapping[str, Any], old: Mapping[str, Any], view: View) -> str:
         lost = [lost_exit_code(pod, one["name"]) for one in app_containers(pod) if observed.latest(one["name"]) is None]
         has_failed = view.plan.failure is not None or any(run.has_failed for run in runs if run is not None)
         has_failed = has_failed or any(code != 0 for code in lost)
+        has_failed = has_failed or (not view.is_ending and any(run.is_superseded for run in runs if run is not None))
         return "Failed" if has_failed else "Succeeded"
     is_waiting = any(
         run is None or (run.state is State.CREATED and observed.previous(run.name) is None) for run in runs

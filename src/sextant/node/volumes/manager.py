@@ -178,7 +178,12 @@ def _image_mount(wanted: Mapping[str, Any], image: JSONObject, env: Mapping[str,
         check_sub_path(part)
     except SubPathError as error:
         raise VolumeSourceError(f"failed to prepare subPath for volumeMount {wanted['name']!r}: {error}") from error
-    return {"containerPath": wanted["mountPath"], "readonly": True, "image": image, "imageSubPath": part}
+    return {
+        "containerPath": str(Path("/", wanted["mountPath"])),
+        "readonly": True,
+        "image": image,
+        "imageSubPath": part,
+    }
 
 
 def _part(wanted: Mapping[str, Any], env: Mapping[str, str]) -> str:

@@ -23,8 +23,8 @@ def check_sub_path(sub: str) -> None:
         raise SubPathError(f"subPath {sub!r} must be relative and must not contain '..'")
 
 
-def open_beneath(volume: Path, sub: str) -> int:
-    """Open a part of the volume, made as a directory when missing; the caller closes the descriptor.
+def open_beneath(volume: Path, sub: str, *, create: bool = True) -> int:
+    """Open a part of the volume, with ``create`` made as a directory when missing; the caller closes the descriptor.
 
     Links inside the volume are followed once, to names inside it; below those names nothing is followed.
 
@@ -44,7 +44,7 @@ def open_beneath(volume: Path, sub: str) -> int:
     here = os.open(base, os.O_PATH | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         for part in target.relative_to(base).parts:
-            deeper = _open_part(here, part, mode, sub)
+            deeper = _open_part(here, part, mode if create else None, sub)
             os.close(here)
             here = deeper
     except BaseException:
@@ -53,12 +53,14 @@ def open_beneath(volume: Path, sub: str) -> int:
     return here
 
 
-def _open_part(parent: int, name: str, mode: int, sub: str) -> int:
+def _open_part(parent: int, name: str, mode: int | None, sub: str) -> int:
     flags = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
     try:
         try:
             found = os.open(name, flags, dir_fd=parent)
         except FileNotFoundError:
+            if mode is None:
+                raise
             _make_directory(parent, name, mode)
             found = os.open(name, flags, dir_fd=parent)
     except OSError as error:

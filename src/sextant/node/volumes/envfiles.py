@@ -1,0 +1,69 @@
+"""Variables out of a file that an init container has written: ``valueFrom.fileKeyRef``.
+
+The format is that part of a shell's in which nothing is expanded: lines ``NAME='value'``, and comments.
+"""
+
+import os
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from sextant.foundation.jsonio import JSONMapping
+from sextant.node.pod.environment import EnvironmentSourceError
+from sextant.node.volumes.subpath import SubPathError, open_beneath
+
+MAX_BYTES = 1 << 20
+_ENTRY = re.compile(
+    r"""[ \t]*+
+    (?: (?P<name>[^=\#\n][^=\n]*+) (?<![ \t]) = (?: '(?P<value>[^']*+)' [ \t]*+ | [ \t].*+ ) )?
+    (?:\#.*+)? (?:\n|\Z)""",
+    re.VERBOSE,
+)
+
+
+def file_variables(container: JSONMapping, volumes: Mapping[str, Path]) -> dict[tuple[str, str, str], str]:
+    """The values that the container asks for, by volume, path and key.
+
+    Raises:
+        EnvironmentSourceError: a file is missing, malformed, or not in its volume.
+
+    """
+    found = {}
+    for variable in container.get("env") or ():
+        if reference := (variable.get("valueFrom") or {}).get("fileKeyRef"):
+            volume, path, key = (reference.get(part, "") for part in ("volumeName", "path", "key"))
+            if volume not in volumes:
+                raise EnvironmentSourceError(f'cannot find the volume "{volume}" referenced by FileKeyRef')
+            try:
+                is_absent = reference.get("optional") and not os.path.lexists(volumes[volume] / path)
+                found[volume, path, key] = "" if is_absent else value_in(_read(volumes[volume], path), key)
+            except (SubPathError, OSError, ValueError) as error:
+                raise EnvironmentSourceError(
+                    f'couldn\'t parse env file "{path}" of volume "{volume}": {error}'
+                ) from error
+    return found
+
+
+def value_in(text: str, key: str) -> str:
+    """The first value of ``key``, "" if it has none. Raises ``ValueError`` for a malformed line before it."""
+    text, at = text.replace("\r\n", "\n"), 0
+    while at < len(text):
+        if (entry := _ENTRY.match(text, at)) is None:
+            line = text.count("\n", 0, at) + 1
+            raise ValueError(f"line {line} is not of the form NAME='value'")
+        if entry["name"] == key:
+            return entry["value"] or ""
+        at = entry.end()
+    return ""
+
+
+def _read(volume: Path, path: str) -> str:
+    descriptor = open_beneath(volume, path, create=False)
+    try:
+        found = Path(f"/proc/self/fd/{descriptor}")
+        if not found.is_file() or found.stat().st_size > MAX_BYTES:
+            raise ValueError(f"it is not a regular file of at most {MAX_BYTES} bytes")
+        with found.open("rb") as file:
+            return file.read(MAX_BYTES).decode("utf-8-sig")
+    finally:
+        os.close(descriptor)
