@@ -16,6 +16,7 @@ from sextant.node.pod.environment import EnvironmentSourceError, resource_value
 from sextant.node.pod.resources import pod_amounts
 from sextant.node.volumes.envfiles import file_variables, value_in
 from sextant.node.volumes.subpath import open_beneath
+from sextant.testing.fake_cri import CallError
 
 
 def test_unsafe_sysctls_need_the_nodes_consent(tmp_path: Path) -> None:
@@ -84,3 +85,20 @@ async def test_a_rejected_pod_shows_nothing_but_the_reason(world) -> None:
     assert (status["reason"], status.get("containerStatuses")) == ("SysctlForbidden", None)
     await world.delete("p")
     await world.until_gone("p")
+
+
+async def test_a_probe_has_its_variables_and_outlasts_an_absent_runtime(world) -> None:
+    asked = []
+
+    async def answer(_name: str, words: list[str]) -> tuple[str, int]:
+        asked.append(words)
+        return "", 0
+
+    world.runtime.commands = answer
+    world.runtime.failures["ExecSync"] = [CallError("Unavailable", "away")]
+    probe = {"exec": {"command": ["$(A)"]}, "failureThreshold": 1, "periodSeconds": 1, "timeoutSeconds": 600}
+    await world.start()
+    await world.create(world.pod_of("p", world.container("c", env=[{"name": "A", "value": "a"}], livenessProbe=probe)))
+    await world.until(lambda: asked)
+    assert asked[0] == ["a"]
+    assert "StopContainer" not in world.runtime.calls

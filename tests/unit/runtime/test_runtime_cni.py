@@ -1,0 +1,28 @@
+"""What a CNI plug-in is told, and what is made of its answer."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from sextant.runtime.net.cni import CNINetwork
+
+RESULT = {
+    "interfaces": [{"name": "net1"}, {"name": "eth0"}],
+    "ips": [{"interface": 0, "address": "192.0.2.1/24"}, {"interface": 1, "address": "192.0.2.2/24"}],
+}
+
+
+@pytest.mark.parametrize(
+    ("offered", "version", "previous"), [([], "0.3.1", None), (["1.0.0", "9.0.0"], "1.0.0", RESULT)]
+)
+async def test_versions_and_the_pods_own_address(tmp_path: Path, offered: list, version: str, previous) -> None:
+    (tmp_path / "p").write_text(f"#!/bin/sh\ncat >\"$0.$CNI_COMMAND\"\necho '{json.dumps(RESULT)}'\n")
+    (tmp_path / "p").chmod(0o700)
+    config = {"name": "n", "cniVersion": "0.3.1", "cniVersions": offered, "plugins": [{"type": "p"}]}
+    (tmp_path / "n.conflist").write_text(json.dumps(config))
+    network = CNINetwork(tmp_path, [tmp_path], tmp_path / "state")
+    assert await network.attach("pod", tmp_path / "netns", []) == "192.0.2.2"
+    await network.detach("pod")
+    assert json.loads((tmp_path / "p.ADD").read_text()) == {"type": "p", "name": "n", "cniVersion": version}
+    assert json.loads((tmp_path / "p.DEL").read_text()).get("prevResult") == previous
