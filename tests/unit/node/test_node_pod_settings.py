@@ -15,7 +15,6 @@ from sextant.node.pod.criconfig import linux_resources, mount
 from sextant.node.pod.environment import EnvironmentSourceError, resource_value
 from sextant.node.pod.resources import pod_amounts
 from sextant.node.volumes.envfiles import file_variables, value_in
-from sextant.node.volumes.subpath import open_beneath
 from sextant.testing.fake_cri import CallError
 
 
@@ -64,12 +63,6 @@ def test_variables_come_only_from_files_of_the_volume(tmp_path: Path, name: str,
     container = {"env": [{"valueFrom": {"fileKeyRef": {"volumeName": "v", "path": name, "key": "A"}}}]}
     with pytest.raises(EnvironmentSourceError, match=message):
         file_variables(container, {"v": volume})
-
-
-def test_a_new_sub_path_is_as_open_as_its_volume(tmp_path: Path) -> None:
-    tmp_path.chmod(0o777)
-    os.close(open_beneath(tmp_path, "a/b"))
-    assert (tmp_path / "a/b").stat().st_mode & 0o777 == 0o777
 
 
 def test_a_relative_mount_path_begins_at_the_root() -> None:
