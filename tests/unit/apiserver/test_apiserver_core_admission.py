@@ -244,3 +244,39 @@ async def test_a_quota_follows_what_is_used(api):
         assert made.status == code, made.body
     await api.delete("/api/v1/namespaces/default/configmaps/x")
     assert (await api.post("/api/v1/namespaces/default/configmaps", {"metadata": {"name": "z"}})).status == 201
+
+
+async def restrict(api, plural, name, **spec):
+    made = await api.post(f"/api/v1/namespaces/default/{plural}", {"metadata": {"name": name}, "spec": spec})
+    assert made.status == 201, made.body
+    await settled(api, "", plural)
+
+
+@pytest.mark.parametrize("scopes", [[], ["NotTerminating"]])
+async def test_what_is_deleted_right_after_its_creation_costs_no_quota(api, scopes):
+    await restrict(api, "resourcequotas", "q", hard={"pods": "1"}, scopes=scopes)
+    for name in "ab":
+        assert (await api.post(PODS, pod(name))).status == 201
+        await api.delete(f"{PODS}/{name}")
+
+
+async def test_what_one_quota_refuses_costs_nothing_of_another(api):
+    await restrict(api, "resourcequotas", "first", hard={"pods": "1"})
+    await restrict(api, "resourcequotas", "second", hard={"cpu": "1"})
+    assert (await api.post(PODS, sized("large", "2"))).status == 403
+    assert (await api.post(PODS, sized("small", "1"))).status == 201
+
+
+@pytest.mark.parametrize(
+    ("plural", "spec"),
+    [
+        ("resourcequotas", {"hard": {"cpu": "2"}}),
+        ("limitranges", {"limits": [{"type": "Container", "max": {"cpu": "2"}}]}),
+    ],
+)
+async def test_a_resize_stays_within_the_bounds_of_its_namespace(api, plural, spec):
+    await restrict(api, plural, "bounds", **spec)
+    assert (await api.post(PODS, sized("p", "1"))).status == 201
+    for cpu, code in (("3", 403), ("2", 200), ("1", 200)):
+        resized = await api.patch(f"{PODS}/p/resize", sized("p", cpu), "strategic-merge-patch+json")
+        assert resized.status == code, resized.body

@@ -36,7 +36,7 @@ class LimitRanger(PassivePlugin):
     def _is_subject(self, request: AdmissionRequest) -> bool:
         if request.concerns("", "persistentvolumeclaims"):
             return request.operation in {CREATE, UPDATE}
-        return request.operation == CREATE and request.concerns("", "pods")
+        return request.concerns("", "pods", subresource="" if request.operation == CREATE else "resize")
 
 
 def _items(limit_range: dict[str, Any], type_: str) -> Iterator[dict[str, Any]]:

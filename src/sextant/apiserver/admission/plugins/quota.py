@@ -34,7 +34,11 @@ class ResourceQuota(PassivePlugin):
         self._running: dict[tuple[str, str], RunningUsage] = {}
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if request.operation not in {CREATE, UPDATE} or request.subresource or not request.namespace:
+        if (
+            request.operation not in {CREATE, UPDATE}
+            or request.subresource not in {"", "resize"}
+            or not request.namespace
+        ):
             return
         if request.new is None or request.concerns("", "resourcequotas") or request.concerns("", "events"):
             return
@@ -42,24 +46,35 @@ class ResourceQuota(PassivePlugin):
         resource = request.registered.resource
         charge = usage_of(resource.group, resource.plural, request.new)
         before = usage_of(resource.group, resource.plural, request.old) if request.old is not None else {}
-        for quota in quotas:
-            await self._charge(request, quota, charge, before)
+        try:
+            charged = [(quota, await self._charge(request, quota, charge, before)) for quota in quotas]
+        except status.StatusError:
+            self._release(meta.uid(request.new))
+            raise
+        for quota, used in charged:
+            if used and not request.dry_run:
+                await self._publish(quota, parse_list(quota["spec"]["hard"]), used)
+
+    def _release(self, uid: str) -> None:
+        for held in self._reserved.values():
+            held.pop(uid, None)
 
     async def _charge(
         self, request: AdmissionRequest, quota: JSONObject, charge: ResourceList, before: ResourceList
-    ) -> None:
+    ) -> ResourceList:
+        """Reserve the write's share; returns what is used with it, nothing if it adds nothing."""
         assert request.new is not None
         spec = quota.get("spec") or {}
-        is_pod = request.concerns("", "pods")
+        is_pod = request.concerns("", "pods", subresource=request.subresource)
         if is_pod and not in_scope(spec, request.new):
-            return
+            return {}
         hard = parse_list(spec.get("hard"))
         if is_pod and request.operation == CREATE:
             self._demand_compute(request, quota, hard)
         delta = {name: charge[name] - before.get(name, _ZERO) for name in charge if name in hard}
         delta = {name: change for name, change in delta.items() if change.milli_value() > 0}
         if not delta:
-            return
+            return {}
         used = await self._used(quota, hard, meta.uid(request.new))
         over = sorted(name for name, change in delta.items() if hard[name] < used[name] + change)
         if over:
@@ -69,7 +84,7 @@ class ResourceQuota(PassivePlugin):
         if not request.dry_run:
             expiry = self._clock.monotonic() + _RESERVATION_SECONDS
             self._reserved.setdefault(meta.uid(quota), {})[meta.uid(request.new)] = (expiry, charge)
-            await self._publish(quota, hard, {name: used[name] + delta.get(name, _ZERO) for name in used})
+        return {name: used[name] + delta.get(name, _ZERO) for name in used}
 
     def _demand_compute(self, request: AdmissionRequest, quota: JSONObject, hard: ResourceList) -> None:
         assert request.new is not None
@@ -89,6 +104,7 @@ class ResourceQuota(PassivePlugin):
             if (group, plural) != ("", "pods") or not (spec.get("scopes") or spec.get("scopeSelector")):
                 seen |= await self._add_running(totals, group, plural, quota)
                 continue
+            await self._following(group, plural).current()  # deletions end reservations
             for obj in await self._live.list(group, plural, meta.namespace(quota), fresh=True):
                 seen.add(meta.uid(obj))
                 if in_scope(spec, obj):
@@ -99,11 +115,13 @@ class ResourceQuota(PassivePlugin):
 
     async def _add_running(self, totals: ResourceList, group: str, plural: str, quota: JSONObject) -> set[str]:
         """Add what a kind's objects use; returns which of the reserved ones are among them."""
-        kind = (group, plural)
-        running = self._running.setdefault(kind, RunningUsage(self._registry, group, plural))
+        running = self._following(group, plural)
         if await running.current():
             _add(totals, running.of(meta.namespace(quota)))
         return {uid for uid in self._reserved.get(meta.uid(quota), ()) if uid in running}
+
+    def _following(self, group: str, plural: str) -> RunningUsage:
+        return self._running.setdefault((group, plural), RunningUsage(self._registry, group, plural, self._release))
 
     def _pending(self, quota_uid: str, seen: set[str]) -> list[ResourceList]:
         now = self._clock.monotonic()

@@ -1,5 +1,7 @@
 """What the objects of a kind use, namespace by namespace, kept as they change: a quota asks without counting them all."""
 
+from collections.abc import Callable
+
 from sextant.api.podresources import ResourceList
 from sextant.api.usage import usage_of
 from sextant.apimachinery import meta
@@ -11,9 +13,12 @@ _ZERO = Quantity.of(0)
 
 
 class RunningUsage:
-    """The objects of one kind; follows them from the first question on."""
+    """The objects of one kind; follows them from the first question on. ``on_gone`` gets the uid of a deleted one."""
 
-    def __init__(self, registry: ResourceRegistry, group: str, plural: str) -> None:
+    def __init__(
+        self, registry: ResourceRegistry, group: str, plural: str, on_gone: Callable[[str], None] | None = None
+    ) -> None:
+        self._on_gone = on_gone
         self._registry = registry
         self._kind = (group, plural)
         self._objects: dict[str, ResourceList] = {}
@@ -44,6 +49,8 @@ class RunningUsage:
         after: ResourceList = {}
         if event.type != "DELETED":
             after = self._objects[uid] = usage_of(*self._kind, obj)
+        elif self._on_gone is not None:
+            self._on_gone(uid)
         if before == after:
             return
         for name, quantity in before.items():
