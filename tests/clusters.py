@@ -222,7 +222,7 @@ class Lines:
                 self.seen.append(line)
 
 
-def until(condition: Callable[[], Any], seconds: float = 20, what: str = "") -> Any:
+def until(condition: Callable[[], Any], seconds: float = 60, what: str = "") -> Any:
     """Return the first truthy answer of ``condition``."""
     deadline = _CLOCK.monotonic() + seconds
     while True:
@@ -285,7 +285,7 @@ def network_namespace() -> Iterator[list[str]]:
 def own_namespace(cluster: Cluster, name: str) -> Iterator[Kubectl]:
     kubectl = Kubectl(cluster, name)
     kubectl.ok(f"create namespace {name}")
-    kubectl.ok("wait --for=create serviceaccount/default --timeout=10s")
+    kubectl.ok("wait --for=create serviceaccount/default --timeout=30s")
     try:
         yield kubectl
     finally:

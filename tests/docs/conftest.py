@@ -1,7 +1,6 @@
 """Running what the pages show, and comparing it with what they say."""
 
 import os
-import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -9,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from demos import ROOT, Demo, demos, matches, missing_for
+from sextant.testing.ports import free_port
 
 
 class DemoShell:
@@ -25,7 +25,7 @@ class DemoShell:
         (self.directory / "examples").symlink_to(tree / "examples")
         marker = "@@@ next step @@@"
         node = f"--only {'node' if demo.needs_node else 'control-plane'}"
-        node += "" if os.geteuid() == 0 else f" --port {_free_port()}"  # root has a network of its own
+        node += "" if os.geteuid() == 0 else f" --port {free_port()}"  # root has a network of its own
         for name, text in demo.files:
             (self.directory / name).write_text(text)
         setup = ["exec 2>&1 </dev/null", "ip link set lo up 2>/dev/null"]
@@ -66,12 +66,6 @@ class DemoShell:
         path = self.directory / "demo.sh"
         path.write_text(text)
         return path
-
-
-def _free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 @pytest.fixture

@@ -63,7 +63,7 @@ def test_machines_join_and_their_pods_reach_each_other(machines: list[Cluster], 
     kubectl.ok("wait --for=condition=Ready pod --all --timeout=100s", timeout=120)
     addresses = kubectl.path("pods", "{.items[*].status.podIP}").split()
     asked = "; ".join(f"timeout 10 wget -qO- {address}" for address in addresses)
-    assert kubectl.ok("exec p2 -- sh -c", asked).split() == ["p1", "p2", "p3"]
+    until(lambda: kubectl("exec p2 -- sh -c", asked).out.split() == ["p1", "p2", "p3"], what="three listening servers")
     assert addresses[1] in kubectl.ok("logs p3"), "the source address is kept"
     assert int(kubectl.ok("exec p3 -- sh -c", f"timeout 20 wget -qO- {addresses[0]}/big | wc -c")) == 1 << 20
     until(lambda: served_by(kubectl) == {"p1", "p2", "p3"}, 60)

@@ -123,7 +123,7 @@ def test_the_node_says_that_it_is_rootless(web: Kubectl) -> None:
 def test_logs_exec_services_and_port_forward(web: Kubectl) -> None:
     until(lambda: "response:200" in web.ok("logs deployment/hello"), what="a probe in the log")
     assert web.ok("exec deployment/hello -- id -u").strip() == "65534"
-    assert "Hello from hello-" in web.ok("exec deployment/hello -- wget -q -O - http://hello")
+    until(lambda: "Hello from hello-" in web("exec deployment/hello -- wget -q -O - http://hello").out)
     with web.running("port-forward service/hello 18080:80") as forwarding:
         assert forwarding.stdout is not None
         assert "Forwarding from" in forwarding.stdout.readline()

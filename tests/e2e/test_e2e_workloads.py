@@ -82,7 +82,7 @@ def test_all_pods_answer_on_the_service_from_outside_and_inside(web: Kubectl) ->
     address = web.path("service web", "{.spec.clusterIP}")
     expected = pod_names(web)
     assert len(expected) == 3
-    assert answering(fetch(web, f"http://{address}/", 40)) == expected
+    until(lambda: answering(fetch(web, f"http://{address}/", 40)) == expected, what="the node's rules for all three")
     loop = "for i in $(seq 40); do wget -qO- http://web/; done"
     assert answering(web.ok("exec deployment/web -- sh -c", loop)) == expected, "by name, from a pod"
 
@@ -100,6 +100,7 @@ def test_pods_are_real_containers_with_networks_of_their_own(web: Kubectl) -> No
 
 def test_cluster_dns(web: Kubectl) -> None:
     address = web.path("service web", "{.spec.clusterIP}")
+    until(lambda: answering(fetch(web, f"http://{address}/")), what="the node's rules for the service")
     for name in ("web", f"web.{web.namespace}", f"web.{web.namespace}.svc", f"web.{web.namespace}.svc.cluster.local."):
         assert "Hello from" in web.ok("exec deployment/web -- wget -qO-", f"http://{name}/"), name
     assert address in web("exec deployment/web -- nslookup web").out
@@ -127,7 +128,7 @@ def test_a_rollout_restart_replaces_all_pods_without_a_gap(web: Kubectl) -> None
         web.ok("rollout status deployment/web --timeout=40s", timeout=50)
         until(lambda: answering("".join(lines.seen)) & pod_names(web), what="a page of a new pod")
     gaps = [line for line in lines.seen if line.startswith("gap")]
-    assert not pod_names(web) & before
+    until(lambda: not pod_names(web) & before, what="the end of the old pods, which a rollout does not wait for")
     assert len(gaps) <= 3, f"a connection may meet the last moment of a pod, not more: {gaps}"
 
 
@@ -136,8 +137,8 @@ def test_scaling_up_and_down(web: Kubectl) -> None:
     web.ok("wait --for=jsonpath={.status.readyReplicas}=5 deployment/web --timeout=30s")
     web.ok("scale deployment/web --replicas=1")
     until(lambda: len(web.path("pods -l app=web", "{.items[*].metadata.name}").split()) == 1, what="one pod")
-    slices = web.path("endpointslices -l kubernetes.io/service-name=web", "{.items[*].endpoints[*].addresses[0]}")
-    assert len(slices.split()) == 1
+    slices = "endpointslices -l kubernetes.io/service-name=web"
+    until(lambda: len(web.path(slices, "{.items[*].endpoints[*].addresses[0]}").split()) == 1, what="one endpoint")
 
 
 def test_deleting_in_the_foreground_ends_the_containers_first(web: Kubectl) -> None:
@@ -170,7 +171,7 @@ spec:
     assert "gap" in fetch(pods, f"http://{address}/")
     assert pods.ok("get pod shy --no-headers").split()[1] == "0/1"
     pods.ok("exec shy -- touch /tmp/ready")
-    pods.ok("wait --for=condition=Ready pod/shy --timeout=15s")
+    pods.ok("wait --for=condition=Ready pod/shy --timeout=30s")
     until(lambda: "Hello from shy" in fetch(pods, f"http://{address}/"), what="the answer of the ready pod")
     pods.ok("exec shy -- rm /tmp/ready")
     until(lambda: "gap" in fetch(pods, f"http://{address}/"), what="no answer any more")
@@ -188,10 +189,10 @@ spec:
   - name: c
     image: {IMAGE}
     command: [sh, -c, touch /tmp/well; exec sleep 1000]
-    livenessProbe: {{exec: {{command: [test, -f, /tmp/well]}}, periodSeconds: 1, failureThreshold: 1, initialDelaySeconds: 1}}
+    livenessProbe: {{exec: {{command: [test, -f, /tmp/well]}}, periodSeconds: 1, timeoutSeconds: 30, failureThreshold: 1, initialDelaySeconds: 1}}
 """
     )
-    pods.ok("wait --for=condition=Ready pod/sick --timeout=15s")
+    pods.ok("wait --for=condition=Ready pod/sick --timeout=30s")
     pods.ok("exec sick -- rm /tmp/well")
     until(lambda: pods.path("pod sick", "{.status.containerStatuses[0].restartCount}") == "1", what="a restart")
     until(lambda: "Unhealthy" in pods.ok("events --for pod/sick"), what="the event of the probe")
@@ -261,7 +262,7 @@ spec:
     image: {IMAGE}
     restartPolicy: Always
     command: [sh, -c, 'echo sidecar >> /v/log; trap "echo sidecar ends >> /v/log; sleep 0.1; exit 0" TERM; while true; do sleep 0.1; done']
-    startupProbe: {{exec: {{command: [test, -s, /v/log]}}, periodSeconds: 1}}
+    startupProbe: {{exec: {{command: [grep, -q, sidecar, /v/log]}}, periodSeconds: 1}}
     volumeMounts: [{{name: v, mountPath: /v}}]
   - name: second
     image: {IMAGE}
@@ -312,7 +313,7 @@ spec:
     lifecycle: {{preStop: {{exec: {{command: [sh, -c, 'echo hook > /proc/1/fd/1']}}}}}}
 """
     )
-    pods.ok("wait --for=condition=Ready pod/slow --timeout=15s")
+    pods.ok("wait --for=condition=Ready pod/slow --timeout=30s")
     with pods.running("logs -f slow") as follower:
         started = time.perf_counter()
         pods.ok("delete pod slow --timeout=30s")

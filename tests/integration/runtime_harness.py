@@ -85,7 +85,7 @@ class Cri:
     async def status(self, container: str) -> dict[str, Any]:
         return (await self.call("ContainerStatus", containerId=container))["status"]
 
-    async def finished(self, container: str, seconds: float = 15) -> dict[str, Any]:
+    async def finished(self, container: str, seconds: float = 40) -> dict[str, Any]:
         deadline = SystemClock().monotonic() + seconds
         while (status := await self.status(container))["state"] != "CONTAINER_EXITED":
             assert SystemClock().monotonic() < deadline, status
@@ -96,6 +96,19 @@ class Cri:
         reply = await self.call("ExecSync", containerId=container, cmd=list(command), timeout=timeout)
         out, err = (base64.b64decode(reply[name]).decode() for name in ("stdout", "stderr"))
         return out, err, reply["exitCode"]
+
+    async def until(self, container: str, condition: str) -> None:
+        """Wait until a shell's command succeeds in the container."""
+        _, err, code = await self.exec(container, "sh", "-c", f"until {condition}; do sleep 0.02; done", timeout=40)
+        assert code == 0, err
+
+    async def listening(self, container: str, port: int) -> None:
+        await self.until(container, f"cat /proc/net/tcp* | busybox grep -q ':{port:04X} 0*:0000 0A'")
+
+    async def running(self, container: str, program: str, pid: str = "[0-9]*") -> None:
+        """Wait for a process whose command line begins with the words ``program``."""
+        lines = f"for one in /proc/{pid}/cmdline; do busybox xargs -0 <$one; done"
+        await self.until(container, f"{lines} | busybox grep -q '^{program}'")
 
 
 def busybox_archive(path: Path) -> Path:

@@ -11,6 +11,7 @@ import orjson
 import pytest
 
 from sextant.foundation.clock import SystemClock
+from waits import until
 
 sys.path.insert(0, str(Path(__file__).parent))
 from runtime_harness import IMAGE, Cri, CRICallError, needs_containers, runtime
@@ -115,12 +116,12 @@ async def test_exec_codes_timeouts_and_large_output(cri: Cri) -> None:
 
 async def test_graceful_stop_runs_the_trap_and_a_deaf_one_is_killed(cri: Cri) -> None:
     sandbox = await cri.sandbox("p")
-    polite = await cri.run(sandbox, "polite", ["sh", "-c", "trap 'exit 5' TERM; sleep 100 & wait"])
-    await SystemClock().sleep(0.3)
+    polite = await cri.run(sandbox, "polite", ["sh", "-c", "trap 'exit 5' TERM; : >/tmp/trapped; sleep 100 & wait"])
+    await cri.until(polite, "test -e /tmp/trapped")
     await cri.call("StopContainer", containerId=polite, timeout=10)
     assert (await cri.status(polite))["exitCode"] == 5
     deaf = await cri.run(sandbox, "deaf", ["sleep", "100"])  # process 1 ignores SIGTERM by default
-    await SystemClock().sleep(0.3)  # until it is that process: runc's own, before it, does not
+    await cri.running(deaf, "sleep 100", pid="1")  # runc's own, before it, does not
     started = SystemClock().monotonic()
     await cri.call("StopContainer", containerId=deaf, timeout=1)
     assert 0.9 < SystemClock().monotonic() - started < 5
@@ -162,9 +163,9 @@ async def test_pods_reach_each_other_and_share_localhost_inside(cri: Cri) -> Non
     beside = await cri.run(first, "beside", ["sleep", "60"])
     other = await cri.run(second, "client", ["sleep", "60"])
     address = (await cri.call("PodSandboxStatus", podSandboxId=first))["status"]["network"]["ip"]
-    await SystemClock().sleep(0.3)
+    await cri.listening(beside, 7000)
     assert (await cri.exec(beside, "sh", "-c", "nc 127.0.0.1 7000 </dev/null"))[0] == "pong\n"
-    await SystemClock().sleep(0.3)
+    await cri.listening(beside, 7000)
     assert (await cri.exec(other, "sh", "-c", f"nc {address} 7000 </dev/null"))[0] == "pong\n"
     resolved = await cri.exec(beside, "cat", "/etc/hosts")
     assert f"{address}\ta" in resolved[0]
@@ -271,7 +272,7 @@ async def test_log_rotation_loses_no_line(cri: Cri, tmp_path: Path) -> None:
         await SystemClock().sleep(0.1)
         log.rename(log.with_suffix(f".{number}"))
         await cri.call("ReopenContainerLog", containerId=container)
-    await SystemClock().sleep(0.5)
+    await until(lambda: any(one.read_text().endswith(" 2999\n") for one in log.parent.iterdir()))
     lines = [
         line.split(" ")[3]
         for name in (".0", ".1", ".2", ".log")

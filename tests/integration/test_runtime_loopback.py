@@ -14,6 +14,7 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.programs import output_of
 from sextant.runtime.net.netns import open_socket
+from sextant.testing.ports import free_port
 
 sys.path.insert(0, str(Path(__file__).parent))
 from runtime_harness import config_for, needs_containers, runtime
@@ -73,9 +74,7 @@ async def test_a_pod_that_makes_its_own_packets_does_not_reach_loopback(tmp_path
 
 async def test_a_host_port_answers_on_loopback(tmp_path: Path) -> None:
     async with runtime(tmp_path) as cri:
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            port = free.getsockname()[1]
+        port = free_port()
         mapping = {"hostPort": port, "containerPort": 80, "protocol": "TCP"}
         sandbox = await cri.sandbox("p", portMappings=[mapping])
         await cri.run(sandbox, "c", ["sh", "-c", "while true; do echo here | nc -l -p 80; done"])

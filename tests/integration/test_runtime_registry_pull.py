@@ -48,7 +48,7 @@ def registry(tmp_path: Path) -> Iterator[str]:
 
 async def serving(host: str) -> None:
     client = HttpClient(f"http://{host}")
-    for _ in range(100):
+    for _ in range(800):
         try:
             await client.request("GET", "/v2/")
             break
@@ -99,8 +99,7 @@ async def test_a_docker_archive_is_imported_with_its_tags(cri: Cri, tmp_path: Pa
 async def test_host_ports_lead_into_the_pod_and_end_with_it(cri: Cri) -> None:
     port = free_port()
     sandbox = await cri.sandbox("p", portMappings=[{"protocol": "TCP", "containerPort": 7000, "hostPort": port}])
-    await cri.run(sandbox, "c", ["nc", "-ll", "-p", "7000", "-e", "echo", "hello"])
-    await SystemClock().sleep(0.3)
+    await cri.listening(await cri.run(sandbox, "c", ["nc", "-ll", "-p", "7000", "-e", "echo", "hello"]), 7000)
     pod = (await cri.call("PodSandboxStatus", podSandboxId=sandbox))["status"]["network"]["ip"]
     for address in ("127.0.0.1", _own_address(pod)):
         with socket.create_connection((address, port), timeout=5) as connection:

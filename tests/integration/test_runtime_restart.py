@@ -14,6 +14,7 @@ import pytest
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import SystemClock
 from sextant.wire.http.messages import TransportError
+from waits import until
 
 sys.path.insert(0, str(Path(__file__).parent))
 from runtime_harness import Cri, CRICallError, busybox_archive, config_for, needs_containers, runtime
@@ -86,9 +87,10 @@ async def test_containers_live_through_a_kill_of_the_runtime(daemon: Daemon, tmp
         created = await cri.create(sandbox, "created", ["sleep", "60"])
         before = await cri.status(runs)
         address = (await cri.call("PodSandboxStatus", podSandboxId=sandbox))["status"]["network"]["ip"]
-    await SystemClock().sleep(1.5)
+    await until(lambda: "last" in (tmp_path / "logs" / "ends.log").read_text())
+    await until(lambda: " F 30\n" in (tmp_path / "logs" / "runs.log").read_text())
     with daemon.up() as cri:
-        await SystemClock().sleep(0.3)
+        await cri.finished(ends)
         after = await cri.status(runs)
         assert after == before
         status = await cri.status(ends)

@@ -81,7 +81,7 @@ async def test_exec_on_a_terminal_resizes_and_signals(cri: Cri) -> None:
     await websocket.send(b"\x04" + orjson.dumps({"Width": 77, "Height": 33}))
     await websocket.send(b"\x00busybox stty size; test -t 0 && echo terminal\n")
     await websocket.send(b"\x00sleep 50\n")
-    await SystemClock().sleep(0.5)
+    await cri.running(container, "sleep 50")
     await websocket.send(b"\x00\x03")  # ^C
     await websocket.send(b"\x00exit 4\n")
     channels = await collect(websocket)
@@ -94,7 +94,7 @@ async def test_exec_on_a_terminal_resizes_and_signals(cri: Cri) -> None:
 async def test_a_client_that_goes_takes_its_process_along(cri: Cri) -> None:
     container = await cri.run(await cri.sandbox("p"), "c", ["sleep", "60"])
     client, websocket = await connect(await exec_url(cri, container, ["sleep", "4321"], stdin=True))
-    await SystemClock().sleep(0.3)
+    await cri.running(container, "sleep 4321")
     await websocket.close()
     await client.close()
     for _ in range(100):
@@ -139,8 +139,8 @@ async def test_a_slow_attached_client_does_not_stall_the_container(cri: Cri, tmp
 
 async def test_port_forward_reaches_the_pods_loopback(cri: Cri) -> None:
     sandbox = await cri.sandbox("p")
-    await cri.run(sandbox, "c", ["nc", "-l", "-p", "7001", "-e", "sh", "-c", "read line; echo got $line"])
-    await SystemClock().sleep(0.3)
+    container = await cri.run(sandbox, "c", ["nc", "-l", "-p", "7001", "-e", "sh", "-c", "read line; echo got $line"])
+    await cri.listening(container, 7001)
     url = (await cri.call("PortForward", podSandboxId=sandbox, port=[7001, 7002]))["url"]
     client, websocket = await connect(url, "v4.channel.k8s.io")
     await websocket.send(b"\x00ping\n")

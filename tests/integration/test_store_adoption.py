@@ -25,6 +25,7 @@ from sextant.store.engine import (
     TxnRequest,
 )
 from sextant.store.etcd_client import EtcdClient, EtcdOptions
+from waits import until
 
 pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(180)]
 OPTIONS = EtcdOptions(attempt_seconds=2.0, total_seconds=2.0)
@@ -108,6 +109,7 @@ async def test_going_on_from_an_etcd(tmp_path, number, flags, seed):
             load = Load(client, seed, compactions=0.02 if flags else 1)
             running = asyncio.create_task(load.run())
             await SystemClock().sleep(3 + seed % 10 / 10)
+            await until(lambda: len(load.revisions) > 500)
             server.signal(number)
             server.process.wait()
             await running

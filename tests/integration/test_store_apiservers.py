@@ -85,7 +85,7 @@ async def listed(transport):
 async def leader_of(servers):
     for server in servers:
         try:
-            async with EtcdClient([server.address], EtcdOptions(total_seconds=1.0)) as client:
+            async with EtcdClient([server.address], EtcdOptions(total_seconds=5.0)) as client:
                 status = await client.call("etcdserverpb.Maintenance/Status", {})
         except StoreError:
             continue

@@ -65,7 +65,7 @@ async def listen(client, events):
 async def leader_of(servers):
     for server in servers:
         with contextlib.suppress(StoreError):
-            async with EtcdClient([server.address], EtcdOptions(total_seconds=1.0)) as client:
+            async with EtcdClient([server.address], EtcdOptions(total_seconds=5.0)) as client:
                 status = await client.call("etcdserverpb.Maintenance/Status", {})
                 if status["leader"] == status["header"]["member_id"]:
                     return server

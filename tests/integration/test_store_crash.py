@@ -44,8 +44,9 @@ async def one_round(server, writers, rng):
     server.start()
     await asyncio.to_thread(server.wait_until_healthy)
     options = EtcdOptions(dial_seconds=0.2, attempt_seconds=1.0, total_seconds=0.5)
+    async with EtcdClient([server.address]) as patient:
+        await verify(patient, writers)
     async with EtcdClient([server.address], options) as client:
-        await verify(client, writers)
         running = [asyncio.ensure_future(writer.run(client)) for writer in writers]
         await CLOCK.sleep(rng.uniform(0.05, 0.6))
         await asyncio.to_thread(server.kill)

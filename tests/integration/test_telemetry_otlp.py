@@ -18,6 +18,7 @@ from opentelemetry.proto.collector.trace.v1 import trace_service_pb2, trace_serv
 from sextant.foundation.clock import SystemClock
 from sextant.telemetry.component import RefusedError, ThrottledError
 from sextant.testing.collector import RunningCollector, collector
+from waits import until
 
 RECEIVER = """
 receivers:
@@ -239,7 +240,7 @@ async def test_a_changed_configuration_refuses_nobody_and_loses_nothing(tmp_path
 
         senders = [asyncio.create_task(send()) for _ in range(3)]
         for number in range(1, 6):
-            await SystemClock().sleep(0.05)
+            await until(lambda enough=sent + 5: sent > enough or any(one.done() for one in senders))
             write(1_000_000 + number, f"sink/{number % 2}")
             await running.service.reload()
         is_over = True

@@ -30,7 +30,7 @@ class Ours:
     """The service by our server."""
 
     def __init__(self):
-        self.cancelled = 0
+        self.begun = self.cancelled = 0
         self.services = Services(message_bytes=MESSAGE_BYTES)
         self.services.unary("/t.T/Echo", lambda request, call: request)
         self.services.unary("/t.T/Slow", self.slow)
@@ -41,6 +41,7 @@ class Ours:
         self.services.stream_stream("/t.T/Chat", self.chat)
 
     async def slow(self, request, call):
+        self.begun += 1
         try:
             await asyncio.Event().wait()
         except asyncio.CancelledError:
@@ -132,12 +133,13 @@ async def test_their_client_sees_errors_and_metadata(theirs):
 
 async def test_their_client_deadline_and_cancellation(theirs):
     ours, channel = theirs
+    await channel.channel_ready()
     with pytest.raises(grpc.aio.AioRpcError) as failure:
-        await channel.unary_unary("/t.T/Slow")(b"", timeout=0.1)
+        await channel.unary_unary("/t.T/Slow")(b"", timeout=1)
     assert failure.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
     await until(lambda: ours.cancelled == 1)
     call = channel.unary_unary("/t.T/Slow")(b"")
-    await SystemClock().sleep(0.1)
+    await until(lambda: ours.begun == 2)
     call.cancel()
     await until(lambda: ours.cancelled == 2)
 

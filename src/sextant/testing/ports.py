@@ -1,25 +1,38 @@
 """Ports for servers that a test starts in a process of its own."""
 
+import itertools
+import os
 import random
 import socket
+from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 _EPHEMERAL = Path("/proc/sys/net/ipv4/ip_local_port_range")
 _LOWEST = 10_000
-_random = random.SystemRandom()
 
 
 def free_port() -> int:
     """Return a TCP port of loopback that nobody listens on.
 
-    It is none of those the system gives to outgoing connections, so nobody takes it before the server does.
+    It is none of those the system gives to outgoing connections, none of another worker of pytest-xdist, and comes again
+    only after all others, so nobody takes it before the server does.
     """
-    limit = int(_EPHEMERAL.read_text().split()[0]) if _EPHEMERAL.exists() else 32_768
     while True:
-        port = _random.randrange(_LOWEST, max(limit, _LOWEST + 1000))
+        port = next(_candidates())
         with socket.socket() as probe:
             try:
                 probe.bind(("127.0.0.1", port))
             except OSError:
                 continue
             return port
+
+
+@cache
+def _candidates() -> Iterator[int]:
+    limit = int(_EPHEMERAL.read_text().split()[0]) if _EPHEMERAL.exists() else 32_768
+    worker = os.environ.get("PYTEST_XDIST_WORKER", "").removeprefix("gw")
+    first = _LOWEST + (int(worker) if worker.isdecimal() else 0)
+    ports = list(range(first, max(limit, _LOWEST + 1000), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))))
+    random.SystemRandom().shuffle(ports)
+    return itertools.cycle(ports)

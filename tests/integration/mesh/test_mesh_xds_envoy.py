@@ -16,6 +16,7 @@ from meshes import ENVOY, needs_envoy
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.mesh.xds import Discovery, Refusal
+from sextant.testing.ports import free_port
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Response, TransportError
 from sextant.wire.http.server import HttpServer, TCPListener
@@ -128,14 +129,6 @@ async def until(port: int, wanted: str) -> None:
             except TransportError:
                 pass
             await SystemClock().sleep(0.02)
-
-
-def free_port() -> int:
-    import socket as sockets
-
-    with sockets.socket() as found:
-        found.bind(("127.0.0.1", 0))
-        return int(found.getsockname()[1])
 
 
 @pytest.mark.parametrize("api_type", ["DELTA_GRPC", "GRPC"])

@@ -260,10 +260,9 @@ async def test_history_is_compacted_but_not_at_once(tmp_path):
         await api.config_map("b")
         exact = f"{CONFIG_MAPS}?resourceVersionMatch=Exact&resourceVersion={created['metadata']['resourceVersion']}"
         assert (await api.get(exact)).status == 200
-        for _ in range(3):
+        while (expired := await api.get(exact)).status == 200:
             await clock.advance(301)
             await SystemClock().sleep(0.02)  # the store compacts in real time
-        expired = await api.get(exact)
         assert expired.message == "The resourceVersion for the provided list is too old."
 
 

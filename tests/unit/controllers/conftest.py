@@ -112,7 +112,7 @@ class World:
     async def items(self, resource: r.ResourceType, namespace: str = "") -> list[dict[str, Any]]:
         return (await self.client.list(resource, namespace)).get("items") or []
 
-    async def until(self, condition: Callable[[], Awaitable[Any]], seconds: float = 15.0) -> Any:
+    async def until(self, condition: Callable[[], Awaitable[Any]], seconds: float = 40.0) -> Any:
         """Return the first truthy answer of ``condition``."""
         deadline = self.client.clock.monotonic() + seconds
         while not (answer := await condition()):

@@ -3,11 +3,12 @@ import asyncio
 import pytest
 
 from sextant.foundation.backoff import Backoff
-from sextant.foundation.clock import SystemClock, VirtualClock
+from sextant.foundation.clock import VirtualClock
 from sextant.foundation.component import Status
 from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import LifecycleError, StandaloneHost, StopTimeoutError, running, start_order
 from sextant.foundation.tasks import RestartsExhaustedError, guard
+from waits import delivered
 
 
 class Recorder:
@@ -108,7 +109,7 @@ async def test_cancelling_the_block_still_stops_everything():
             await asyncio.Event().wait()
 
     task = asyncio.get_running_loop().create_task(program())
-    await SystemClock().sleep(0.01)
+    await delivered()
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task

@@ -23,7 +23,7 @@ async def test_what_a_program_says_and_how_it_ends():
 )
 async def test_programs_that_must_succeed(argv: tuple[str, ...], text: str):
     with pytest.raises(ProgramError) as caught:
-        await output_of(*argv, timeout_seconds=0.3)
+        await output_of(*argv, timeout_seconds=0.3 if "sleep" in argv else 40)
     assert text in str(caught.value)
 
 

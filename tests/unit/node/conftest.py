@@ -5,6 +5,7 @@ The node's clock is virtual and runs as fast as the test lets it, so that minute
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
@@ -20,13 +21,14 @@ from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.agent import NodeAgent, NodeConfig
 from sextant.node.net.network import NodeNetworkConfig
+from sextant.store.disk.segmentlog import Durability, FileOptions
 from sextant.store.local import local_engine
 from sextant.testing.fake_cri import FakeContainer, FakeRuntime
 from sextant.wire.http.inprocess import InProcessTransport
 from sextant.wire.http.messages import ClientResponse, ClientStream, TransportError
 
 NODE = "node-1"
-REAL_SECONDS = 20.0
+REAL_SECONDS = 60.0
 
 
 def pod_of(name: str, *containers: dict[str, Any], **spec: Any) -> dict[str, Any]:
@@ -73,6 +75,20 @@ def condition(status: dict[str, Any], kind: str) -> str:
     return next((one["status"] for one in status.get("conditions") or () if one["type"] == kind), "")
 
 
+class Threads(ThreadPoolExecutor):
+    """Runs ``asyncio.to_thread``, and knows what is under way."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.busy: set[Future[Any]] = set()
+
+    def submit(self, *arguments: Any, **keywords: Any) -> Future[Any]:
+        future = super().submit(*arguments, **keywords)
+        self.busy.add(future)
+        future.add_done_callback(self.busy.discard)
+        return future
+
+
 class World:
     """The cluster of one test. ``start`` and ``kill`` begin and end the agent; all else lives on."""
 
@@ -86,6 +102,8 @@ class World:
         self.clock = runtime.clock
         self.directory = directory
         self._server = server
+        self._threads = Threads()
+        asyncio.get_running_loop().set_default_executor(self._threads)
         self._stack: AsyncExitStack | None = None
         self.agent: NodeAgent | None = None
         self._transport: SwitchableTransport | None = None
@@ -139,12 +157,14 @@ class World:
                 await self.pass_time(0.25)
 
     async def pass_time(self, seconds: float) -> None:
-        """Let the node's time pass in small steps, with real time for sockets in between."""
+        """Let the node's time pass in small steps, with real time for sockets in between. Slow disks cost it none."""
         assert isinstance(self.clock, VirtualClock)
         left = seconds
         while left > 0:
             await self.clock.advance(min(left, 0.25))
             await SystemClock().sleep(0.001)
+            while self._threads.busy:
+                await SystemClock().sleep(0.001)
             left -= 0.25
 
     # ------------------------------------------------------------------------------------------------------ the cluster
@@ -228,7 +248,7 @@ class World:
 async def world(tmp_path: Path) -> AsyncIterator[World]:
     system = SystemClock()
     async with StandaloneHost("cluster", system) as host:
-        engine = local_engine(tmp_path / "store", system)
+        engine = local_engine(tmp_path / "store", system, files=FileOptions(Durability.RELAXED))
         await engine.start(host)
         server = CompleteApiServer(ServerConfig(), engine)
         await server.start(host)

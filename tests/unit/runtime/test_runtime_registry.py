@@ -35,6 +35,7 @@ from sextant.wire.http.messages import Reply, Request, Response
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.proxies import proxy_for
 from sextant.wire.http.server import HttpServer, TCPListener
+from waits import delivered
 
 LAYER = b"layer " * 100_000
 
@@ -165,7 +166,7 @@ async def test_a_connection_that_breaks_is_taken_up_where_it_broke(
 
         async def half() -> AsyncIterator[bytes]:
             yield LAYER[:200_000]
-            await SystemClock().sleep(0.05)
+            await delivered()
             raise ConnectionError("the registry's disk failed")
 
         return Response(headers=[("content-length", str(len(LAYER)))], body=half())

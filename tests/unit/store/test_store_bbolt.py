@@ -1,6 +1,5 @@
 """bbolt's files: read as written, and never anything but an error from a damaged one."""
 
-import os
 import random
 from contextlib import suppress
 
@@ -72,7 +71,7 @@ def test_pages_in_a_circle(tmp_path):
         list(Database(path).items(b"key"))
 
 
-@pytest.mark.parametrize("content", [b"", b"x", bytes(4096), os.urandom(70_000)])
+@pytest.mark.parametrize("content", [b"", b"x", bytes(4096), random.Random(1).randbytes(70_000)], ids=len)
 def test_another_file(tmp_path, content):
     (tmp_path / "db").write_bytes(content)
     with pytest.raises(DatabaseError, match=r"db is (empty|not a database of etcd)"):

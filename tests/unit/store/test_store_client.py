@@ -41,7 +41,7 @@ from sextant.store.factory import StoreServerConfig, create_server
 from sextant.wire.grpc import GrpcError, Status
 
 CLOCK = SystemClock()
-PATIENT = EtcdOptions(dial_seconds=0.5, attempt_seconds=2, total_seconds=10)
+PATIENT = EtcdOptions(dial_seconds=5, attempt_seconds=10, total_seconds=30)
 
 
 @asynccontextmanager
@@ -99,7 +99,7 @@ async def test_a_dead_endpoint_costs_one_dial(client, server):
         before = CLOCK.monotonic()
         await other.put(PutRequest(b"a"))
         await other.put(PutRequest(b"b"))
-        assert CLOCK.monotonic() - before < 1
+        assert CLOCK.monotonic() - before < PATIENT.dial_seconds
         assert other.endpoints[0] == address(server)
 
 

@@ -350,8 +350,10 @@ def server(tmp_path):
 
 async def test_a_watch_that_is_opened_while_nobody_is_there_waits(server):
     options = EtcdOptions(dial_seconds=0.2, attempt_seconds=0.2, total_seconds=0.3)
+    async with EtcdClient(server.address) as patient:
+        await patient.put(b"a", b"1")
     async with EtcdClient(server.address, options) as client:
-        await client.put(b"a", b"1")
+        await client.get(b"a")
         server.kill()
         async with client.watch(b"a", start_revision=1) as watch, asyncio.timeout(20):
             await CLOCK.sleep(1)
@@ -398,7 +400,9 @@ async def test_of_many_members_the_first_that_answers_is_used(server):
     async with proxy_to(server.address) as one, proxy_to(server.address) as two, proxy_to(server.address) as three:
         proxies = (one, two, three)
         client = EtcdClient([*(proxy.address for proxy in proxies), server.address], options)
-        await client.put(b"a", b"1")
+        async with EtcdClient(server.address) as patient:
+            await patient.put(b"a", b"1")
+        await client.get(b"a")
         for proxy in proxies:
             proxy.swallow()
         before = CLOCK.monotonic()

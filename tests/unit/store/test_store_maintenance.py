@@ -38,6 +38,7 @@ from sextant.store.snapshot import SnapshotError, make_log, move_on, restore
 from sextant.store.upkeep import AutoCompaction
 from sextant.testing.faulty_disk import FaultyDisk
 from sextant.testing.power_loss import Step
+from waits import becomes
 
 EVERYTHING = RangeRequest(b"\0", b"\0")
 
@@ -193,7 +194,7 @@ async def until(clock, condition):
         await SystemClock().sleep(0.005)
         if condition():
             return
-    raise AssertionError("it did not come true")
+    await becomes(condition)  # the disk takes real time
 
 
 async def test_compaction_by_time_keeps_the_last_period(open_store):

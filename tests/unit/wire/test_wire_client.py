@@ -12,7 +12,7 @@ from sextant.wire.http.messages import Response, TransportError, UpgradeRefusedE
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import ClientLimits
-from waits import until
+from waits import delivered, until
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
@@ -129,7 +129,7 @@ async def test_no_retry_after_a_part_of_the_reply():
         await client.request("GET", "/")
         task = asyncio.ensure_future(client.request("GET", "/", timeout_seconds=5))
         await until(lambda: len(server.requests) == 2)
-        await SystemClock().sleep(0.05)
+        await delivered()
         server.tasks[0].cancel()
         with pytest.raises(TransportError) as caught:
             await task
@@ -143,7 +143,7 @@ async def test_connection_closed_while_idle_is_noticed():
         client = HttpClient(server.url)
         await client.request("GET", "/")
         server.tasks[0].cancel()
-        await SystemClock().sleep(0.05)
+        await delivered()
         assert (await client.request("POST", "/")).body == b"ok"
         assert server.connections == 2
         await client.close()

@@ -210,6 +210,7 @@ async def test_metadata_both_ways(channel):
 
 
 async def test_deadlines(channel, application, server):
+    await channel.unary("/t.T/Echo", b"")  # the connection is there
     with pytest.raises(GrpcError) as failure:
         await channel.unary("/t.T/Slow", b"", timeout_seconds=0.05)
     assert failure.value.code is Status.DEADLINE_EXCEEDED
@@ -395,8 +396,8 @@ async def test_a_slow_handler_holds_the_client_back(application):
         async with dialling(server) as channel, channel.stream("/t.T/Count") as call:
             sent = 0
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(0.3):
-                    while True:
+                while sent < 300:
+                    async with asyncio.timeout(0.3 if sent > 20 else 40):
                         await call.send(b"x" * 10_000)
                         sent += 1
             assert 20 < sent < 300

@@ -180,7 +180,8 @@ async def test_more_requests_than_streams_wait_or_take_another_connection():
 
 
 async def test_a_cancelled_request_ends_its_stream_only():
-    async with Scripted(ignore, answer) as server, client_of(server) as client:
+    async with Scripted(answer, ignore, answer) as server, client_of(server) as client:
+        await client.request("GET", "/0")  # the connection is there
         with pytest.raises(TimeoutError):
             await client.request("GET", "/1", timeout_seconds=0.1)
         assert (await client.request("GET", "/2")).body == b"ok"

@@ -34,7 +34,7 @@ async def test_requests_are_told_of_when_they_are_over(http2, caplog):
         await client.request("GET", "/stream")
         await client.request("PUT", "/break")
         with pytest.raises(TimeoutError):
-            await client.request("GET", "/hang", timeout_seconds=0.1)
+            await client.request("GET", "/hang", timeout_seconds=0.5)
         await until(lambda: len(heard) == 4)
         await client.close()
         await server.stop()
@@ -71,7 +71,9 @@ async def test_calls_are_told_of_with_their_status():
         await channel.unary("/t.T/Get", b"")
         for path, request in (("/t.T/Get", b"x"), ("/t.T/Hang", b""), ("/t.T/None", b"")):
             with pytest.raises(GrpcError):
-                await channel.unary(path, request, timeout_seconds=0.2, metadata=[("traceparent", "00-2")])
+                await channel.unary(
+                    path, request, timeout_seconds=0.5 if "Hang" in path else 40, metadata=[("traceparent", "00-2")]
+                )
         await until(lambda: len(heard) == 4)
         await channel.close()
         await server.stop()

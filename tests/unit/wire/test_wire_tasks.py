@@ -7,6 +7,7 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.wire.http.tasks import SPARES, WorkerTasks
+from waits import until
 
 TOPIC = contextvars.ContextVar("TOPIC", default="none")
 
@@ -24,7 +25,8 @@ async def pool():
     ends = []
     pool = WorkerTasks(asyncio.get_running_loop(), lambda: ends.append(None))
     pool.ends = ends
-    await asyncio.wait([pool.run(SystemClock().sleep(0))], timeout=0.05)
+    pool.run(SystemClock().sleep(0))
+    await until(lambda: ends)
     assert len(ends) == 1
     yield pool
     await pool.close()

@@ -113,7 +113,7 @@ async def test_garbage_instead_of_a_handshake(authority, data):
 
 
 async def test_slow_handshakes_end_and_hold_their_place_until_then(authority):
-    limits = Limits(handshake_seconds=0.3, connections=2)
+    limits = Limits(handshake_seconds=1.5, connections=2)
     async with Serving(authority.server_tls(), limits) as server:
         writers = [(await asyncio.open_connection(*server.addresses[0]))[1] for _ in range(2)]
         with pytest.raises(TransportError):

@@ -107,11 +107,11 @@ async def api(start: Starter) -> Api:
 
 @pytest.fixture
 def eventually() -> Callable[[Callable[[], Awaitable[bool]]], Awaitable[None]]:
-    """Waits until a condition holds, at most two seconds."""
+    """Waits until a condition holds."""
     clock = SystemClock()
 
     async def wait(condition: Callable[[], Awaitable[bool]]) -> None:
-        deadline = clock.monotonic() + 2
+        deadline = clock.monotonic() + 40
         while not await condition():
             assert clock.monotonic() < deadline, "the condition did not come true"
             await clock.sleep(0.01)

@@ -16,9 +16,16 @@ from sextant.metrics.rules.alerts import AlertState
 from sextant.metrics.rules.loading import Defaults, load_groups
 from sextant.metrics.rules.manager import ManagerOptions, RuleManager
 from sextant.scrape.labels import Matcher, MatchOp, labels_of
+from waits import until
 
 START = 1_700_000_000.0
 ALERT = "{alert: Down, expr: up == 0, for: %s, labels: {severity: page}}"
+
+
+@pytest.fixture(autouse=True)
+def fixed_offset(monkeypatch):
+    """A group's place in its interval comes from a hash of its file's path, which differs from run to run."""
+    monkeypatch.setattr("sextant.metrics.rules.groups.hash_labels", lambda _labels: 45 * 10**9)
 
 
 def groups(path, *rules, name="g", interval="1m"):
@@ -47,11 +54,7 @@ class Running:
             before = group.evaluated_at
             up(self.storage, self.clock.now() + 0.5)
             await self.clock.advance(60)
-            for _ in range(2000):
-                if group.evaluated_at > before:
-                    break
-                await SystemClock().sleep(0.002)
-            assert group.evaluated_at > before
+            await until(lambda group=group, before=before: group.evaluated_at > before)
 
 
 @asynccontextmanager

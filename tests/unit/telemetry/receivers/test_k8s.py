@@ -13,6 +13,7 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.lifecycle import running as started
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
+from sextant.telemetry.receivers.k8s_objects.following import Following
 from sextant.telemetry.receivers.k8s_objects.receiver import NoObjectsError
 from sextant.telemetry.receivers.receiver_creator import hints
 from sextant.testing.cluster import Cluster, ClusterOptions
@@ -89,7 +90,6 @@ async def received(
         await stage.start(host)
         try:
             if change is not None:
-                await SystemClock().sleep(0.3)
                 await change()
             async with asyncio.timeout(10):
                 while not is_enough(sink):
@@ -145,8 +145,12 @@ async def test_objects_in_intervals(cluster: Cluster) -> None:
     assert resources(sink.payloads[0]) == [{"k8s.namespace.name": "default"}]
 
 
-async def test_changes(cluster: Cluster) -> None:
+async def test_changes(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    watching, watch = asyncio.Event(), Following._watch
+    monkeypatch.setattr(Following, "_watch", lambda self: watching.set() or watch(self))
+
     async def change() -> None:
+        await watching.wait()
         client = cluster.client()
         path = "/api/v1/namespaces/default/configmaps"
         await client.call("POST", path, (), {"metadata": {"name": "one"}, "data": {"a": "b"}})

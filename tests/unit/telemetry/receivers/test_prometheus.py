@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
+from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
@@ -37,26 +37,28 @@ target_info{team="red"} 1
 """
 
 
-async def until(sink: Sink, count: int) -> None:
-    async with asyncio.timeout(10):
-        while len(sink.payloads) < count:
-            await SystemClock().sleep(0.01)
+async def next_scrape(host: StandaloneHost, sink: Sink) -> None:
+    """Intervals pass in the host's time; a short real one would be as short a time limit for the reply."""
+    count = len(sink.payloads)
+    while len(sink.payloads) == count:
+        await host.clock.advance(1)
+        await SystemClock().sleep(0.001)
 
 
 async def scraped(text: str | Response, more: str = "", kind: str = "", sink: Sink | None = None) -> Sink:
     """Return what one scrape of a target brings."""
     sink = sink or Sink()
     answer = Response(200, [("content-type", kind)], text.encode()) if isinstance(text, str) else text
-    async with answering({"/metrics": answer}) as server, StandaloneHost("test", SystemClock()) as host:
+    async with answering({"/metrics": answer}) as server, StandaloneHost("test", VirtualClock()) as host:
         config = f"""
 config:
   scrape_configs:
-    - {{job_name: j, scrape_interval: 200ms, static_configs: [{{targets: ["{server.url[7:]}"]}}]}}
+    - {{job_name: j, static_configs: [{{targets: ["{server.url[7:]}"]}}]}}
 {more}"""
         stage = receiver("prometheus", config, {Signal.METRICS: sink})
         await stage.start(host)
         try:
-            await until(sink, 1)
+            await next_scrape(host, sink)
         finally:
             await stage.stop()
     return sink
@@ -128,16 +130,16 @@ wait_seconds_created{{otel_scope_name="lib",otel_scope_x="y"}} 1000.5
 async def test_series_that_end() -> None:
     sink = Sink()
 
-    async with answering({"/metrics": "a 1\nb 2\n"}) as server, StandaloneHost("test", SystemClock()) as host:
+    async with answering({"/metrics": "a 1\nb 2\n"}) as server, StandaloneHost("test", VirtualClock()) as host:
         stage = receiver("prometheus", job(server), {Signal.METRICS: sink})
         await stage.start(host)
         try:
-            await until(sink, 1)
+            await next_scrape(host, sink)
             server.texts["/metrics"] = "a 1\n"
             ended = None
             async with asyncio.timeout(10):
                 while ended is None:
-                    await SystemClock().sleep(0.01)
+                    await next_scrape(host, sink)
                     found = [metric for one in sink.payloads for metric in items(one) if metric["name"] == "b"]
                     ended = next((one for one in found if "flags" in one["gauge"]["data_points"][0]), None)
         finally:
@@ -147,7 +149,7 @@ async def test_series_that_end() -> None:
 
 def job(server: Answers) -> str:
     targets = f'[{{targets: ["{server.url[7:]}"]}}]'
-    return f"config: {{scrape_configs: [{{job_name: j, scrape_interval: 100ms, static_configs: {targets}}}]}}"
+    return f"config: {{scrape_configs: [{{job_name: j, static_configs: {targets}}}]}}"
 
 
 async def test_a_target_that_does_not_answer() -> None:
@@ -159,15 +161,15 @@ async def test_a_target_that_does_not_answer() -> None:
 
 async def test_jobs_of_an_allocator() -> None:
     sink = Sink()
-    async with answering({"/metrics": "a 1\n"}) as server, StandaloneHost("test", SystemClock()) as host:
-        server.texts["/scrape_configs"] = '{"shared": {"job_name": "shared", "scrape_interval": "100ms"}}'
+    async with answering({"/metrics": "a 1\n"}) as server, StandaloneHost("test", VirtualClock()) as host:
+        server.texts["/scrape_configs"] = '{"shared": {"job_name": "shared", "scrape_interval": "30s"}}'
         targets = f'[{{"targets": ["{server.url[7:]}"], "labels": {{"x": "y"}}}}]'
         server.texts["/jobs/shared/targets"] = Response(200, [("content-type", "application/json")], targets.encode())
         config = f"target_allocator: {{endpoint: '{server.url}', collector_id: me}}"
         stage = receiver("prometheus", config, {Signal.METRICS: sink})
         await stage.start(host)
         try:
-            await until(sink, 1)
+            await next_scrape(host, sink)
         finally:
             await stage.stop()
         assert "collector_id=me" in {request.query for request in server.requests}
