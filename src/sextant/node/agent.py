@@ -292,6 +292,8 @@ class NodeAgent:
     async def _adopt_orphans(self) -> None:
         """End what the node still has of pods that the API does not know any more."""
         for pod in await orphan_pods(self._cri, self._services.volumes, self._known_uids()):
+            if pod["metadata"]["uid"] in self._known_uids():
+                continue  # it came while the runtime was asked
             logger.info("pod %s is not known any more: what is left of it is removed", pod["metadata"]["name"])
             worker = PodWorker(pod, self._services)
             worker.remove(pod)

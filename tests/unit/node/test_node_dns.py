@@ -71,6 +71,7 @@ def look_up(zone: Zone, name: str, kind: int) -> tuple[int, list[dns.Record]]:
         ("out.d.svc.cluster.local", dns.A, dns.NOERROR, 1),
         ("10-88-0-5.d.pod.cluster.local", dns.A, dns.NOERROR, 1),
         ("10-88-0-500.d.pod.cluster.local", dns.A, dns.NXDOMAIN, 0),
+        ("10-88-0-05.d.pod.cluster.local", dns.A, dns.NXDOMAIN, 0),
         ("20.0.96.10.in-addr.arpa", dns.PTR, dns.NOERROR, 1),
         ("dns-version.cluster.local", dns.TXT, dns.NOERROR, 1),
         ("cluster.local", dns.SOA, dns.NOERROR, 1),
@@ -268,3 +269,9 @@ def test_a_damaged_reply_is_refused_not_crashed_on(data: bytes) -> None:
         dns.parse_answers(struct.pack("!6H", 1, 0x8180, 1, 3, 0, 0) + data)
     except dns.DNSFormatError:
         return
+
+
+def test_a_slice_of_names_does_not_break_the_zone() -> None:
+    slices = [endpoint_slice("db", [{"addresses": [one]}]) for one in ("db.example.com", "10.88.0.5")]
+    zone = build_zone("cluster.local", 1, [service("db", "None", HTTP)], slices)
+    assert [one.data for one in look_up(zone, "db.d.svc.cluster.local", dns.A)[1]] == [bytes([10, 88, 0, 5])]

@@ -2,11 +2,15 @@
 
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant.apimachinery.status import bad_request
+from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.cleanup.sweep import orphan_pods, remove_strange_logs
+from sextant.node.lifecycle.reporting import StatusWriter
 from sextant.node.logs.termination import MAX_FILE_BYTES, TerminationMessages, message_file
 from sextant.node.net.network import NodeNetwork, NodeNetworkConfig
 from sextant.node.observed import Container, Observed, Sandbox, State
@@ -115,3 +119,28 @@ async def test_a_node_without_a_pod_network_says_so_and_goes_on(monkeypatch: pyt
         assert network.problem
         assert "ip" in network.problem
         await network.stop()
+
+
+async def test_a_pod_that_comes_during_the_search_is_no_orphan(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def overtaken(*arguments: Any) -> Any:
+        monkeypatch.undo()
+        await world.create(world.pod_of("new"))
+        await world.until_ready("new")
+        return await orphan_pods(*arguments)
+
+    await world.start()
+    monkeypatch.setattr("sextant.node.agent.orphan_pods", overtaken)
+    await world.agent._adopt_orphans()
+    assert [worker.is_removed for worker in world.agent._workers.values()] == [False]
+
+
+async def test_a_status_that_is_refused_holds_up_no_other() -> None:
+    client, clock = AsyncMock(), VirtualClock()
+    client.patch.side_effect = [bad_request("a policy says no"), {}]
+    writer = StatusWriter(client, clock)
+    for name in "ab":
+        writer.set({"metadata": {"uid": name, "name": name, "namespace": "d"}}, {"phase": "Running"})
+    async with StandaloneHost("node", clock) as host:
+        host.spawn(writer.run(), name="statuses")
+        await clock.advance(1)
+    assert [call.args[1] for call in client.patch.await_args_list] == ["a", "b"]

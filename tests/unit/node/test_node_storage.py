@@ -1,10 +1,14 @@
 """Pods that write more than they may are evicted."""
 
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant.foundation.clock import VirtualClock
+from sextant.node.cleanup.imagegc import ImageCollector
 from sextant.node.cleanup.localstorage import disk_usage, excess
 from sextant.node.machine.registration import is_disk_full
 
@@ -35,6 +39,7 @@ def pod_of(volume: dict[str, Any] | None = None, *limits: str) -> dict[str, Any]
         (pod_of(None, "5Mi", "20Mi"), 'Container c0 exceeded its local ephemeral storage limit "5Mi". '),
         (pod_of({}, "7Mi"), f"Pod ephemeral local storage usage exceeds the total limit of containers {7 << 20}. "),
         (pod_of({}, "9Mi"), ""),
+        (pod_of({"medium": "Memory"}, "7Mi"), ""),
     ],
 )
 def test_what_is_too_much(tmp_path: Path, pod: dict[str, Any], found: str) -> None:
@@ -72,3 +77,17 @@ async def test_a_full_volume_evicts_its_pod(world: World) -> None:
 def test_a_large_disk_is_not_full_while_gigabytes_are_free():
     sizes = [(24, 250), (4, 250), (3, 20), (1, 20)]
     assert [is_disk_full(free << 30, total << 30) for free, total in sizes] == [False, True, False, True]
+
+
+@pytest.mark.parametrize(("free", "removed"), [(24, 0), (9, 1)])
+async def test_images_stay_while_gigabytes_are_free(tmp_path, monkeypatch, free, removed):
+    disk = SimpleNamespace(total=250 << 30, used=(250 - free) << 30, free=free << 30)
+    monkeypatch.setattr("shutil.disk_usage", lambda _place: disk)
+    cri, clock = AsyncMock(), VirtualClock()
+    cri.images.return_value, cri.containers.return_value = [{"id": "unused"}], []
+    cri.image_file_system.return_value = {"fsId": {"mountpoint": str(tmp_path)}}
+    collector = ImageCollector(cri, clock)
+    for _ in range(2):
+        await collector.collect()
+        await clock.advance(600)
+    assert cri.remove_image.await_count == removed

@@ -17,6 +17,8 @@ from sextant.node.cri import CRIClient, CRIError
 
 HIGH_SHARE = 0.85
 LOW_SHARE = 0.80
+PLENTY_BYTES = 10 << 30
+"""With so much free nothing is removed, however large the disk: an image that was loaded cannot be pulled again."""
 MINIMUM_AGE_SECONDS = 120.0
 
 logger = logging.getLogger("sextant.node.imagegc")
@@ -69,7 +71,7 @@ class ImageCollector:
         if not place or not await asyncio.to_thread(Path(place).is_dir):
             return
         disk = await asyncio.to_thread(shutil.disk_usage, place)
-        if disk.used < HIGH_SHARE * disk.total:
+        if disk.used < HIGH_SHARE * disk.total or disk.free >= PLENTY_BYTES:
             return
         wanted = int(disk.used - LOW_SHARE * disk.total)
         for image in to_remove(images, self._seen, in_use, wanted, now):

@@ -66,14 +66,14 @@ def _is_limited(pod: JSONMapping) -> bool:
     )
 
 
+def _on_disk(pod: JSONMapping) -> dict[str, JSONMapping]:
+    """The emptyDirs that use the disk; the kernel bounds those in memory."""
+    sources = {one["name"]: one["emptyDir"] or {} for one in pod["spec"].get("volumes") or () if "emptyDir" in one}
+    return {name: one for name, one in sources.items() if one.get("medium") != "Memory"}
+
+
 def _sized_volumes(pod: JSONMapping) -> dict[str, str]:
-    """The limits of emptyDirs on disk; the kernel bounds those in memory."""
-    sources = {one["name"]: one.get("emptyDir") or {} for one in pod["spec"].get("volumes") or ()}
-    return {
-        name: one["sizeLimit"]
-        for name, one in sources.items()
-        if one.get("sizeLimit") and one.get("medium") != "Memory"
-    }
+    return {name: one["sizeLimit"] for name, one in _on_disk(pod).items() if one.get("sizeLimit")}
 
 
 def _storage_limits(pod: JSONMapping) -> dict[str, str]:
@@ -90,8 +90,8 @@ def excess(pod: JSONMapping, volumes: Path, logs: Path, layers: Mapping[str, int
             return f'Usage of EmptyDir volume "{name}" exceeds the limit "{limit}". '
     own = {name: used + disk_usage(logs / name) for name, used in layers.items()}
     if total := pod_amounts(pod["spec"], "limits").get(STORAGE):
-        plain = [one["name"] for one in pod["spec"].get("volumes") or () if "emptyDir" in one]
-        if sum(own.values()) + sum(disk_usage(volumes / name) for name in plain) > total:
+        in_volumes = sum(disk_usage(volumes / name) for name in _on_disk(pod))
+        if sum(own.values()) + in_volumes > total:
             return f"Pod ephemeral local storage usage exceeds the total limit of containers {total}. "
     for name, limit in _storage_limits(pod).items():
         if own.get(name, 0) > Quantity.parse(limit).value():

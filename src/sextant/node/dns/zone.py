@@ -4,10 +4,11 @@ A zone is immutable; a change makes a new one. Look-ups are dictionary reads.
 """
 
 from collections.abc import Iterable
+from ipaddress import ip_address
 
 from sextant.foundation.jsonio import JSONMapping
 from sextant.node.dns import message as dns
-from sextant.node.services.model import SERVICE_NAME_LABEL, Endpoint, endpoints_of, takes_traffic
+from sextant.node.services.model import SERVICE_NAME_LABEL, Endpoint, endpoints_of, is_ipv4, takes_traffic
 
 SCHEMA_VERSION = "1.1.0"
 
@@ -58,10 +59,7 @@ class Zone:
         if len(parts) != 2:
             return None
         address = parts[0].replace("-", ".")
-        octets = address.split(".")
-        if len(octets) != 4 or not all(octet.isdigit() and int(octet) < 256 for octet in octets):
-            return None
-        return dns.address_record(name, address)
+        return dns.address_record(name, address) if is_ipv4(address) else None
 
     def add_service(self, service: JSONMapping, slices: Iterable[JSONMapping]) -> None:
         """The names of one service: its own, its ports', and for a headless one its endpoints'."""
@@ -88,7 +86,7 @@ class Zone:
         for one in slices:
             for endpoint in one.get("endpoints") or ():
                 if takes_traffic(endpoint) or spec.get("publishNotReadyAddresses"):
-                    for address in endpoint.get("addresses") or ():
+                    for address in filter(_is_address, endpoint.get("addresses") or ()):
                         self._add_endpoint(base, address, endpoint.get("hostname") or "")
         for port in spec.get("ports") or ():
             protocol = port.get("protocol") or "TCP"
@@ -116,6 +114,15 @@ class Zone:
         records = self._records.setdefault(record.name, [])
         if record not in records:
             records.append(record)
+
+
+def _is_address(text: str) -> bool:
+    """A slice of the type FQDN holds names."""
+    try:
+        ip_address(text)
+    except ValueError:
+        return False
+    return True
 
 
 def _endpoint_name(base: str, endpoint: Endpoint) -> str:

@@ -103,13 +103,16 @@ class StatusWriter:
                 self._wake.set()
 
     async def _write_all(self) -> bool:
+        is_complete = True
         for entry in [entry for entry in self._entries.values() if not entry.is_written]:
             try:
                 await self._write(entry)
             except (StatusError, TransportError, TimeoutError) as error:
                 logger.warning("the status of pod %s was not written: %s", _label(entry.pod), error)
-                return False
-        return True
+                is_complete = False
+                if not isinstance(error, StatusError):
+                    break  # the server is away; a refusal may be about this pod alone
+        return is_complete
 
     async def _write(self, entry: _Entry) -> None:
         async with self._writing:

@@ -153,6 +153,8 @@ class StreamingServer:
                 await exited
                 done = set()
             await asyncio.wait(copying, timeout=_DRAIN_SECONDS)
+            for stream, _, _ in outputs:
+                stream.cut_off()  # a process in the background may hold it open, or the client be slow
             process.close()
             reading.cancel()
         return exited.result() if done else None

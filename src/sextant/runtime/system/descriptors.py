@@ -1,9 +1,12 @@
 """Reading and writing pipes and terminals without blocking, on any event loop."""
 
 import asyncio
+import contextlib
 import errno
 import os
 from collections.abc import Callable
+
+_LARGEST_PIPE = 1 << 20
 
 
 class Descriptor:
@@ -11,6 +14,7 @@ class Descriptor:
 
     def __init__(self, number: int) -> None:
         self.number = number
+        self._rest = b""
         self._waiting: set[asyncio.Future[None]] = set()
         os.set_blocking(number, False)
 
@@ -26,7 +30,15 @@ class Descriptor:
                 if problem.errno == errno.EIO:
                     return b""
                 raise
-        return b""
+        piece, self._rest = self._rest[:limit], self._rest[limit:]
+        return piece
+
+    def cut_off(self) -> None:
+        """Close it, but leave what has been written by now to be read."""
+        with contextlib.suppress(OSError):  # there is no more for now, or the terminal has ended
+            while len(self._rest) < _LARGEST_PIPE and (piece := os.read(self.number, _LARGEST_PIPE)):
+                self._rest += piece
+        self.close()
 
     async def write(self, data: bytes) -> bool:
         """Write everything; False when nobody reads any more."""
