@@ -85,3 +85,17 @@ async def test_a_certificate_of_another_trust_domain_proves_nothing():
     assert await Authenticator().identify(peer, (), ["cluster.local", "partner"]) == Identity("a", "b")
     with pytest.raises(GrpcError, match="UNAUTHENTICATED"):
         await Authenticator().identify(peer, (), ["cluster.local"])
+
+
+async def test_a_key_whose_certificate_is_yet_to_come_is_not_overwritten(tmp_path):
+    (tmp_path / "ca-key.pem").write_bytes(OTHER.files["ca-key.pem"])
+    with pytest.raises(AuthorityError, match=r"needs ca-cert\.pem"):
+        await storage.load_authority(ROOT, tmp_path, None, "istio-system")
+    (tmp_path / "ca-cert.pem").write_bytes(OTHER.files["ca-cert.pem"])
+    assert (await storage.load_authority(ROOT, tmp_path, None, "istio-system")).roots == OTHER.roots
+
+
+async def test_a_first_start_that_was_cut_short_is_repeated(tmp_path):
+    await storage.load_authority(OTHER, tmp_path, None, "istio-system")
+    (tmp_path / "ca-cert.pem").rename(tmp_path / ".ca-cert.pending")
+    assert (await storage.load_authority(ROOT, tmp_path, None, "istio-system")).roots == ROOT.roots

@@ -56,6 +56,18 @@ async def test_logs_of_this_run_and_the_one_before(world: World) -> None:
     assert await read(world, pod, "main", follow="true", timestamps="true") == "2026-01-01T00:00:00.000000000Z run 1\n"
 
 
+async def test_the_previous_log_of_a_container_in_back_off_is_that_of_its_last_crash(world: World) -> None:
+    world.runtime.outcomes = {"main": [1] * 20}
+    await world.start()
+    await world.create(world.pod_of("web"))
+    await world.until_waiting("web", "CrashLoopBackOff")
+    pod = await world.pod("web")
+    last = pod["status"]["containerStatuses"][0]["restartCount"]
+    for attempt in range(last + 1):
+        write(world, pod, "main", attempt, f"run {attempt}")
+    assert await read(world, pod, "main", previous="true") == f"run {last}\n"
+
+
 async def test_logs_that_are_not_there(world: World) -> None:
     world.runtime.pullable = lambda _name: False
     await world.start()

@@ -12,10 +12,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.node.volumes.manager import VolumeManager, container_mounts
+from sextant.node.volumes.manager import VolumeManager, container_mounts, unmount_below
 from sextant.node.volumes.payload import PayloadFile, PayloadPathError, check_path, write_payload
 from sextant.node.volumes.sources import Context, VolumeSourceError
-from sextant.node.volumes.subpath import SubPathError, open_beneath
+from sextant.node.volumes.subpath import SubPathError, bind, open_beneath
 
 NEEDS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount and to change owners")
 
@@ -270,6 +270,14 @@ async def test_types_of_host_paths(tmp_path: Path, kind: str, name: str, is_fine
                 await make(tmp_path, pod_with(volume))
 
 
+async def test_a_host_file_that_exists_is_left_as_it_is(tmp_path: Path) -> None:
+    file = tmp_path / "file"
+    file.touch()
+    os.utime(file, (1, 1))
+    await make(tmp_path, pod_with({"name": "v", "hostPath": {"path": str(file), "type": "FileOrCreate"}}))
+    assert file.stat().st_mtime == 1
+
+
 # --------------------------------------------------------------------------------------------------------------- subPath
 def opened(volume: Path, sub: str) -> str:
     descriptor = open_beneath(volume, sub)
@@ -329,7 +337,7 @@ def test_a_link_swapped_in_meanwhile_gains_nothing(tmp_path: Path) -> None:
     thread.start()
     inside = refused = 0
     try:
-        for _ in range(3000):
+        while inside + refused < 3000 or not (inside and refused):  # the writer may get no processor for a while
             try:
                 place = opened(volume, "d/x")
             except SubPathError:
@@ -342,6 +350,16 @@ def test_a_link_swapped_in_meanwhile_gains_nothing(tmp_path: Path) -> None:
         thread.join()
     assert inside
     assert refused
+
+
+@NEEDS_ROOT
+def test_a_part_is_mounted_again_below_a_name_with_a_space(tmp_path: Path) -> None:
+    (tmp_path / "v").mkdir()
+    try:
+        for part in ("first", "second"):
+            assert bind(tmp_path / "v", part, tmp_path / "my data" / "0").samefile(tmp_path / "v" / part)
+    finally:
+        unmount_below(tmp_path)
 
 
 @NEEDS_ROOT

@@ -29,10 +29,7 @@ async def load_authority(
         # a Secret that is replaced is gone for a moment; its key is not to be copied, nor another root to take over
         return fresh
     if secret is None and directory is not None:
-        if not (directory / "ca-cert.pem").exists():
-            make_dir(directory)
-            for name, content in fresh.files.items():
-                write_atomic(directory / name, content)
+        _keep_if_none(fresh, directory)
         return Authority({name: (directory / name).read_bytes() for name in FILES if (directory / name).exists()})
     if client is None:
         return fresh
@@ -48,3 +45,15 @@ async def load_authority(
     if "ca-cert.pem" not in files:
         files |= {name: files[key] for name, key in _OF_TLS_SECRET.items() if key in files}
     return Authority(files, is_plugged_in=secret["metadata"]["name"] == PLUGGED_IN)
+
+
+def _keep_if_none(fresh: Authority, directory: Path) -> None:
+    """A key without its certificate is the user's, unless the pending file shows that this was interrupted."""
+    certificate, pending = directory / "ca-cert.pem", directory / ".ca-cert.pending"
+    if certificate.exists() or ((directory / "ca-key.pem").exists() and not pending.exists()):
+        return
+    make_dir(directory)
+    pending.touch()
+    for name in sorted(fresh.files, key=lambda name: name == certificate.name):  # the certificate last
+        write_atomic(directory / name, fresh.files[name])
+    pending.unlink()

@@ -45,12 +45,14 @@ class PodLogs:
     async def _run(self, pod: JSONObject, container: str, *, is_previous: bool) -> Container:
         observed = await self._cri.observe(pod["metadata"]["uid"])
         name = pod["metadata"]["name"]
+        run = observed.latest(container)
         if is_previous:
-            run = observed.previous(container)
+            # while a container waits for its restart, its latest run is the one that lastState tells of
+            if not (run and run.is_over and _waiting_reason(pod, container)):
+                run = observed.previous(container)
             if run is None:
                 raise RequestError(400, f'previous terminated container "{container}" in pod "{name}" not found')
             return run
-        run = observed.latest(container)
         # a run that has not started yet has no log: the one before it is what there is to read
         if run is not None and not run.started_at:
             run = observed.previous(container)
@@ -100,17 +102,23 @@ class _RunWatch:
 
 def why(pod: Mapping[str, Any], container: str) -> str:
     """What a container waits for, in the words that ``kubectl logs`` shows."""
+    texts = {
+        "": "ContainerCreating",
+        "ErrImagePull": "image can't be pulled",
+        "ImagePullBackOff": "trying and failing to pull image",
+    }
+    reason = _waiting_reason(pod, container)
+    return texts.get(reason, reason)
+
+
+def _waiting_reason(pod: Mapping[str, Any], container: str) -> str:
     status = pod.get("status") or {}
     for key in _STATUS_KEYS:
         for one in status.get(key) or ():
             reason = ((one.get("state") or {}).get("waiting") or {}).get("reason")
             if one["name"] == container and reason:
-                texts = {
-                    "ErrImagePull": "image can't be pulled",
-                    "ImagePullBackOff": "trying and failing to pull image",
-                }
-                return texts.get(reason, str(reason))
-    return "ContainerCreating"
+                return str(reason)
+    return ""
 
 
 def is_true(query: Mapping[str, list[str]], *names: str) -> bool:

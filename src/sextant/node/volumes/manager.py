@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import re
 import shutil
 import stat
 import subprocess
@@ -30,7 +29,7 @@ from sextant.node.volumes.claims import (
 from sextant.node.volumes.csi import CSIVolumes
 from sextant.node.volumes.payload import DATA_LINK, PayloadPathError, write_payload
 from sextant.node.volumes.sources import Context, NotYetError, VolumeSourceError, files_of
-from sextant.node.volumes.subpath import SubPathError, bind, check_sub_path
+from sextant.node.volumes.subpath import SubPathError, bind, check_sub_path, mounts_below
 
 _HOST_PATH_CHECKS = {
     "Directory": stat.S_ISDIR,
@@ -214,7 +213,7 @@ def _host_path(source: Mapping[str, Any]) -> Path:
     path, kind = Path(source["path"]), source.get("type") or ""
     if kind == "DirectoryOrCreate":
         path.mkdir(parents=True, exist_ok=True, mode=0o755)
-    elif kind == "FileOrCreate":
+    elif kind == "FileOrCreate" and not path.exists():
         path.touch(exist_ok=True, mode=0o644)
     elif kind in _HOST_PATH_CHECKS and not (path.exists() and _HOST_PATH_CHECKS[kind](path.stat().st_mode)):
         raise VolumeSourceError(f"hostPath type check failed: {path} is not a {kind.lower()}")
@@ -242,21 +241,13 @@ def _empty_dir(place: Path, source: Mapping[str, Any], group: int | None) -> Non
 
 def unmount_below(root: Path) -> None:
     """Take away every mount below a directory; its files stay."""
-    for place in _mounts_below(root):
+    for place in mounts_below(root):
         subprocess.run(["umount", "--lazy", place], capture_output=True, check=False, timeout=30)  # noqa: S603, S607
 
 
 def _remove_tree(root: Path) -> None:
     unmount_below(root)
-    if left := _mounts_below(root):
+    if left := mounts_below(root):
         raise OSError(f"{left[0]} is still mounted: what it shows must not be deleted")
     if root.exists():
         shutil.rmtree(root)
-
-
-def _mounts_below(root: Path) -> list[str]:
-    """Mount points below a directory, deepest first."""
-    escaped = (line.split()[1] for line in Path("/proc/self/mounts").read_bytes().splitlines())
-    points = (os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda code: bytes([int(code[1], 8)]), one)) for one in escaped)
-    prefix = f"{root.resolve()}/"
-    return sorted((point for point in points if point.startswith(prefix)), reverse=True)

@@ -6,6 +6,7 @@ that swaps a link for a directory meanwhile gains nothing. Upstream counterpart:
 
 import errno
 import os
+import re
 import stat
 import subprocess
 from pathlib import Path
@@ -98,7 +99,7 @@ def bind(volume: Path, sub: str, place: Path) -> Path:
 def _make_place(place: Path, *, is_directory: bool) -> None:
     """An empty mount point of the right kind; what an earlier run left is taken away."""
     place.parent.mkdir(parents=True, exist_ok=True, mode=0o750)
-    while os.path.lexists(place) and _is_mounted(place):
+    while os.path.lexists(place) and str(place.resolve()) in mounts_below(place.parent):
         _run("umount", "--lazy", str(place))
     if place.is_dir():
         place.rmdir()
@@ -110,8 +111,12 @@ def _make_place(place: Path, *, is_directory: bool) -> None:
         place.touch(mode=0o640)
 
 
-def _is_mounted(place: Path) -> bool:
-    return any(line.split()[1] == str(place) for line in Path("/proc/self/mounts").read_text().splitlines())
+def mounts_below(root: Path) -> list[str]:
+    """Mount points below a directory, deepest first."""
+    escaped = (line.split()[1] for line in Path("/proc/self/mounts").read_bytes().splitlines())
+    points = (os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda code: bytes([int(code[1], 8)]), one)) for one in escaped)
+    prefix = f"{root.resolve()}/"
+    return sorted((point for point in points if point.startswith(prefix)), reverse=True)
 
 
 def _run(*words: str) -> None:

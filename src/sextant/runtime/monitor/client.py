@@ -86,7 +86,7 @@ class Client:
         if self.is_closed:
             return
         self.is_closed = True
-        self.monitor.selector.unregister(self.socket)
+        self._select(0)
         self.socket.close()
         for fd in self.fds:
             os.close(fd)
@@ -99,7 +99,15 @@ class Client:
             return
         full = self.attached is not None and len(self.attached.stdin_buffer) > STDIN_BUFFER_BYTES
         mask = (0 if full else selectors.EVENT_READ) | (selectors.EVENT_WRITE if self.outbox else 0)
-        self.monitor.selector.modify(self.socket, mask or selectors.EVENT_WRITE, self.on_event)
+        self._select(mask)
+
+    def _select(self, mask: int) -> None:
+        selector = self.monitor.selector
+        is_known = self.socket in selector.get_map()
+        if mask:
+            (selector.modify if is_known else selector.register)(self.socket, mask, self.on_event)
+        elif is_known:
+            selector.unregister(self.socket)
 
     def _flush(self) -> None:
         while self.outbox:

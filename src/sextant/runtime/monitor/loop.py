@@ -303,7 +303,10 @@ class Monitor:
             # one of its processes may have been killed for memory, and the first one have ended because of that
             "oomKilled": container.read_oom_kills() > 0,
         }
-        write_whole(container.exit_file, json.dumps(container.exit).encode())
+        try:
+            write_whole(container.exit_file, json.dumps(container.exit).encode())
+        except OSError:  # a full disk: the daemon must hear of the end all the same, or nothing frees room
+            sys.__excepthook__(*sys.exc_info())
         self._close_stdin(container)
         self.publish({"event": "exit", "id": container.id, **container.exit})
         if not container.outputs:
@@ -372,6 +375,8 @@ class Monitor:
             if fd in self.selector.get_map():
                 self.selector.unregister(fd)
             os.close(fd)
+        for client in container.clients:
+            client.watch()
 
     def on_client_closed(self, client: Client) -> None:
         if client in self.subscribers:

@@ -1,0 +1,56 @@
+"""The monitor's loop, turned by hand, when a disk is full or a container does not read."""
+
+import contextlib
+import json
+import os
+import signal
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from sextant.runtime.monitor.client import STDIN_BUFFER_BYTES, Client
+from sextant.runtime.monitor.container import Container
+from sextant.runtime.monitor.loop import STDIN, Monitor
+
+Connected = tuple[Monitor, Client, socket.socket]
+
+
+@pytest.fixture
+def connected(tmp_path: Path) -> Iterator[Connected]:
+    with contextlib.ExitStack() as stack:
+        with pytest.MonkeyPatch.context() as patch:  # the signals of this process are pytest's
+            patch.setattr(signal, "signal", lambda *_: None)
+            patch.setattr(signal, "set_wakeup_fd", lambda fd, **_: stack.callback(os.close, fd))
+            monitor = Monitor(str(tmp_path), 0)
+        stack.callback(os.close, monitor._wake)
+        stack.enter_context(monitor.selector)
+        near, far = map(stack.enter_context, socket.socketpair())
+        far.setblocking(False)
+        yield monitor, Client(monitor, near), far
+
+
+def test_an_exit_is_told_though_it_cannot_be_written_down(connected: Connected, tmp_path: Path) -> None:
+    monitor, client, far = connected
+    monitor.subscribers.append(client)
+    monitor._on_exit(Container({"id": "a", "exitFile": str(tmp_path / "absent" / "exit")}), 3 << 8)
+    assert json.loads(far.recv(4096))["exitCode"] == 3
+
+
+@pytest.mark.parametrize("then", ["reads", "closes"])
+def test_the_loop_rests_while_a_container_does_not_read_its_input(connected: Connected, then: str) -> None:
+    monitor, client, far = connected
+    container = monitor.containers["a"] = Container({"id": "a", "exitFile": ""})
+    theirs, container.stdin = os.pipe2(os.O_NONBLOCK)
+    with os.fdopen(theirs, "rb", buffering=0) as pipe:
+        monitor.op_attach(client, {"id": "a"})
+        while len(container.stdin_buffer) <= STDIN_BUFFER_BYTES:
+            monitor.on_frame(container, STDIN, bytes(4096))
+        far.send(b"more")
+        assert monitor.selector.select(0) == []
+        (pipe.read if then == "reads" else pipe.close)()
+        while ready := monitor.selector.select(0):
+            monitor._handle(*ready[0])
+        assert client.inbox == b"more"
+        monitor.op_forget(client, {"id": "a"})
