@@ -101,6 +101,9 @@ def test_an_application_applies_settles_and_round_trips(kubectl: Kubectl, flags:
     assert len(again.splitlines()) == 10
     # the claims of a stateful set are one list, which the server completes: a client-side apply differs for ever
     assert flags or again.count(" unchanged\n") == 9, again
+    # a status that is written meanwhile would be a difference, or a conflict
+    kubectl.ok("wait --for=jsonpath={.status.updatedReplicas}=1 deployment/store statefulset/cache")
+    kubectl.ok("wait --for=jsonpath={.status.observedGeneration}=1 daemonset/agent")
     difference = kubectl("diff -f -", *flags, stdin=manifest)
     assert (difference.code, difference.out) == (0, "")
     exported = json.loads(kubectl.ok("get deployment,service,statefulset,daemonset,networkpolicy -o json"))

@@ -72,6 +72,7 @@ def test_get_tables(secrets: Kubectl) -> None:
     assert [row[:3] for row in plain[1:]] == [[name, "Opaque", "0"] for name in "abc"]
     assert secrets.ok("get secrets --show-labels").splitlines()[1].endswith("size=3,tier=front")
     assert secrets.ok("get secret a b -L tier,size").splitlines()[0].split()[-2:] == ["TIER", "SIZE"]
+    secrets.ok("wait --for=create configmap/kube-root-ca.crt")
     assert secrets.ok("get secret/a configmap/kube-root-ca.crt").count("NAME") == 2
     assert secrets.ok("get secret a -o yaml").startswith("apiVersion: v1\nkind: Secret\n")
     assert json.loads(secrets.ok("get secrets -o json"))["kind"] == "List"
@@ -98,6 +99,7 @@ def test_get_pods_and_their_owners(web: Kubectl) -> None:
         1,
         1,
     ]
+    web.ok("wait --for=jsonpath={.status.updatedReplicas}=2 deployment/web")
     row = web.ok("get deployment web").splitlines()[1].split()
     assert row[:4] == ["web", "0/2", "2", "0"]
     assert web.ok("get deployment web --subresource=scale").split()[:4] == ["NAME", "DESIRED", "AVAILABLE", "AGE"]
@@ -175,7 +177,7 @@ def test_get_raw(kubectl: Kubectl) -> None:
     ids=lambda value: value.split()[0] if isinstance(value, str) else None,
 )
 def test_describe(web: Kubectl, what: str, expected: list[str]) -> None:
-    until(lambda: all(text in web.ok(f"describe {what}") for text in expected), 10, f"{expected} in {what}")
+    until(lambda: all(text in web.ok(f"describe {what}") for text in expected), what=f"{expected} in {what}")
 
 
 @pytest.mark.parametrize(
@@ -218,7 +220,7 @@ def test_api_resources_and_versions(kubectl: Kubectl) -> None:
 
 
 def test_events(web: Kubectl) -> None:
-    until(lambda: "SuccessfulCreate" in web.ok("events"), 10, "events")
+    until(lambda: {"SuccessfulCreate", "ScalingReplicaSet", "FailedScheduling"} <= set(web.ok("events").split()))
     assert "ScalingReplicaSet" in web.ok("events --for deployment/web")
     assert "FailedScheduling" in web.ok("events --types=Warning")
     assert "replicaset/web-" in web.ok("get events --sort-by=.lastTimestamp")

@@ -117,6 +117,7 @@ def test_label(conf: Kubectl) -> None:
 def test_annotate(conf: Kubectl) -> None:
     assert conf.ok("annotate configmap conf note='two words'") == "configmap/conf annotated\n"
     assert conf.path("configmap conf", "{.metadata.annotations.note}") == "two words"
+    conf.ok("wait --for=create configmap/kube-root-ca.crt")
     assert conf.ok("annotate configmap --all k=v").count(" annotated\n") == 2
     assert conf.ok("annotate configmap conf note-") == "configmap/conf annotated\n"
     assert "the object has been modified" in conf.fails("annotate configmap conf k=w --overwrite --resource-version=1")

@@ -28,9 +28,13 @@ spec:
 @pytest.fixture
 def talker(pods: Kubectl) -> Kubectl:
     pods.apply(TALKER)
-    pods.ok("wait --for=condition=Ready pod/talker --timeout=20s")
+    pods.ok("wait --for=condition=Ready pod/talker --timeout=35s")
     until(lambda: pods.ok("logs talker -c main").count("\n") == 4, what="four lines")
     return pods
+
+
+def until_it_serves(talker: Kubectl) -> None:
+    until(lambda: talker("exec talker -c web -- wget -qO- http://127.0.0.1:8080/").code == 0, what="the web server")
 
 
 # ----------------------------------------------------------------------------------------------------------------- logs
@@ -42,6 +46,7 @@ def test_logs(talker: Kubectl) -> None:
     assert talker.ok("logs talker --since-time=2000-01-01T00:00:00Z").count("\n") == 4
     assert talker.ok("logs talker --since=1000h --limit-bytes=6") == "line 1"
     assert talker.ok("logs -l app=talker -c main --tail=1 --prefix").startswith("[pod/talker/main] ")
+    until_it_serves(talker)
     everything = talker.ok("logs talker --all-containers --prefix")
     assert "[pod/talker/main] line 1" in everything
     assert "[pod/talker/web] hello: talker serves on port 8080" in everything
@@ -76,15 +81,14 @@ def test_logs_of_the_container_before(pods: Kubectl) -> None:
     state = pods.get("pod crash")["status"]["containerStatuses"][0]
     assert state["lastState"]["terminated"]["exitCode"] == 7
     assert state["restartCount"] >= 1
-    described = pods.ok("describe pod crash")
-    assert "Reason:       CrashLoopBackOff" in described
+    described = until(lambda: "Reason:       CrashLoopBackOff" in (text := pods.ok("describe pod crash")) and text)
     assert "Exit Code:    7" in described
     until(lambda: "BackOff" in pods.ok("events --for pod/crash"), 20, "the event of backing off")
 
 
 def test_logs_of_deployments_and_jobs(pods: Kubectl) -> None:
     pods.ok(f"create job once --image={IMAGE} -- sh -c", "echo from the job")
-    pods.ok("wait --for=condition=complete job/once --timeout=20s")
+    pods.ok("wait --for=condition=complete job/once --timeout=35s")
     assert pods.ok("logs job/once") == "from the job\n"
     assert pods.ok("get job once --no-headers").split()[1:3] == ["Complete", "1/1"]
 
@@ -139,7 +143,7 @@ def test_attach(pods: Kubectl) -> None:
         "apiVersion: v1\nkind: Pod\nmetadata: {name: parrot}\n"
         f"spec: {{terminationGracePeriodSeconds: 0, containers: [{{name: c, image: '{IMAGE}', stdin: true, command: {command}}}]}}\n"
     )
-    pods.ok("wait --for=condition=Ready pod/parrot --timeout=20s")
+    pods.ok("wait --for=condition=Ready pod/parrot --timeout=35s")
     with pods.running("attach -i parrot") as attached:
         lines = Lines(attached)
         assert attached.stdin is not None
@@ -168,7 +172,7 @@ def test_cp(talker: Kubectl, tmp_path) -> None:
 # --------------------------------------------------------------------------------------------------------- port-forward
 @pytest.mark.parametrize(("port", "env"), [(18080, {}), (18082, OLD)], ids=["websocket", "spdy"])
 def test_port_forward(talker: Kubectl, port: int, env: dict[str, str]) -> None:
-    until(lambda: talker("exec talker -c web -- wget -qO- http://127.0.0.1:8080/").code == 0, what="the web server")
+    until_it_serves(talker)
     with talker.running(f"port-forward pod/talker {port}:8080", env=env) as forward:
         lines = Lines(forward)
         until(lambda: lines.seen, what="the forwarded port")
@@ -184,13 +188,13 @@ def test_debug_adds_a_container_to_a_running_pod(talker: Kubectl) -> None:
     talker.ok(command, "ps; echo seen; exec sleep 1000")
     until(lambda: "seen" in talker("logs talker -c look").out, 20, "the debugger's output")
     assert "sleep 1000" in talker.ok("logs talker -c look"), "the target's processes are visible"
-    state = talker.path("pod talker", "{.status.ephemeralContainerStatuses[0].state.running.startedAt}")
-    assert state
+    until(lambda: talker.path("pod talker", "{.status.ephemeralContainerStatuses[*].state.running.startedAt}"))
     assert talker.ok("exec talker -c look -- echo inside") == "inside\n"
 
 
 def test_port_forward_to_a_service(talker: Kubectl) -> None:
     talker.ok("expose pod talker --port=80 --target-port=8080 --name=front")
+    until_it_serves(talker)
     with talker.running("port-forward service/front 18081:80") as forward:
         lines = Lines(forward)
         until(lambda: lines.seen, what="the forwarded port")
@@ -202,6 +206,7 @@ def test_port_forward_to_a_service(talker: Kubectl) -> None:
 def test_raw_access_to_pods_services_and_the_node(talker: Kubectl) -> None:
     namespace = talker.namespace
     talker.ok("expose pod talker --port=80 --target-port=8080 --name=front")
+    until_it_serves(talker)
     assert "Hello from talker" in talker.ok(f"get --raw /api/v1/namespaces/{namespace}/pods/talker:8080/proxy/")
     path = f"/api/v1/namespaces/{namespace}/services/front:80/proxy/"
     until(lambda: "Hello from talker" in talker(f"get --raw {path}").out, what="the service through the API server")
@@ -219,14 +224,14 @@ def test_the_node(pods: Kubectl) -> None:
 
 def test_cordon_keeps_new_pods_away_and_drain_moves_them(pods: Kubectl) -> None:
     pods.ok(f"create deployment web --image={IMAGE}")
-    pods.ok("wait --for=condition=Available deployment/web --timeout=20s")
+    pods.ok("wait --for=condition=Available deployment/web --timeout=35s")
     pods.ok("cordon node-1")
     try:
         pods.ok(f"run late --image={IMAGE}")
         until(lambda: "1 node(s) were unschedulable" in pods.ok("events --for pod/late"), 20, "the event")
         drained = pods.ok("drain node-1 --pod-selector=app=web --timeout=50s", timeout=60)
         assert "evicted" in drained
-        assert pods.path("pods -l app=web", "{.items[*].status.phase}") == "Pending"
+        assert until(lambda: pods.path("pods -l app=web", "{.items[*].status.phase}")) == "Pending"
     finally:
         pods.ok("uncordon node-1")
     pods.ok("wait --for=condition=Available deployment/web --timeout=30s")

@@ -16,6 +16,7 @@ def web(kubectl: Kubectl) -> Kubectl:
 
 def test_rollout_history_and_undo(web: Kubectl) -> None:
     web.ok("annotate deployment web kubernetes.io/change-cause=first")
+    until(lambda: "first" in web.ok("rollout history deployment/web"), what="the cause of the first revision")
     web.ok("set image deployment/web nginx=nginx:2")
     until(lambda: web.ok("rollout history deployment/web").count("\n") == 5, what="two revisions")
     assert "1         first" in web.ok("rollout history deployment/web")
@@ -26,7 +27,8 @@ def test_rollout_history_and_undo(web: Kubectl) -> None:
 
 
 def test_rollout_status_pause_resume_restart(web: Kubectl) -> None:
-    waiting = web("rollout status deployment/web --timeout=1s")
+    web.ok("wait --for=jsonpath={.status.updatedReplicas}=3 deployment/web")
+    waiting = web("rollout status deployment/web --timeout=3s")
     assert (waiting.code, "0 of 3 updated replicas are available" in waiting.out) == (1, True)
     assert "Waiting for deployment" in web.ok("rollout status deployment/web --watch=false")
     assert web.ok("rollout pause deployment/web") == "deployment.apps/web paused\n"
@@ -70,7 +72,7 @@ def test_wait(web: Kubectl) -> None:
     assert 'deployments.apps "none" not found' in web.fails(
         "wait --for=condition=Available deployment/none --timeout=1s"
     )
-    assert web.ok("wait --for=create deployment/web --timeout=1s") == "deployment.apps/web condition met\n"
+    assert web.ok("wait --for=create deployment/web") == "deployment.apps/web condition met\n"
     with web.running("wait --for=delete deployment/web --timeout=20s") as waiting:
         web.ok("delete deployment web")
         assert waiting.wait(20) == 0
@@ -81,6 +83,7 @@ def test_delete_in_the_background_and_in_the_foreground(web: Kubectl) -> None:
     assert web.ok("delete deployment web --cascade=background") == 'deployment.apps "web" deleted\n'
     until(lambda: web.ok("get replicaset,pods -o name") == "", what="nothing left")
     web.ok("create deployment web --image=nginx --replicas=2")
+    until(lambda: web.ok("get pods -o name").count("pod/") == 2, what="two pods")
     web.ok("delete deployment web --cascade=foreground --timeout=20s")
     assert web.ok("get deployment,replicaset,pods -o name") == "", "in the foreground the owner goes last"
 

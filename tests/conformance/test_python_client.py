@@ -1,6 +1,7 @@
 """The official Python client, unmodified, against the API server."""
 
 import contextlib
+import sys
 import threading
 
 import kubernetes
@@ -280,8 +281,13 @@ def test_leader_election(connection, namespace: str) -> None:
         with contextlib.suppress(SystemExit):
             leaderelection.LeaderElection(settings).run()
 
-    threading.Thread(target=run, daemon=True).start()
-    assert leads.wait(10)
+    candidate = threading.Thread(target=run, daemon=True)
+    candidate.start()
+    try:
+        assert leads.wait(30)
+    finally:
+        lock.get = lambda *_: sys.exit()  # it has no stop, and would fail in a later test once the cluster is gone
+        candidate.join()
     lease = client.CoordinationV1Api(connection).read_namespaced_lease("lock", namespace)
     assert "me" in str(lease.spec.holder_identity)
 

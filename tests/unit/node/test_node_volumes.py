@@ -84,7 +84,8 @@ def test_a_reader_never_sees_half_a_set(tmp_path: Path) -> None:
 
     thread = threading.Thread(target=read)
     thread.start()
-    for number in range(1, 200):
+    number = 0
+    while (number := number + 1) < 200 or (reads[0] <= 10 and thread.is_alive()):
         data = str(number).encode() * 100
         assert write_payload(target, {name: PayloadFile(data, 0o644) for name in ("a", "deep/b")})
     stop.set()

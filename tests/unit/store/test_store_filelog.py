@@ -461,7 +461,7 @@ async def test_snapshots_and_old_reads_while_files_are_replaced(tmp_path):
 @pytest.mark.usefixtures("small_files")
 def test_readers_beside_the_writer(log):
     """Files are replaced and read by other threads, as fast as can be, while rows come and go."""
-    newest, failures = [2], []
+    newest, being_read, failures = [2], [2], []
     fill(log, [2])
     is_over = threading.Event()
 
@@ -474,7 +474,7 @@ def test_readers_beside_the_writer(log):
             raise
 
     def read():
-        last = newest[0]
+        last = being_read[0] = newest[0]
         found = ids(log.read_changes(b"\0", b"\0", last - 30, last, 1000))
         assert found == list(range(max(2, last - 30), last + 1))
 
@@ -483,6 +483,8 @@ def test_readers_beside_the_writer(log):
         thread.start()
     for revision in range(3, 250):
         # a reader may be a hundred rows behind
+        while revision - being_read[0] > 100 and not failures:
+            is_over.wait(0.001)
         dead = [(revision - 150) << 12] if revision > 152 and revision % 3 else []
         log.commit(LogBatch([put(revision, b"%d" % revision, b"x" * 100)], deleted_rows=dead))
         newest[0] = revision
