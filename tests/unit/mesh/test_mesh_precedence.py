@@ -74,6 +74,16 @@ def test_a_dry_run_enforces_nothing(action):
     assert not any("rules" in one for one in values(served(LISTENER, policy), "typed_config"))
 
 
+def test_a_condition_on_what_a_filter_has_noted():
+    policy = obj("AuthorizationPolicy", "rules: [{when: [{key: 'experimental.envoy.filters.a[b]', values: ['[c]']}]}]")
+    item = {"list_match": {"one_of": {"string_match": {"exact": "c"}}}}
+    assert values(served(LISTENER, policy), "metadata")[0] == {
+        "filter": "envoy.filters.a",
+        "path": [{"key": "b"}],
+        "value": item,
+    }
+
+
 def test_a_sidecars_policy_without_a_mode_is_registry_only():
     assert fate("http://unknown.test", obj("Sidecar", "outboundTrafficPolicy: {}")) == 502
 

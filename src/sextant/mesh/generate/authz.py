@@ -30,7 +30,7 @@ _FIELDS: Final = {
     "paths": "request.path",
     "ports": "destination.port",
 }
-_OF_PERMISSIONS: Final = ("destination.", "connection.")
+_OF_PERMISSIONS: Final = ("destination.", "connection.", "experimental.")
 _ADDRESSES: Final = {"source.ip": "direct_remote_ip", "remote.ip": "remote_ip", "destination.ip": "destination_ip"}
 _CLAIMS: Final = {"request.auth.audiences": "aud", "request.auth.presenter": "azp"}
 _ANY: Final = {"any": True}
@@ -222,6 +222,8 @@ def _matcher(key: str, value: str, namespace: str) -> JSONObject:
                 **({"present_match": True} if value == "*" else {"string_match": _wildcard(value)}),
             }
         }
+    if found := re.fullmatch(r"experimental\.(envoy\.filters\.[^[]+)\[([^]]+)\]", key):
+        return {"metadata": {"filter": found[1], "path": [{"key": found[2]}], "value": _noted_value(value)}}
     match key:
         case "source.principal" | "source.namespace" | "source.serviceAccount" | "source.trustDomain":
             return {"authenticated": {"principal_name": _peer(key, value, namespace)}}
@@ -240,6 +242,13 @@ def _matcher(key: str, value: str, namespace: str) -> JSONObject:
                 raise ValueError(f"invalid port {value!r}")
             return {"destination_port": int(value)}
     raise ValueError(f"unknown attribute {key!r}")
+
+
+def _noted_value(value: str) -> JSONObject:
+    """Match what a filter has noted; in brackets, an item of a list."""
+    if value.startswith("[") and value.endswith("]"):
+        return {"list_match": {"one_of": {"string_match": _wildcard(value[1:-1])}}}
+    return {"string_match": _wildcard(value)}
 
 
 def _path(value: str) -> JSONObject:
