@@ -9,9 +9,10 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.mesh.xds.discovery import STALL_SECONDS, Discovery, server_limits
-from sextant.mesh.xds.exchange import WARMING_SECONDS
+from sextant.mesh.xds.exchange import WARMING_SECONDS, Exchange
 from sextant.mesh.xds.messages import SCHEMA, Request
 from sextant.mesh.xds.planning import Planner
+from sextant.mesh.xds.quarantine import Quarantine
 from sextant.mesh.xds.resources import (
     CLUSTER,
     ENDPOINTS,
@@ -27,7 +28,7 @@ from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError
 
 sys.path.insert(0, str(Path(__file__).parent))
-from xds_client import ADS, Client, WireClient, cluster, endpoints, listener
+from xds_client import ADS, RESPONSES, Client, WireClient, cluster, endpoints, listener
 
 
 @pytest.fixture(params=[Client, WireClient])
@@ -382,3 +383,57 @@ def converge(rng: random.Random) -> None:
         client.serve(*(endpoints(one, text) for one, text in world.items()))
         settle()
         assert held == {one: text for one, text in world.items() if one in wanted}
+
+
+class LaggingProxy:
+    """Reads late, and refuses bad resources: alone, or with the rest of their response."""
+
+    def __init__(self, rng: random.Random) -> None:
+        self.rng, self.group, self.planner = rng, Quarantine(), Planner()
+        self.held: dict[str, dict[str, Resource]] = {CLUSTER: {}, LISTENER: {}}
+        self.connect()
+
+    def connect(self) -> None:
+        self.exchange = Exchange(self.planner, lambda _, bad, reason: self.group.refuse(bad, reason), is_delta=True)
+        self.unread = self.exchange.changed(self.group.served, 0)
+        for type_url, held in self.held.items():
+            self.unread += self.exchange.received(
+                Request(type_url, versions={name: held[name].version for name in held}), 0
+            )
+
+    def read(self) -> None:
+        found = RESPONSES["Delta"].decode(self.unread.pop(0)[5:])
+        type_url = found["type_url"]
+        came = [Resource(type_url, one["name"], one["resource"]["value"]) for one in found.get("resources", ())]
+        bad = [one.name for one in came if one.body.startswith(b"bad")]
+        if not bad or self.rng.random() < 0.5:
+            self.held[type_url] |= {one.name: one for one in came if one.name not in bad}
+            for name in found.get("removed_resources", ()):
+                self.held[type_url].pop(name, None)
+        error = self.rng.choice(["invalid", *bad]) if bad else None
+        self.unread += self.exchange.received(Request(type_url, nonce=found["nonce"], error=error), 0)
+        self.unread += self.exchange.changed(self.group.served, 0)
+
+
+def test_a_proxy_that_lags_and_refuses_ends_with_all_that_is_good_and_nothing_that_is_gone() -> None:
+    for seed in range(100):
+        rng, world = random.Random(seed), {}
+        proxy = LaggingProxy(rng)
+        for _ in range(30):
+            key, body = (
+                (rng.choice([CLUSTER, LISTENER]), rng.choice("abc")),
+                rng.choice([b"", b"1", b"2", b"bad", b"bad2"]),
+            )
+            world[key] = Resource(*key, body)
+            proxy.group.want(snapshot_of(one for one in world.values() if one.body))
+            proxy.unread += proxy.exchange.changed(proxy.group.served, 0)
+            while proxy.unread and rng.random() < 0.4:
+                proxy.read()
+            if rng.random() < 0.05:
+                proxy.connect()
+        for _ in range(100):
+            if proxy.unread:
+                proxy.read()
+        assert proxy.exchange.is_settled, seed
+        for (type_url, name), one in world.items():
+            assert one.body.startswith(b"bad") or proxy.held[type_url].get(name) == (one if one.body else None), seed

@@ -140,7 +140,9 @@ class Exchange:
     def _first(self, request: Request) -> Subscription:
         """Whatever nonce a first request carries belongs to another stream."""
         names = frozenset(request.subscribe)
-        is_legacy = self._has_legacy_wildcard and not names and request.type_url in (CLUSTER, LISTENER)
+        is_legacy = (
+            self._has_legacy_wildcard and not (names or request.unsubscribe) and request.type_url in (CLUSTER, LISTENER)
+        )
         interest = Interest(EVERYTHING in names or is_legacy, shared_names(names - {EVERYTHING}))
         current = self._snapshot.get(request.type_url, EMPTY).versions
         known = (current if request.versions == current else request.versions) or NOTHING
@@ -164,11 +166,13 @@ class Exchange:
     def _narrow_down(self, subscription: Subscription, plan: Plan, reason: str) -> None:
         """Try alone what the reason names, as a name like ``80`` may stand there by chance; else bisect.
 
-        The client may have dropped the innocent too, so they go again. A state of the world has no parts to try.
+        The client may have dropped the innocent and the removals too, so they go again. A state of the world has no parts to try.
         """
         sent = plan.resources
         words = {word.rstrip(":") for word in re.split(r"[\s,'\"]+", reason)}
         named = sent if len(sent) == 1 else [one for one in sent if one.name in words]
+        if sent and plan.removed:
+            subscription.again |= frozenset(plan.removed)
         if len(sent) <= 1 or not self.is_delta:
             self._warming -= {need.name for one in named for need in one.needs}
             self._refused(plan.type_url, named, reason)
@@ -255,11 +259,15 @@ class Exchange:
         responses.append(plan.framed)
 
     def _plan(self, type_url: str, subscription: Subscription, wanted: Collection, *, may_remove: bool) -> Plan | None:
-        interest, known, again = subscription.interest, subscription.known, subscription.again
+        interest, known = subscription.interest, subscription.known
         while subscription.suspects:
-            part, subscription.suspects = subscription.suspects[0], subscription.suspects[1:]
+            part = [one for one in subscription.suspects[0] if one.name in known]
+            subscription.suspects = subscription.suspects[1:]
+            # what has changed meanwhile may change back, to a version that the client never took
+            subscription.again |= {one.name for one in part}
             if current := [one for one in part if wanted.versions.get(one.name) == one.version]:
                 return self._planner.exactly(type_url, current, known, is_delta=True)
+        again = subscription.again
         if self.is_delta:
             # Envoy answers 500 on listeners that still drain if their filter's configuration is taken away
             removes = may_remove and type_url != EXTENSION
