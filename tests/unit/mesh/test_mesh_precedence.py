@@ -6,8 +6,10 @@ from meshes import obj, settings, world_of
 from sextant.mesh.debug.explain import Question, explain
 from sextant.mesh.generate.snapshot import snapshot_for
 from sextant.mesh.model.config import walk
+from sextant.mesh.model.endpoints import Locality
 from sextant.mesh.model.settings import MeshSettings, SettingsError, read_settings
 from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
+from sextant.mesh.validation.analysis import analyze
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES
 
@@ -199,6 +201,15 @@ def test_a_target_port_counts_without_resolution():
     assert values(served(CLUSTER, moved), "upstream_port_override") == [443]
 
 
+def test_a_service_that_prefers_its_clients_zone():
+    near = WEB | {"spec": WEB["spec"] | {"trafficDistribution": "PreferClose"}}
+    machines = (
+        obj("WorkloadEntry", f"address: 10.0.0.{n}, locality: r/z{n}, labels: {{app: web}}", f"m{n}") for n in (1, 2)
+    )
+    groups = served(ENDPOINTS, near, *machines, proxy=Workload(locality=Locality("r", "z2")))[TO_WEB]["endpoints"]
+    assert [(one["locality"]["zone"], one.get("priority", 0)) for one in groups] == [("z2", 0), ("z1", 1)]
+
+
 def test_a_grpc_web_port_is_bridged():
     service = obj("Service", "selector: {app: web}, ports: [{name: grpc-web-a, port: 90}]", "other")
     assert "envoy.filters.http.grpc_web" in values(served(LISTENER, service)["virtualInbound"], "name")
@@ -207,6 +218,13 @@ def test_a_grpc_web_port_is_bridged():
 def test_the_least_version_of_mutual_tls():
     found = served(LISTENER, settings("meshMTLS: {minProtocolVersion: TLSV1_3}"))
     assert set(values(found, "tls_minimum_protocol_version")) == {"TLSv1_3"}
+
+
+def test_a_cipher_suite_that_envoy_lacks_is_left_out_and_reported():
+    tls = "{mode: ISTIO_MUTUAL, cipherSuites: [TLS_AES_128_GCM_SHA256, AES128-SHA]}"
+    server = obj("Gateway", f"servers: [{{hosts: [a], port: {{number: 443, name: a, protocol: HTTPS}}, tls: {tls}}}]")
+    assert values(served(LISTENER, server, proxy=GATEWAY), "cipher_suites") == [["AES128-SHA"]]
+    assert [one.message.split()[0] for _, one in analyze(world_of(server))] == ["spec.servers[0].tls.cipherSuites[0]"]
 
 
 def test_a_namespaces_log_providers_replace_the_meshs():
@@ -222,6 +240,13 @@ def test_a_log_format_in_json_is_not_a_line_of_text():
 
 def test_a_patch_that_names_no_filter_removes_none():
     assert served(LISTENER, patch("HTTP_FILTER", "", "REMOVE")) == served(LISTENER)
+
+
+def test_a_merge_leaves_filters_of_other_types_alone():
+    router = "'@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true"
+    found = served(LISTENER, patch("HTTP_FILTER", "", "MERGE", f"typed_config: {{{router}}}"))
+    changed = [one["name"] for one in values(found, "http_filters")[0] if values(one, "suppress_envoy_headers")]
+    assert changed == ["envoy.filters.http.router"]
 
 
 def test_patches_find_things_by_service_and_by_its_port():

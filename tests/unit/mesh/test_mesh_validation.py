@@ -13,6 +13,8 @@ from sextant.mesh.validation.analysis import analyze
 
 WEB = obj("Service", "ports: [{name: http, port: 80}]", "web")
 TO_WEB = "route: [{destination: {host: web}}]"
+MANY_MATCHES = f"match: [{'{port: 80},' * 100}]"
+LARGE_ANSWER = f"directResponse: {{status: 200, body: {{string: {'x' * 50_000}}}}}"
 
 
 def passing_through(host, name="it"):
@@ -43,6 +45,9 @@ def virtual(rule, name="it"):
             "not a subset",
         ),
         (virtual(f"corsPolicy: {{allowOrigins: [{{prefix: ''}}]}}, {TO_WEB}"), "must not be empty"),
+        (virtual(f"rewrite: {{uriRegexRewrite: {{match: '*'}}}}, {TO_WEB}"), "uriRegexRewrite.match"),
+        (virtual(f"{MANY_MATCHES}, {LARGE_ANSWER}"), "for all hosts and matches"),
+        (obj("Telemetry", "accessLogging: [{filter: {expression: 'response.code >'}}]"), "filter.expression"),
         (virtual("redirect: {redirectCode: 302}"), "must specify URI"),
         (obj("DestinationRule", "host: a, exportTo: ['a,b']"), "or a namespace"),
         (
@@ -100,6 +105,10 @@ def test_headers_may_have_the_names_of_fields():
         "to: [{operation: {ports: [8080]}}]",
         "to: [{operation: {paths: ['/users/{id}']}}]",
         "to: [{operation: {paths: ['/{*}/admin/*']}}]",
+        pytest.param(
+            f"to: [{'{operation: {paths: [/]}},' * 100}], when: [{{key: connection.sni, values: [{'x' * 11_000}]}}]",
+            id="large",
+        ),
         "form: []",
     ],
 )
@@ -152,6 +161,13 @@ def test_something_strict_stands_in_for_a_policy_that_was_never_valid(kind, spec
     [
         ([virtual("route: [{destination: {host: web, subset: v9}}]")], "IST0101"),
         ([virtual("delegate: {name: it}")], "IST0101"),
+        (
+            [
+                virtual(f"{MANY_MATCHES}, delegate: {{name: a}}"),
+                obj("VirtualService", f"http: [{{{LARGE_ANSWER}}}]", "a"),
+            ],
+            "IST0101",
+        ),
         ([virtual(TO_WEB), virtual(TO_WEB, "rival")], "IST0109"),
         ([virtual(f"{TO_WEB}}}, {{{TO_WEB}")], "IST0130"),
         ([obj("ServiceEntry", "hosts: [web.default.svc.cluster.local]")], "IST0167"),

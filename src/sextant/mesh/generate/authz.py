@@ -143,7 +143,7 @@ def policies(world: World, config: Config, *, is_http: bool) -> JSONObject:
     for index, rule in enumerate(config.spec.get("rules", ())):
         when = [_Condition(one["key"], one.get("values", ()), one.get("notValues", ())) for one in rule.get("when", ())]
         of_target = [one for one in when if one.key.startswith(_OF_PERMISSIONS)]
-        of_source = [one for one in when if one not in of_target]
+        of_source = [one for one in when if not one.key.startswith(_OF_PERMISSIONS)]
         sources = [[*_conditions(one.get("source", {})), *of_source] for one in rule.get("from") or [{}]]
         targets = [[*_conditions(one.get("operation", {})), *of_target] for one in rule.get("to") or [{}]]
         if not is_http:

@@ -60,7 +60,7 @@ def _views(world: World, scope: Workload) -> Sequence[tuple[Workload, Service, C
     located = _interned(world, replace(anybody, locality=scope.locality, label_items=scope.label_items))
     plain = located if world.settings.locality_lb_setting else anybody
     rules = ((service, destination_rule(world, scope, service)) for service in visible_services(world, scope))
-    return [(located if rule else plain, service, rule) for service, rule in rules]
+    return [(located if rule or service.prefers_zone else plain, service, rule) for service, rule in rules]
 
 
 @derived
@@ -97,7 +97,7 @@ def _clusters(
             **connection_pool(
                 world, policy.get("connectionPool", {}), protocol, policy.get("retryBudget"), passes_host=passes_host
             ),
-            **_balancing(world, client, policy),
+            **_balancing(world, client, service, policy),
         }
         keeps_address = (
             service.resolution == "NONE"
@@ -216,13 +216,13 @@ def connection_pool(
     return fields | {"typed_extension_protocol_options": http_options(common_http_protocol_options=common, **version)}
 
 
-def _balancing(world: World, client: Workload, policy: JSONMapping) -> JSONObject:
+def _balancing(world: World, client: Workload, service: Service, policy: JSONMapping) -> JSONObject:
     balancer, outliers = policy.get("loadBalancer", {}), policy.get("outlierDetection")
     fields: JSONObject = {"common_lb_config": {}}
     if outliers is not None:
         fields["outlier_detection"] = _outlier_detection(outliers)
         fields["common_lb_config"]["healthy_panic_threshold"] = {"value": outliers.get("minHealthPercent", 0)}
-    if locality_setting(world, policy) is not None:
+    if locality_setting(world, service, policy) is not None:
         fields["common_lb_config"]["locality_weighted_lb_config"] = {}
     if (hashing := balancer.get("consistentHash")) is not None:
         if "maglev" in hashing and client.type != PROXYLESS:

@@ -23,8 +23,10 @@ def takes_mtls(world: World, service: Service, endpoint: Endpoint, port: Port) -
     return mtls_mode(world, server, endpoint.ports.get(port.name, 0)) != "DISABLE"
 
 
-def locality_setting(world: World, policy: JSONMapping) -> JSONMapping | None:
-    """Return how locality counts, if it does: failover needs outlier detection to tell when."""
+def locality_setting(world: World, service: Service, policy: JSONMapping) -> JSONMapping | None:
+    """Return how locality counts, if it does: failover needs outlier detection to tell when, unless the service asks for it."""
+    if service.prefers_zone and "localityLbSetting" not in policy.get("loadBalancer", {}):
+        return {"failoverPriority": TOPOLOGY_LABELS[:2]}
     setting: JSONMapping = policy.get("loadBalancer", {}).get("localityLbSetting", world.settings.locality_lb_setting)
     return (
         setting if setting.get("enabled", True) and ("distribute" in setting or "outlierDetection" in policy) else None
@@ -35,7 +37,7 @@ def load_assignment(
     world: World, client: Workload, service: Service, rule: Config | None, port: Port, subset: str
 ) -> JSONObject:
     labels = subsets_of(rule)[subset].get("labels", {}).items()
-    setting = locality_setting(world, traffic_policy(rule, port.number, subset))
+    setting = locality_setting(world, service, traffic_policy(rule, port.number, subset))
     groups: dict[tuple[tuple[int, int], Locality], dict[tuple[str, int], JSONObject]] = {}
     for one in endpoints_of(world, service):
         if port.name in one.ports and labels <= one.labels.items():

@@ -199,6 +199,9 @@ def _apply(patch: JSONMapping, items: list[JSONObject], is_meant: Callable[[JSON
     kind, operation = MESSAGES[patch["applyTo"]], _operation(patch)
     value = message(kind, patch["patch"].get("value", {}))
     meant = [index for index, item in enumerate(items) if is_meant(item)]
+    if operation.startswith("MERGE") and patch["applyTo"] in _FILTERS and (type_url := value.typed_config.type_url):
+        # a filter of another type would be replaced, not changed
+        meant = [index for index in meant if items[index].get("typed_config", {}).get("@type", type_url) == type_url]
     is_unspecific = patch["applyTo"] in (*_FILTERS, "HTTP_ROUTE") and is_meant({})
     if is_unspecific and patch["applyTo"] in _FILTERS and operation in ("REMOVE", "REPLACE"):
         # it would take every filter, those of policies too

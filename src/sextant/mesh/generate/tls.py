@@ -8,7 +8,7 @@ from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.gatewayapi.references import Problem, authorities
 from sextant.mesh.generate.envoy import ADS, extension
 from sextant.mesh.model.config import Config
-from sextant.mesh.model.settings import TLSSettings
+from sextant.mesh.model.settings import CIPHER_SUITE, TLSSettings
 from sextant.mesh.model.workloads import PROXYLESS, Workload
 from sextant.mesh.model.world import World
 
@@ -75,7 +75,7 @@ def _parameters(defaults: TLSSettings, own: JSONMapping) -> JSONObject:
     return {
         "tls_minimum_protocol_version": least.replace("TLS_AUTO", defaults.min_protocol_version).replace("V", "v"),
         "tls_maximum_protocol_version": most.replace("TLS_AUTO", "TLSV1_3").replace("V", "v"),
-        "cipher_suites": own.get("cipherSuites") or defaults.cipher_suites,
+        "cipher_suites": list(filter(CIPHER_SUITE.fullmatch, own.get("cipherSuites") or defaults.cipher_suites)),
         "ecdh_curves": own.get("ecdhCurves") or defaults.ecdh_curves,
     }
 

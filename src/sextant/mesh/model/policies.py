@@ -1,8 +1,11 @@
 """Which objects apply to a workload or to a service, by Istio's rules of precedence."""
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
+
+import orjson
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.model.config import Config, walk
@@ -14,6 +17,7 @@ from sextant.mesh.model.workloads import GATEWAY_NAME, NAME_LABELS, ROUTER, Work
 from sextant.mesh.model.world import World
 
 MESH_GATEWAY: Final = "mesh"
+MAX_EXPANDED_BYTES: Final = 4 << 20
 _PORT_LEVEL_FIELDS: Final = ("connectionPool", "loadBalancer", "outlierDetection", "tls")
 
 
@@ -229,12 +233,37 @@ def virtual_services_for(world: World, scope: Workload, hostname: str, section: 
         )
 
 
-def delegate_of(world: World, config: Config, rule: JSONMapping) -> Config | None:
-    """A delegate has no hosts and may not delegate in turn, so there are no circles."""
-    found = world.get(
-        "VirtualService", rule["delegate"].get("namespace") or config.namespace, rule["delegate"].get("name", "")
+@derived
+def expanded_bytes(_world: World, config: Config) -> int:
+    """Return the size of a virtual service with each HTTP rule written out for each of its matches and hosts."""
+    sizes = (
+        len(orjson.dumps(rule)) + len(orjson.dumps({**rule, "match": []})) * len(rule.get("match", ())[1:])
+        for rule in config.spec.get("http", ())
     )
-    return found if found and not found.spec.get("hosts") and world.is_visible(found, config.namespace) else None
+    return sum(sizes) * max(len(config.spec.get("hosts", ())), 1)
+
+
+def delegate_of(world: World, config: Config, rule: JSONMapping) -> Config | None:
+    """A delegate has no hosts and may not delegate in turn, so there are no circles. One that grows too large is left out."""
+    key = _delegate_key(config, rule)
+    found = world.get("VirtualService", *key)
+    if found is None or found.spec.get("hosts") or not world.is_visible(found, config.namespace):
+        return None
+    return found if _copies(world, config)[key] * expanded_bytes(world, found) <= MAX_EXPANDED_BYTES else None
+
+
+def _delegate_key(config: Config, rule: JSONMapping) -> tuple[str, str]:
+    return rule["delegate"].get("namespace") or config.namespace, rule["delegate"].get("name", "")
+
+
+@derived
+def _copies(_world: World, config: Config) -> Mapping[tuple[str, str], int]:
+    """How often the rules of each delegate are written out."""
+    copies = Counter[tuple[str, str]]()
+    for rule in config.spec["http"]:
+        if "delegate" in rule:
+            copies[_delegate_key(config, rule)] += len(rule.get("match") or [{}]) * len(config.spec["hosts"])
+    return copies
 
 
 @derived
@@ -263,13 +292,13 @@ def destination_rule(world: World, scope: Workload, service: Service) -> Config 
             if rules := [one for one in here if one.selector] or here:
                 subsets = {subset["name"]: subset for one in reversed(rules) for subset in one.spec.get("subsets", ())}
                 leading = next((one for one in rules if "trafficPolicy" in one.spec), rules[0])
-                return replace(leading, spec={**leading.spec, "subsets": list(subsets.values())})
+                return replace(leading, spec={**leading.spec, "subsets": {"": {}, **subsets}})
     return None
 
 
-def subsets_of(rule: Config | None) -> dict[str, JSONMapping]:
-    """Return a rule's subsets by name, and under "" the whole service."""
-    return {"": {}, **{one["name"]: one for one in (rule.spec["subsets"] if rule else ())}}
+def subsets_of(rule: Config | None) -> Mapping[str, JSONMapping]:
+    """Return the subsets of a result of ``destination_rule`` by name, and under "" the whole service."""
+    return rule.spec["subsets"] if rule else {"": {}}
 
 
 def traffic_policy(rule: Config | None, port: int, subset: str) -> JSONObject:

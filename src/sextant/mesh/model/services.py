@@ -11,6 +11,7 @@ from sextant.mesh.model.graph import derived
 from sextant.mesh.model.world import World
 
 EXPORT_TO: Final = "networking.istio.io/exportTo"
+_DISTRIBUTION: Final = "networking.istio.io/traffic-distribution"
 SERVER_FIRST_PORTS: Final = frozenset({25, 53, 3306, 27017})
 """Well-known ports on which waiting for the client's first bytes would hang."""
 
@@ -65,6 +66,7 @@ class Service:
     resolution: str = "STATIC"
     selector: Mapping[str, str] = field(default_factory=dict)
     is_external: bool = False
+    prefers_zone: bool = False
 
     @property
     def namespace(self) -> str:
@@ -109,6 +111,8 @@ def _kubernetes_port(port: JSONMapping) -> Port:
 def declared_by(world: World, config: Config) -> Sequence[Service]:
     """Return the services of a Service or a ServiceEntry."""
     spec, default_export = config.spec, world.settings.default_service_export_to or ("*",)
+    distribution = str(spec.get("trafficDistribution") or config.annotations.get(_DISTRIBUTION)).lower()
+    prefers_zone = distribution in ("preferclose", "prefersamezone", "prefersamenode")
     if config.kind == "ServiceEntry":
         ports = [istio_port(port) for port in spec.get("ports", ())]
         export_to, resolution = spec.get("exportTo") or default_export, spec.get("resolution", "NONE")
@@ -123,6 +127,7 @@ def declared_by(world: World, config: Config) -> Sequence[Service]:
                 resolution,
                 config.selector,
                 is_external,
+                prefers_zone,
             )
             for host in spec["hosts"]
         ]
@@ -137,6 +142,7 @@ def declared_by(world: World, config: Config) -> Sequence[Service]:
         resolution="DNS" if is_alias else "STATIC",
         selector=spec.get("selector") or {},
         is_external=is_alias,
+        prefers_zone=prefers_zone,
     )
     return [service]
 

@@ -12,6 +12,10 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.model.config import walk
 
+CIPHER_SUITE: Final = re.compile(
+    r"ALL|\W.+|(ECDHE-(ECDSA|RSA)-)?AES(128(-GCM-SHA256|-SHA)|256(-GCM-SHA384|-SHA))|ECDHE-(ECDSA|RSA)-CHACHA20-POLY1305"
+)
+"""The suites that Envoy has, and expressions. For any other name it would refuse the whole listener."""
 _BUILT_IN_PROVIDERS: Final[tuple[JSONObject, ...]] = (
     {"name": "envoy", "envoyFileAccessLog": {"path": "/dev/stdout"}},
     {"name": "prometheus", "prometheus": {}},
@@ -142,6 +146,9 @@ def _check(name: str, value: Any) -> None:
 
 
 def _idle(given: JSONMapping) -> Iterator[str]:
+    for key in ("meshMTLS", "tlsDefaults"):
+        suites = (given.get(key) or {}).get("cipherSuites", ())
+        yield from (f"{key}.cipherSuites[{one}]" for one in suites if not CIPHER_SUITE.fullmatch(one))
     defaults = given.get("defaultConfig") or {}
     yield from (f"defaultConfig.{key}" for key in defaults if key not in _OF_DEFAULT_CONFIG)
     yield from (f"defaultConfig.tracing.{key}" for key in defaults.get("tracing") or () if key != "sampling")

@@ -20,6 +20,7 @@ from sextant.mesh.model.hosts import covers, split_scoped
 from sextant.mesh.model.kinds import CUSTOM_KINDS, GATEWAY_KINDS
 from sextant.mesh.model.policies import MESH_GATEWAY, delegate_of, destination_rule, gateway_names, hosts_of, subsets_of
 from sextant.mesh.model.services import Protocol, canonical_host, declared_by, istio_port, services_in, services_named
+from sextant.mesh.model.settings import CIPHER_SUITE
 from sextant.mesh.model.workloads import Workload, pod_workload
 from sextant.mesh.model.world import World
 from sextant.mesh.validation.schemas import fields_of, unknown_fields
@@ -104,7 +105,12 @@ def analyze(world: World) -> Iterator[tuple[Config, Finding]]:
 
 @derived
 def findings(world: World, config: Config) -> Sequence[Finding]:
-    idle = [path for path, name, _ in fields_of(config) if name in _WITHOUT_EFFECT.get(config.kind, ())]
+    idle = [
+        path
+        for path, name, value in fields_of(config)
+        if name in _WITHOUT_EFFECT.get(config.kind, ())
+        or (name == "cipherSuites" and not CIPHER_SUITE.fullmatch(value))
+    ]
     found = [Finding("SchemaWarning", f"{path} is not supported and has no effect") for path in idle]
     found += [Finding("SchemaValidationError", reason) for reason in unknown_fields(config)]
     for analyzer in (_conditions,) if config.kind in GATEWAY_KINDS else _ANALYZERS.get(config.kind, ()):
@@ -163,7 +169,9 @@ def _rules(world: World, config: Config) -> Iterator[Finding]:
         if "delegate" not in rule:
             seen |= matches
         elif (delegate := delegate_of(world, config, rule)) is None:
-            yield _missing("delegate without hosts", rule["delegate"].get("name", ""))
+            yield _missing(
+                "delegate (exported, without hosts, and within the size limit)", rule["delegate"].get("name", "")
+            )
         elif not all(
             delegated_matches(qualified(rule, config), qualified(inner, delegate)) for inner in delegate.spec["http"]
         ):

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import orjson
 
+from sextant.apimachinery.cel.syntax import parse
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping
@@ -21,7 +22,7 @@ from sextant.mesh.generate.routes import GRPC_CODES, REDIRECT_CODES, Site, http_
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.hosts import generalizations
 from sextant.mesh.model.kinds import CUSTOM_KINDS, ISTIO_KINDS
-from sextant.mesh.model.policies import MESH_GATEWAY
+from sextant.mesh.model.policies import MAX_EXPANDED_BYTES, MESH_GATEWAY, expanded_bytes
 from sextant.mesh.model.services import PROTOCOLS
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import World
@@ -124,7 +125,7 @@ def _check_value(name: str, value: Any) -> None:
         case _, int() | float() if name != "priority":
             least, most = _LIMITS.get(name, (0, 2**32 - 1))
             _require(least <= value <= most, f"{value} is not in the range {least}..{most}")
-        case ("regex" | "match", str()) if value != "*":
+        case ("regex" | "match", str()) if (name, value) != ("regex", "*"):
             _check_regex(value)
         case _, {"type": "RegularExpression"}:
             for key in value.keys() & {"value", "service", "method"}:
@@ -159,6 +160,8 @@ def _check_istio_value(name: str, value: Any) -> None:
             _require(re.fullmatch(r"[*.~]|[a-z0-9-]{1,63}", value), f"{value!r} is not *, ., ~ or a namespace")
         case ("targetRef" | "targetRefs", {"kind": kind}):
             _require(kind in _TARGET_KINDS, f"the kind {kind} is not one of {', '.join(_TARGET_KINDS)}")
+        case "expression", str() if value:
+            parse(value)
         case "allowOrigins", dict():
             _require(any(value.values()), "an origin must not be empty")
         case "sniHosts", str():
@@ -218,6 +221,10 @@ def _virtual_service(config: Config) -> Iterator[str]:
     ]
     for section, index, rule in rules:
         found += _failure(f"spec.{section}[{index}]", _check_rule, rule, is_delegate=not hosts)
+    if (size := expanded_bytes(World(), config)) > MAX_EXPANDED_BYTES:
+        found.append(
+            f"spec.http: {size} bytes for all hosts and matches are more than the {MAX_EXPANDED_BYTES} allowed"
+        )
     if not rules:
         found.append("spec: http, tcp or tls must be provided in virtual service")
     yield from found or _failure(
@@ -382,7 +389,14 @@ def _authorization(config: Config) -> Iterator[str]:
             yield f"{path}: must not be empty"
     for index, rule in enumerate(config.spec.get("rules", ())):
         yield from (f"spec.rules[{index}].{key}: must not be empty" for key in ("from", "to") if rule.get(key) == [])
-    yield from _failure("spec.rules", policies, World(), config, is_http=True)
+    size = sum(
+        len(orjson.dumps(rule.get("when", ()))) * max(len(rule.get(key, ())) for key in ("from", "to"))
+        for rule in config.spec.get("rules", ())
+    )
+    if size > MAX_BYTES:
+        yield f"spec.rules: {size} bytes of conditions for all sources and operations are more than the {MAX_BYTES} allowed"
+    else:
+        yield from _failure("spec.rules", policies, World(), config, is_http=True)
 
 
 def check_key_set(text: str | bytes) -> None:
