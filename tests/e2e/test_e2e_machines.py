@@ -1,4 +1,4 @@
-"""Three machines, each a network namespace. ``SEXTANT_LONG=1`` cuts one off too, which takes over a minute."""
+"""Three machines, each a network namespace. ``SEXTANT_LONG=1`` also cuts one off and renews certificates."""
 
 import json
 import os
@@ -6,11 +6,18 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
 
 from clusters import CHECKOUT, IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
+from sextant.cli.layout import Layout
+from sextant.cli.wiring.identity import node_kubeconfig
+from sextant.client.kubeconfig import load_file, single_user, write
+from sextant.foundation.clock import SystemClock
 
 pytestmark = [*needs_node, *needs_kubectl, pytest.mark.timeout(900)]
 
@@ -70,6 +77,39 @@ def test_machines_join_and_their_pods_reach_each_other(machines: list[Cluster], 
     kubectl.ok("exec p3 -- nc -w 10 kubernetes 443 -e true")
     if os.environ.get("SEXTANT_LONG"):
         cut_off_and_bring_back(kubectl, third)
+
+
+@pytest.mark.skipif(not os.environ.get("SEXTANT_LONG"), reason="takes minutes: set SEXTANT_LONG=1")
+def test_a_running_node_renews_its_certificates(machines: list[Cluster], tmp_path: Path) -> None:
+    first, second, _ = machines
+    succeed(first, "up", "--detach", "--only", "node", "--node-name", "n1", "--advertise-address", "192.0.2.1")
+    words = succeed(first, "token create", "--print-join-command").split()[2:]
+    succeed(second, "join", *words, "--node-name", "n2")
+    subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", tmp_path / "hello.tar"], check=True)
+    succeed(second, "image load", str(tmp_path / "hello.tar"))
+    kubectl = Kubectl(first, "default")
+    run_server(kubectl, "p", "n2")
+    kubectl.ok("wait --for=condition=Ready pod/p --timeout=100s", timeout=120)
+    layout = Layout(second.data_dir)
+    serving = (layout.pki / "node-n2.crt").read_bytes()
+    make_due_in_a_minute(node_kubeconfig(layout), Layout(first.data_dir).pki / "ca.key")
+    assert second.run(["sh", "-c", f"kill {second.pid_of('node')}"]).code == 0
+    until(lambda: "ready:" in (layout.logs / "node.log").read_text().partition("were renewed")[2], 200)
+    assert (layout.pki / "node-n2.crt").read_bytes() != serving
+    until(lambda: kubectl("exec p -- hostname").lines == ["p"], 60)
+    assert kubectl.path("pod p", "{.status.containerStatuses[0].restartCount}") == "0"
+
+
+def make_due_in_a_minute(kubeconfig: Path, authority_key: Path) -> None:
+    config = load_file(kubeconfig).client_config()
+    old = x509.load_pem_x509_certificate(config.cert_data)
+    due, day = datetime.fromtimestamp(SystemClock().now() + 60, UTC), timedelta(days=1)
+    builder = x509.CertificateBuilder(
+        old.issuer, old.subject, old.public_key(), 1, due - 4 * day, due + day, list(old.extensions)
+    )
+    aged = builder.sign(serialization.load_pem_private_key(authority_key.read_bytes(), None), hashes.SHA256())
+    pem = aged.public_bytes(serialization.Encoding.PEM)
+    write(kubeconfig, single_user(config.server, "node", config.ca_data, pem, config.key_data))
 
 
 def run_server(kubectl: Kubectl, name: str, node: str) -> None:
