@@ -13,7 +13,7 @@ from contextlib import contextmanager
 import pytest
 
 from clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
-from meshes import TokenIssuer, needs_envoy, obj
+from meshes import TokenIssuer, needs_envoy, obj, settings
 from sextant.foundation.clock import SystemClock
 from sextant.mesh.ca.authority import Authority
 
@@ -29,15 +29,18 @@ EXAMPLE = CHECKOUT / "examples" / "mesh-shop"
 PATIENCE = 90
 FETCH = "import ssl, sys, urllib.request as r; print(r.urlopen(sys.argv[1], context=ssl.create_default_context(cadata=sys.argv[2]) if sys.argv[2] else None).read().decode())"
 LOAD = """
-import collections, http.client, json, select, sys, time
-connection, seen, due = http.client.HTTPConnection(sys.argv[1]), collections.Counter(), time.monotonic()
-while not select.select([sys.stdin], [], [], max(0, due - time.monotonic()))[0]:
-    connection.request("GET", "/healthz")
-    response = connection.getresponse()
-    response.read()
-    seen[response.status] += 1
-    due += 1 / 200
-print(json.dumps(seen))
+import concurrent.futures, http.client, json, select, sys, time
+RATE, CLIENTS, start = 200, 10, time.monotonic()
+def client(number):
+    connection, seen = http.client.HTTPConnection(sys.argv[1]), []
+    while not select.select([sys.stdin], [], [], max(0, start + (number + CLIENTS * len(seen)) / RATE - time.monotonic()))[0]:
+        connection.request("GET", "/healthz")
+        response = connection.getresponse()
+        response.read()
+        seen.append(response.status)
+    return seen
+statuses = sum(concurrent.futures.ThreadPoolExecutor(CLIENTS).map(client, range(CLIENTS)), [])
+print(json.dumps([statuses, time.monotonic() - start]))
 """
 
 
@@ -134,6 +137,16 @@ def test_faults_retries_mirrors_and_circuit_breaking(shop):
 
 
 @longer
+def test_the_tools_reach_envoys_admin_port(shop):
+    def tool(words):
+        return shop.cluster.run([sys.executable, "-m", "sextant", "mesh", *words.split()])
+
+    assert {"  rbac: debug", "  http: error"} <= set(tool("pc log deploy/cart.shop --level rbac:debug,error").lines)
+    assert "unknown logger" in tool("pc log deploy/cart.shop --level nobody:debug").err
+    assert "server.live: 1" in tool("envoy-stats deploy/cart -n shop").lines
+
+
+@longer
 def test_tokens(shop):
     issuer, cart = TokenIssuer(), "selector: {matchLabels: {app: cart}}"
     keys = obj(
@@ -176,10 +189,11 @@ def test_egress_is_open_then_closed_then_led_through_a_gateway(shop, tmp_path):
         until(lambda: "outside" in call(shop, "10.88.0.1:8099"), PATIENCE)
         with applied(shop, inward, outward, entry, obj("Sidecar", "outboundTrafficPolicy: {mode: REGISTRY_ONLY}")):
             until(lambda: "outside" not in call(shop, "10.88.0.1:8099"), PATIENCE)
-            until(lambda: "outside" in call(shop, "10.88.0.1", "Host: bank.test"), PATIENCE)
+            # Envoy leaves a new cluster's first seconds out of its reports, so the calls go on
             until(
                 lambda: (
-                    '"door-istio.shop","destination":"bank.test"'
+                    "outside" in call(shop, "10.88.0.1", "Host: bank.test")
+                    and '"door-istio.shop","destination":"bank.test"'
                     in fetch(shop, "http://127.0.0.1:15014/debug/traffic").out
                 ),
                 PATIENCE,
@@ -191,12 +205,19 @@ def test_no_request_fails_while_the_control_plane_is_killed_and_certificates_rot
     certificates = set()
 
     def has_seen(count):
-        if dump := fetch(shop, "http://127.0.0.1:15014/debug/config_dump?proxyID=frontend.shop").out:
-            certificates.add(str(json.loads(dump)["secrets"]))
+        held = json.loads(shop.ok("exec deploy/frontend -c app -- wget -qO- http://127.0.0.1:15000/certs"))
+        certificates.update(leaf["serial_number"] for one in held["certificates"] for leaf in one["cert_chain"])
         time.sleep(3)
         return len(certificates) >= count
 
-    with shop.cluster.running([sys.executable, "-c", LOAD, door(shop)]) as load:
+    # handshakes go on all the time, so each certificate is put to use
+    brief = obj(
+        "DestinationRule", "host: frontend, trafficPolicy: {connectionPool: {http: {maxRequestsPerConnection: 20}}}"
+    )
+    no_retries = settings("defaultHttpRetryPolicy: {attempts: 0}")
+    shop.apply(json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "istio-system"}}))
+    Kubectl(shop.cluster, "istio-system").apply(json.dumps(no_retries))
+    with applied(shop, brief), shop.cluster.running([sys.executable, "-c", LOAD, door(shop)]) as load:
         until(lambda: has_seen(1), PATIENCE)
         parts = json.loads((shop.cluster.data_dir / "run" / "parts.json").read_text())
         os.kill(next(one["pid"] for one in parts if one["name"] == "mesh"), signal.SIGKILL)
@@ -205,5 +226,6 @@ def test_no_request_fails_while_the_control_plane_is_killed_and_certificates_rot
         (files / "root-cert.pem").write_text((files / "ca-cert.pem").read_text() + next_root)
         until(lambda: has_seen(3), PATIENCE)
         print(file=load.stdin, flush=True)
-        statuses = json.loads(load.stdout.readline())
-    assert statuses.keys() == {"200"}
+        statuses, seconds = json.loads(load.stdout.readline())
+    print(f"{len(statuses)} requests, {len(statuses) / seconds:.1f} a second")  # noqa: T201 - a figure, not a gate
+    assert set(statuses) == {200}

@@ -1,9 +1,13 @@
 """Istio's Gateways and the Gateway API through a real Envoy."""
 
+import asyncio
+import json
+from collections import Counter
+
 import pytest
 import pytest_asyncio
 
-from meshes import needs_envoy, obj
+from meshes import needs_envoy, obj, settings
 from sextant.foundation.clock import SystemClock
 from sextant.mesh.ca.authority import Authority
 from sextant.wire.http.client import HttpClient
@@ -26,7 +30,8 @@ async def edge(mesh, tmp_path_factory):
     file.write_text("".join(PAIR))
     await mesh.service("second", protocol="http2")
     await mesh.service("secure", port=443, protocol="https", tls=ServerTLS(str(file), str(file)))
-    await mesh.gateway("edge")
+    await mesh.gateway("edge", (80, 443, 8080))
+    await mesh.gateway()
 
 
 def gateway(listeners="{name: http, port: 80, protocol: HTTP}"):
@@ -88,6 +93,8 @@ async def test_prefix_rewrites(mesh, prefix, new, path, seen):
     ("spec", "status", "location"),
     [
         ("hostname: b.test", 302, "http://b.test/p"),
+        *((f"hostname: b.test, statusCode: {code}", code, "http://b.test/p") for code in (301, 303, 307)),
+        ("path: {type: ReplacePrefixMatch, replacePrefixMatch: /x}", 302, "http://a.test/x/p"),
         ("scheme: https, statusCode: 308", 308, "https://a.test/p"),
         ("port: 81, path: {type: ReplaceFullPath, replaceFullPath: /x}", 302, "http://a.test:81/x"),
     ],
@@ -235,8 +242,8 @@ async def test_without_a_server_name_a_backend_must_prove_the_host_of_the_reques
 
 
 async def test_websocket(mesh):
-    async def echo(socket):
-        await socket.send(await socket.receive())
+    async def echo(peer):
+        await peer.send(await peer.receive())
 
     async def handler(request):
         return WebSocketResponse(echo)
@@ -244,12 +251,182 @@ async def test_websocket(mesh):
     await mesh.service("chat", handler=handler, sidecar=True)
     await mesh.apply(gateway(), route("backendRefs: [{name: chat, port: 80}]"))
     client = HttpClient("http://{}:{}".format(*mesh.addresses["edge:80"]))
-    socket = await client.websocket("/")
-    await socket.send("hello")
-    assert await socket.receive() == "hello"
+    peer = await client.websocket("/")
+    await peer.send("hello")
+    assert await peer.receive() == "hello"
     await client.close()
 
 
 async def test_a_route_attached_to_a_service_directs_sidecars(mesh):
     await mesh.apply(obj("HTTPRoute", f"parentRefs: [{{group: '', kind: Service, name: web}}], rules: [{{{ONE}}}]"))
     assert (await mesh.get("http://web/")).workload == "other-v1"
+
+
+async def test_a_route_takes_the_port_that_it_names_and_redirects_away_from_it(mesh):
+    both = gateway("{name: http, port: 80, protocol: HTTP}, {name: other, port: 8080, protocol: HTTP}")
+    rules = [
+        f"matches: [{{path: {{value: /{path}}}}}], filters: [{{type: RequestRedirect, requestRedirect: {{{spec}}}}}]"
+        for path, spec in enumerate(("scheme: https", "hostname: b.test", "hostname: b.test, port: 80"))
+    ]
+    await mesh.apply(both, route(*rules, section="port: 8080"))
+    assert (await get(mesh, "/0")).status == 404
+    assert [(await get(mesh, f"/{path}", host="a.test:8080")).headers.get("location") for path in range(3)] == [
+        "https://a.test:443/0",
+        "http://b.test:8080/1",
+        "http://b.test/2",
+    ]
+
+
+async def test_matches_rank_by_path_then_method_then_headers_then_query(mesh):
+    matches = [
+        "queryParams: [{name: q, type: RegularExpression, value: '.'}]",
+        "headers: [{name: h, type: RegularExpression, value: '.'}]",
+        "method: GET",
+        "path: {value: /a}",
+        "path: {value: /a/b}",
+        "path: {type: Exact, value: /a/b}",
+    ]
+    rules = [
+        f"matches: [{{{match}}}], filters: [{{type: URLRewrite, urlRewrite: {{path: {{type: ReplaceFullPath, replaceFullPath: /{rank}}}}}}}], {ONE}"
+        for rank, match in enumerate(matches)
+    ]
+    await mesh.apply(gateway(), route(*rules))
+    requests = [("/", "", "PUT"), ("/", "1", "PUT"), *((path, "1", "GET") for path in ("/", "/a", "/a/b/c", "/a/b"))]
+    seen = [(await get(mesh, f"{path}?q=1", {"h": header}, method=method)).path for path, header, method in requests]
+    assert seen == [f"/{rank}?q=1" for rank in range(6)]
+
+
+@pytest.mark.parametrize("kind", ["HTTPRoute", "GRPCRoute"])
+async def test_hostnames_named_rules_several_mirrors_and_a_backends_own_headers(mesh, kind):
+    mirrors = ", ".join(
+        f"{{type: RequestMirror, requestMirror: {{backendRef: {{name: second, port: 80}}, {share}}}}}"
+        for share in ("", "fraction: {numerator: 3, denominator: 3}")
+    )
+    header = "{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: a, value: b}]}}"
+    rule = f"name: named, filters: [{mirrors}], backendRefs: [{{name: other, port: 80, filters: [{header}]}}]"
+    await mesh.apply(gateway(), route(rule, kind=kind, more="hostnames: ['*.test']"))
+    assert ((await get(mesh, host="test")).status, (await get(mesh)).received["a"]) == (404, "b")
+    while len(mesh.arrivals) < 3:
+        await SystemClock().sleep(0.01)
+    assert Counter(mesh.arrivals) == {"other-v1": 1, "second-v1": 2}
+
+
+async def test_a_backend_that_declares_h2c_is_spoken_to_in_http2(mesh):
+    lines = set()
+
+    async def backend(reader, writer):
+        lines.add(await reader.readline())
+        writer.close()
+
+    async with await asyncio.start_server(backend, "127.0.0.1", 0) as server:
+        where = {
+            "endpoints": [{"addresses": ["127.0.0.1"]}],
+            "ports": [{"name": "", "port": server.sockets[0].getsockname()[1]}],
+        }
+        await mesh.apply(
+            gateway(),
+            route("backendRefs: [{name: it, port: 80}]"),
+            obj("Service", "ports: [{port: 80, appProtocol: kubernetes.io/h2c}]"),
+            obj("EndpointSlice", labels={"kubernetes.io/service-name": "it"}) | where,
+        )
+        await get(mesh)
+    assert lines == {b"PRI * HTTP/2.0\r\n"}
+
+
+async def test_grpc_routes_fail_with_grpc_codes(mesh):
+    backends = {"Lost": "{name: nobody, port: 80}", "None": ""}
+    rules = [
+        f"matches: [{{method: {{type: RegularExpression, service: 't.+', method: {name}}}}}], backendRefs: [{one}]"
+        for name, one in backends.items()
+    ]
+    await mesh.apply(gateway(), route(*rules, kind="GRPCRoute"))
+    answers = [
+        await get(mesh, f"/t.Echo/{name}", {"content-type": "application/grpc"}) for name in ("Lost", "None", "Other")
+    ]
+    assert [one.headers.get("grpc-status") for one in answers] == ["14", "12", "12"]
+
+
+async def test_retries(mesh):
+    await mesh.apply(
+        gateway(), route(f"retry: {{codes: [500], attempts: 3, backoff: 1ms}}, timeouts: {{backendRequest: 1m}}, {ONE}")
+    )
+    answers = [await get(mesh, "/", {"x-status": one}) for one in ("500", "502")]
+    assert [one.received["x-envoy-attempt-count"] for one in answers] == ["4", "1"]
+
+
+async def test_a_cors_preflight_is_answered_by_the_gateway(mesh):
+    cors = "allowOrigins: ['https://b.test'], allowMethods: [PUT], allowHeaders: [a], allowCredentials: true, maxAge: 9"
+    await mesh.apply(gateway(), route(f"filters: [{{type: CORS, cors: {{{cors}}}}}], {ONE}"))
+    answer = await get(
+        mesh, "/", {"origin": "https://b.test", "access-control-request-method": "PUT"}, method="OPTIONS"
+    )
+    names = ("allow-methods", "allow-headers", "allow-credentials", "max-age")
+    assert [answer.workload, *(answer.headers.get(f"access-control-{one}") for one in names)] == [
+        "",
+        "PUT",
+        "a",
+        "true",
+        "9",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("mode", "admitted"),
+    [("MUTUAL", ["known"]), ("OPTIONAL_MUTUAL", ["known", "nobody"]), ("ISTIO_MUTUAL", ["meshed"]), ("mutual", [])],
+)
+async def test_istios_option_makes_a_listener_ask_for_certificates(mesh, mode, admitted):
+    tls = f"{{certificateRefs: [{{name: cert}}], options: {{gateway.istio.io/tls-terminate-mode: {mode}}}}}"
+    await mesh.apply(SECRET, gateway(f"{{name: a, port: 443, protocol: HTTPS, tls: {tls}}}"), route(ONE))
+    meshed = mesh.control.issuer.authority.issue(["spiffe://cluster.local/ns/a/sa/b"], SystemClock().now())
+    for name, pair in {"known": PAIR, "meshed": meshed, "nobody": None}.items():
+        own = {"cert_data": pair.chain.encode(), "key_data": pair.key.encode()} if pair else {}
+        request = get(mesh, tls=ClientTLS(insecure=True, **own))
+        if name in admitted:
+            assert (await request).status == 200
+        else:
+            with pytest.raises(TransportError):
+                await request
+
+
+async def test_a_gateway_behind_a_balancer_learns_the_clients_address(mesh):
+    await mesh.apply(settings("defaultConfig: {gatewayTopology: {proxyProtocol: {}}}"), gateway(), route(ONE))
+    reader, writer = await asyncio.open_connection(*mesh.addresses["edge:80"])
+    writer.write(b"PROXY TCP4 192.0.2.7 192.0.2.1 9 80\r\nGET / HTTP/1.0\r\nhost: a.test\r\n\r\n")
+    assert b'"x-forwarded-for":"192.0.2.7"' in await reader.read()
+    writer.close()
+    await writer.wait_closed()
+
+
+async def test_ingresses_of_our_class_are_merged(mesh):
+    def ingress(name, *paths, more="", **meta):
+        entries = [
+            {"path": path, "pathType": kind, "backend": {"service": {"name": to, "port": {"number": 80}}}}
+            for path, kind, to in paths
+        ]
+        return obj(
+            "Ingress", f"rules: [{{host: a.test, http: {{paths: {json.dumps(entries)}}}}}], {more}", name, **meta
+        )
+
+    fallback = "defaultBackend: {service: {name: web, port: {name: http}}}"
+    await mesh.apply(
+        SECRET,
+        settings("rootNamespace: default"),
+        obj("IngressClass", "controller: istio.io/ingress-controller"),
+        ingress("a", ("/a/", "Prefix", "other"), more=f"ingressClassName: it, tls: [{{secretName: cert}}], {fallback}"),
+        ingress(
+            "b",
+            ("/a", "Exact", "second"),
+            ("/a/b/*", "ImplementationSpecific", "second"),
+            annotations={"kubernetes.io/ingress.class": "istio"},
+        ),
+        ingress("foreign", ("/ab", "Exact", "other")),
+    )
+    for url, service in {
+        "a.test/a": "second",
+        "a.test/a/c": "other",
+        "a.test/a/b/c": "second",
+        "a.test/ab": "web",
+        "b.test/a": "web",
+    }.items():
+        assert (await mesh.get(f"http://{url}", source="ingressgateway")).workload.startswith(service)
+    assert (await mesh.get("https://a.test/a", source="ingressgateway", tls=TRUST)).workload == "second-v1"

@@ -1,10 +1,14 @@
-"""``pilot-discovery`` as a process on an API server: discovery, identity, webhooks, status, the tools and the page."""
+"""``pilot-discovery`` as a process on an API server: discovery, identity, webhooks, status, the tools and the page.
+
+With ``SEXTANT_KUBE_APISERVER`` the tests run on that program too.
+"""
 
 import asyncio
 import json
+import os
 import subprocess
 import sys
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
 import pytest
@@ -18,12 +22,14 @@ from sextant.mesh.ca.issuer import CREATE_CERTIFICATE, SCHEMA
 from sextant.mesh.xds.documents import document_of, message
 from sextant.mesh.xds.resources import CLUSTER, SECRET
 from sextant.mesh.xds.types import message_class
+from sextant.testing.kube_apiserver import SEXTANT, Commands, started
 from sextant.testing.ports import free_port
 from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError
 from sextant.wire.tls import ClientTLS
 
 pytestmark = [*needs_kubectl, pytest.mark.timeout(300), pytest.mark.xdist_group("mesh-pilot")]
+APISERVER = os.environ.get("SEXTANT_KUBE_APISERVER")
 DISCOVERY = "envoy.service.discovery.v3"
 BROKEN = obj("VirtualService", "hosts: [web], http: [{route: [{destination: {host: web, subset: v9}}]}]")
 
@@ -73,11 +79,25 @@ class Pilot:
             }
 
 
+@pytest.fixture(scope="module", params=["ours", "original"] if APISERVER else ["ours"])
+def cluster(request, tmp_path_factory):
+    """One of its own, as definitions and webhooks concern a whole cluster."""
+    found, stack = Cluster(tmp_path_factory.mktemp("pilot")), AsyncExitStack()
+    if request.param == "ours":
+        found.start("--only", "control-plane", "--port", str(free_port()))
+        yield found
+        found.stop()
+        return
+    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+        runner.run(stack.enter_async_context(started(Commands([APISERVER], SEXTANT.etcd), found.data_dir)))
+        until(lambda: Kubectl(found, "default")("create serviceaccount default").code == 0)
+        yield found
+        runner.run(stack.aclose())
+
+
 @pytest.fixture(scope="module")
-def pilot(tmp_path_factory):
-    """On a cluster of its own, as definitions and webhooks concern a whole cluster."""
-    cluster, home = Cluster(tmp_path_factory.mktemp("pilot")), tmp_path_factory.mktemp("home")
-    cluster.start("--only", "control-plane", "--port", str(free_port()))
+def pilot(cluster, tmp_path_factory):
+    home = tmp_path_factory.mktemp("home")
     addresses, kubectl = (
         {name: f"127.0.0.1:{free_port()}" for name in ("grpc", "secureGRPC", "monitoring", "https")},
         Kubectl(cluster, "default"),
@@ -98,7 +118,6 @@ def pilot(tmp_path_factory):
     finally:
         process.terminate()
         process.wait()
-        cluster.stop()
     assert (process.returncode, list(home.iterdir())) == (0, [])
 
 
@@ -141,8 +160,9 @@ async def test_a_certificate_request_is_signed_once_and_for_the_caller(pilot):
 def test_webhooks(pilot):
     invalid = obj("VirtualService", "hosts: [web], http: [{match: [{uri: {regex: '('}}], redirect: {uri: /}}]")
     assert "uri.regex" in pilot.kubectl.fails("create -f -", stdin=json.dumps(invalid))
-    for labels, count in (("a=b", 0), ("sidecar.istio.io/inject=true", 2)):
-        pod = pilot.kubectl.ok_json(f"run it --image=app --labels={labels} --dry-run=server -o json")
+    for labels, count in (({}, 0), ({"sidecar.istio.io/inject": "true"}, 2)):
+        asked = obj("Pod", "serviceAccountName: default, containers: [{name: app, image: app}]", labels=labels)
+        pod = pilot.kubectl.ok_json("create -f - --dry-run=server -o json", stdin=json.dumps(asked))
         assert len(pod["spec"].get("initContainers", ())) == count
 
 
@@ -157,6 +177,11 @@ def test_a_gateway_gets_a_deployment_and_an_address(pilot):
         "service/it-istio", "{.spec.clusterIP}"
     )
     assert pilot.kubectl.path("deployment/it-istio", "{.spec.template.spec.containers[*].name}") == "istio-proxy"
+
+
+def test_a_damaged_trust_bundle_is_restored(pilot):
+    pilot.kubectl.ok("patch configmap istio-ca-root-cert -p", json.dumps({"data": {"root-cert.pem": ""}}))
+    until(lambda: pilot.kubectl.get("configmap istio-ca-root-cert")["data"]["root-cert.pem"] == pilot.roots, 120)
 
 
 async def test_the_tools_follow_a_mistake_from_plan_to_status(pilot):

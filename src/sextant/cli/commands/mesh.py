@@ -4,8 +4,11 @@ import fnmatch
 import io
 import json
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from urllib.parse import urlencode
 
 import click
 import msgspec
@@ -100,6 +103,42 @@ def _ask(address: str, name: str, question: object = None) -> Any:
     if response.status != 200:
         raise click.ClickException(body.decode(errors="replace").strip())
     return json.loads(body)
+
+
+def _ask_envoy(connection: Connection, proxy: str, *requests: str) -> int:
+    """Send each ``METHOD TARGET`` to the admin port of ``[TYPE/]NAME[.NAMESPACE]``, and print the last answer."""
+    from sextant.cli.verbs.pods import named_pods
+    from sextant.cli.verbs.portforwarding import exchange
+    from sextant.mesh.inject.bootstrap import ADMIN_PORT
+
+    if "." in proxy.rpartition("/")[2]:
+        proxy, _, namespace = proxy.rpartition(".")
+        connection = replace(connection, namespace=namespace)
+
+    async def ask(opened: session.Session) -> int:
+        pod, body = (await named_pods(opened, proxy))[0], ""
+        for request in requests:
+            head = f"{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n"
+            body = _body_of(await exchange(opened, pod, ADMIN_PORT, head.encode()), proxy)
+        click.echo(body.rstrip())
+        return exit_codes.OK
+
+    return session.run(connection, ask)
+
+
+def _body_of(answer: bytes, proxy: str) -> str:
+    import http.client
+
+    recording: Any = SimpleNamespace(makefile=lambda _: io.BytesIO(answer))
+    with http.client.HTTPResponse(recording) as response:
+        try:
+            response.begin()
+            body = response.read().decode(errors="replace")
+        except http.client.HTTPException as error:
+            raise click.ClickException(f"no Envoy answers in {proxy}: {error}") from error
+    if response.status != 200:
+        raise click.ClickException(body.partition("\n")[0].removeprefix("error: "))
+    return body
 
 
 def _show(output: str, data: object, text: str) -> None:
@@ -198,22 +237,30 @@ def proxy_status(name: str, output: str, address: str, connection: Connection) -
     "proxy-config",
     params=[click.Option([f"--{flag}"], help=f"Only rows with this {column}.") for flag, column in _FILTERS.items()],
 )
-@click.argument("what", metavar="{clusters|listeners|routes|endpoints|secrets|all}")
+@click.argument("what", metavar="{clusters|listeners|routes|endpoints|secrets|all|log}")
 @click.argument("proxy")
+@click.option("--level", default="", metavar="[LOGGER:]LEVEL,...", help="With log, set Envoy's levels.")
 @_output
 @_address
 @connection_options
 def proxy_config(
-    what: str, proxy: str, output: str, address: str, connection: Connection, **filters: str | None
-) -> None:
-    """Show what a proxy is served. PROXY is a pod, a deployment or an application, as NAME[.NAMESPACE]."""
+    what: str, proxy: str, level: str, output: str, address: str, connection: Connection, **filters: str | None
+) -> int:
+    """Show what a proxy is served, or its log levels. PROXY is [TYPE/]NAME[.NAMESPACE]; except for log also an application."""
     from sextant.mesh.debug.dumps import VIEWS
 
+    if what == "log":
+        changes = sorted(
+            urlencode({"paths" if ":" in one else "level": one} if one else {}) for one in level.split(",")
+        )
+        return _ask_envoy(connection, proxy, *(f"POST /logging?{one}" for one in changes))
+    if level:
+        raise click.UsageError("--level goes with log")
     views = {
         name: view for name, view in VIEWS.items() if what == "all" or name.startswith("e" if what == "ep" else what)
     }
     if not views:
-        raise click.UsageError(f"{what!r} is not one of {', '.join(VIEWS)}, all")
+        raise click.UsageError(f"{what!r} is not one of {', '.join(VIEWS)}, all, log")
     wanted = {_FILTERS[flag]: value for flag, value in filters.items() if value is not None}
     if unknown := wanted.keys() - {column for view in views.values() for column in view.columns}:
         raise click.UsageError(f"{what} cannot be filtered by {', '.join(sorted(unknown))}")
@@ -226,6 +273,23 @@ def proxy_config(
         dump[name] = [one for one, own in zip(dump[name], rows, strict=True) if own or not wanted]
         tables.append(format_table(view.columns, [row for own in rows for row in own]))
     _show(output, dump if len(views) > 1 else dump[next(iter(views))], "\n\n".join(tables))
+    return exit_codes.OK
+
+
+@mesh.command("envoy-stats")
+@click.argument("proxy")
+@click.option(
+    "-t",
+    "--type",
+    "kind",
+    type=click.Choice(["server", "clusters"]),
+    default="server",
+    help="With clusters, by endpoint.",
+)
+@connection_options
+def envoy_stats(proxy: str, kind: str, connection: Connection) -> int:
+    """Show the counters of the Envoy in [TYPE/]NAME[.NAMESPACE]."""
+    return _ask_envoy(connection, proxy, "GET /clusters" if kind == "clusters" else "GET /stats?usedonly")
 
 
 def _is_wanted(columns: Sequence[str], row: Sequence[object], wanted: dict[str, str]) -> bool:

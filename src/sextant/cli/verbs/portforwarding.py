@@ -5,7 +5,7 @@ of each channel is the port, in two bytes.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 
@@ -53,6 +53,21 @@ async def forward_ports(session: Session, target: str, ports: Sequence[str]) -> 
             stack.callback(server.close)
         await asyncio.Event().wait()
     return exit_codes.OK
+
+
+async def exchange(session: Session, pod: JSONObject, port: int, request: bytes) -> bytes:
+    """Send bytes to a port of a pod, and return all that comes back until the other side closes."""
+    path = PODS.path(pod["metadata"]["namespace"], pod["metadata"]["name"], "portforward")
+    socket = await _connect(session, path, port)
+    try:
+        await socket.send(bytes([DATA]) + request)
+        return b"".join([piece async for piece in _received(socket, port)])
+    finally:
+        await socket.close()
+
+
+async def _connect(session: Session, path: str, port: int) -> WebSocket:
+    return await session.client.websocket(path, [("ports", str(port)), ("port", str(port))], subprotocols=[PROTOCOL])
 
 
 async def _service(session: Session, target: str) -> JSONObject | None:
@@ -113,10 +128,12 @@ async def _listen(session: Session, path: str, forward: Forward) -> asyncio.Serv
 async def _carry(
     session: Session, path: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
-    socket = await session.client.websocket(path, [("ports", str(port)), ("port", str(port))], subprotocols=[PROTOCOL])
+    socket = await _connect(session, path, port)
     sending = asyncio.ensure_future(_send(reader, socket))
     try:
-        await _receive(socket, writer, port)
+        async for piece in _received(socket, port):
+            writer.write(piece)
+            await writer.drain()
     finally:
         sending.cancel()
         await asyncio.wait([sending])
@@ -128,7 +145,7 @@ async def _send(reader: asyncio.StreamReader, socket: WebSocket) -> None:
         await socket.send(bytes([DATA]) + piece)
 
 
-async def _receive(socket: WebSocket, writer: asyncio.StreamWriter, port: int) -> None:
+async def _received(socket: WebSocket, port: int) -> AsyncIterator[bytes]:
     announced: set[int] = set()
     while (message := await socket.receive()) is not None:
         data = message.encode() if isinstance(message, str) else message
@@ -141,5 +158,4 @@ async def _receive(socket: WebSocket, writer: asyncio.StreamWriter, port: int) -
         if channel == ERROR and content:
             click.echo(f"error: an error occurred forwarding port {port}: {content.decode(errors='replace')}", err=True)
         elif channel == DATA and content:
-            writer.write(content)
-            await writer.drain()
+            yield content

@@ -8,6 +8,7 @@ from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.gatewayapi.references import Problem, authorities, certificate
 from sextant.mesh.model.config import Config
+from sextant.mesh.model.credentials import ca_bundle
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.kinds import GATEWAY_API, KUBERNETES_GATEWAY
 from sextant.mesh.model.services import Service, services_named
@@ -16,6 +17,8 @@ from sextant.mesh.model.world import World
 
 CONTROLLER: Final = "istio.io/gateway-controller"
 DEFAULT_CLASS: Final = "istio"
+_TLS_MODE: Final = "gateway.istio.io/tls-terminate-mode"
+_TLS_MODES: Final = ("SIMPLE", "MUTUAL", "OPTIONAL_MUTUAL", "ISTIO_MUTUAL")
 _KINDS: Final = {
     "HTTP": ("HTTPRoute", "GRPCRoute"),
     "HTTPS": ("HTTPRoute", "GRPCRoute"),
@@ -38,12 +41,25 @@ class Listener:
     kinds: Sequence[str] = ()
     certificates: list[str] = field(default_factory=list)
     client_authorities: str = ""
+    revoked_clients: str = ""
     requires_client: bool = False
     problems: dict[str, Problem] = field(default_factory=dict)
 
     @property
     def is_served(self) -> bool:
         return "Programmed" not in self.problems
+
+    @property
+    def tls_mode(self) -> str:
+        """How the listener ends TLS, in the words of Istio's Gateway; "" if it does not."""
+        tls = self.spec.get("tls", {})
+        terminates = self.protocol in ("HTTPS", "TLS") and tls.get("mode") != "Passthrough"
+        return (tls.get("options", {}).get(_TLS_MODE) or "SIMPLE") if terminates else ""
+
+    @property
+    def admits_untrusted(self) -> bool:
+        """Whether a client gets in with a certificate that fails validation."""
+        return bool(self.client_authorities) and not self.requires_client and self.tls_mode == "SIMPLE"
 
 
 def is_ours(world: World, gateway: Config) -> bool:
@@ -123,10 +139,12 @@ def listeners_of(world: World, gateway: Config) -> Sequence[Listener]:
         for spec in owner.spec["listeners"]:
             listener = Listener(owner, spec["name"], spec["port"], spec["protocol"], spec.get("hostname", "*"), spec)
             _resolve_kinds(listener)
-            if listener.protocol in ("HTTPS", "TLS") and spec.get("tls", {}).get("mode") != "Passthrough":
+            if listener.tls_mode not in ("", "ISTIO_MUTUAL"):
                 _resolve_certificates(world, listener)
-            if listener.protocol == "HTTPS":
-                _resolve_client_validation(world, gateway, listener)
+                if listener.protocol == "HTTPS":
+                    _resolve_client_validation(world, gateway, listener)
+                if listener.tls_mode != "SIMPLE":
+                    _resolve_mutual(world, listener)
             if conflict := _conflict(listener, found):
                 listener.problems |= dict.fromkeys(("Accepted", "Programmed", "Conflicted"), conflict)
             found.append(listener)
@@ -171,6 +189,25 @@ def _resolve_client_validation(world: World, gateway: Config, listener: Listener
         else:
             listener.client_authorities = found
             listener.requires_client = validation.get("mode") != "AllowInsecureFallback"
+
+
+def _resolve_mutual(world: World, listener: Listener) -> None:
+    """Unless the gateway names them, the clients' authorities are in the certificate's Secret or in ``NAME-cacert``."""
+    if listener.tls_mode not in _TLS_MODES:
+        message = f"{_TLS_MODE} is {listener.tls_mode!r}, not one of {', '.join(_TLS_MODES)}"
+        _fail(listener, "Accepted", Problem("UnsupportedValue", message))
+    listener.requires_client = listener.tls_mode == "MUTUAL"
+    if listener.client_authorities or not listener.is_served:
+        return
+    namespace, _, name = listener.certificates[0].partition("/")
+    for holder in (f"{name}-cacert", name):
+        if (secret := world.get("Secret", namespace, holder)) and (bundle := ca_bundle(world, *secret.key)):
+            listener.client_authorities = bundle
+            listener.revoked_clients = secret.spec.get("ca.crl") or secret.spec.get("crl", "")
+            return
+    _fail(
+        listener, "ResolvedRefs", Problem("InvalidCACertificateRef", f"Secret {namespace}/{name} has no valid ca.crt")
+    )
 
 
 def _conflict(listener: Listener, earlier: Sequence[Listener]) -> Problem | None:

@@ -16,6 +16,7 @@ from sextant.mesh.gatewayapi.references import (
 )
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.ingress import entrances
 from sextant.mesh.model.kinds import GATEWAY_API, KUBERNETES_GATEWAY, ROUTE_KINDS
 from sextant.mesh.model.services import Service
 from sextant.mesh.model.world import World
@@ -24,14 +25,15 @@ _FEATURES: Final = """
     BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule Gateway GatewayAddressEmpty
     GatewayBackendClientCertificate GatewayFrontendClientCertificateValidation
     GatewayFrontendClientCertificateValidationInsecureFallback GatewayHTTPListenerIsolation
-    GatewayHTTPSListenerDetectMisdirectedRequests GatewayInfrastructurePropagation GatewayPort8080 HTTPRoute
+    GatewayHTTPSListenerDetectMisdirectedRequests GatewayInfrastructurePropagation GatewayPort8080
+    GatewayStaticAddresses HTTPRoute
     HTTPRoute303RedirectStatusCode HTTPRoute307RedirectStatusCode HTTPRoute308RedirectStatusCode HTTPRouteBackendProtocolH2C
     HTTPRouteBackendProtocolWebSocket HTTPRouteBackendRequestHeaderModification HTTPRouteBackendTimeout HTTPRouteCORS
     HTTPRouteDestinationPortMatching HTTPRouteHostRewrite HTTPRouteMethodMatching HTTPRouteNamedRouteRule
     HTTPRouteParentRefPort HTTPRoutePathRedirect HTTPRoutePathRewrite HTTPRoutePortRedirect HTTPRouteQueryParamMatching
     HTTPRouteRequestMirror HTTPRouteRequestMultipleMirrors HTTPRouteRequestPercentageMirror HTTPRouteRequestTimeout
     HTTPRouteResponseHeaderModification HTTPRouteSchemeRedirect ListenerSet ReferenceGrant TCPRoute TLSRoute
-    TLSRouteModeMixed TLSRouteModeTerminate
+    TLSRouteModeMixed TLSRouteModeTerminate UDPRoute
 """
 _INVALID_LISTENERS: Final = Problem("ListenersNotValid", "see the conditions of the listeners")
 
@@ -121,17 +123,17 @@ def _gateway(world: World, gateway: Config, listeners: Sequence[Listener]) -> JS
         condition(gateway, "Programmed", pending),
         condition(gateway, "ResolvedRefs", presented if isinstance(presented, Problem) else None),
     ]
-    if any(one.client_authorities and not one.requires_client for one in listeners):
+    if any(one.admits_untrusted for one in listeners):
         conditions.append(condition(gateway, "InsecureFrontendValidationMode") | {"reason": "ConfigurationChanged"})
     sets = {one.owner.key for one in listeners_of(world, gateway) if one.is_served} - {gateway.key}
     return {"addresses": addresses, "conditions": conditions, "attachedListenerSets": len(sets)}
 
 
 def _addresses(service: Service) -> list[JSONObject]:
-    """Those of the load balancer; until there is one, the cluster IP."""
-    found = service.source.spec.get("ingress") or [{"ip": one} for one in service.addresses]
     types = {"ip": "IPAddress", "hostname": "Hostname"}
-    return [{"type": kind, "value": one[key]} for one in found for key, kind in types.items() if one.get(key)]
+    return [
+        {"type": kind, "value": one[key]} for one in entrances(service) for key, kind in types.items() if one.get(key)
+    ]
 
 
 def _ancestors(world: World, policy: Config) -> list[JSONObject]:

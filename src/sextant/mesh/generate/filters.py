@@ -9,6 +9,7 @@ from sextant.mesh.generate.authz import custom_filters, rbac_filters
 from sextant.mesh.generate.envoy import ADS, ROUTER_FILTER, cidr, duration, extension, provenance
 from sextant.mesh.generate.telemetry import CLIENT, SERVER, access_logs, tracing
 from sextant.mesh.model.config import Config
+from sextant.mesh.model.ingress import topology
 from sextant.mesh.model.policies import destination_rule, services_for, traffic_policy
 from sextant.mesh.model.services import Protocol
 from sextant.mesh.model.workloads import ROUTER, Workload
@@ -63,13 +64,12 @@ def http_manager(
         ]
         fields |= {
             "server_name": "istio-envoy",
-            "forward_client_cert_details": "SANITIZE_SET" if is_gateway else "APPEND_FORWARD",
+            "forward_client_cert_details": "APPEND_FORWARD",
             "set_current_client_cert_details": {"subject": True, "uri": True, "dns": True, "cert": is_gateway},
         }
     if is_gateway:
-        fields["xff_num_trusted_hops"] = world.settings.default_config.get("gatewayTopology", {}).get(
-            "numTrustedProxies"
-        )
+        fields["xff_num_trusted_hops"] = topology(world, proxy).num_trusted_proxies
+        fields["forward_client_cert_details"] = topology(world, proxy).forward_client_cert_details
     bridges = [extension("filters.http.grpc_web.v3.GrpcWeb")] if is_grpc_web else []
     return extension(
         CONNECTION_MANAGER,

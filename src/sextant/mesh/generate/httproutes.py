@@ -1,4 +1,4 @@
-"""The rules of the Gateway API's routes as Envoy's routes."""
+"""The rules of the Gateway API's routes and of Ingresses as Envoy's routes."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -6,11 +6,11 @@ from typing import Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.gatewayapi.references import Problem, backend, unsupported_filters
-from sextant.mesh.generate.envoy import duration, glob, header_values, provenance, regex
+from sextant.mesh.generate.envoy import duration, glob, header_values, provenance, regex, seconds
 from sextant.mesh.generate.filters import Forwarding
 from sextant.mesh.generate.routes import EVERY_PATH, REDIRECT_CODES, Site, cors_policy, mirror_policy, route_action
 from sextant.mesh.model.config import Config
-from sextant.mesh.model.services import cluster_name
+from sextant.mesh.model.services import cluster_name, services_named
 from sextant.mesh.model.world import World
 
 HTTP_KINDS: Final = ("HTTPRoute", "GRPCRoute")
@@ -39,6 +39,49 @@ def ranked_routes(site: Site, configs: Iterable[Config]) -> list[JSONObject]:
         }
         for config, index, rule, match in matches
     ]
+
+
+def ingress_routes(site: Site, ingresses: Iterable[Config]) -> dict[str, list[JSONObject]]:
+    """Return the routes of each host: the longest path first, an exact one before a prefix, a default backend last."""
+    ranked: dict[str, list[tuple[tuple[int, bool], JSONObject]]] = {}
+    defaults = []
+    for config in ingresses:
+        if to := config.spec.get("defaultBackend"):
+            ranked.setdefault("*", [])
+            defaults.append(_ingress_route(site, config, "spec.defaultBackend", EVERY_PATH, to))
+        for index, rule in enumerate(config.spec.get("rules") or ()):
+            own = ranked.setdefault(rule.get("host") or "*", [])
+            for place, one in enumerate((rule.get("http") or {}).get("paths") or ()):
+                match, field = _ingress_match(one), f"spec.rules[{index}].http.paths[{place}]"
+                rank = -len(*match.values()), "path" not in match
+                own.append((rank, _ingress_route(site, config, field, match, one.get("backend", {}))))
+    return {
+        host: [route for _, route in sorted(own, key=lambda pair: pair[0])] + defaults[:1]
+        for host, own in ranked.items()
+    }
+
+
+def _ingress_match(entry: JSONMapping) -> JSONMapping:
+    """As in Istio, an ``ImplementationSpecific`` path is exact unless it ends in ``/*`` or ``.*``."""
+    kind, path = entry.get("pathType"), entry.get("path") or "*"
+    if kind == "Prefix":
+        return _path({"type": "PathPrefix", "value": path})
+    if kind != "Exact" and (path == "*" or path.endswith(("/*", ".*"))):
+        return {"prefix": path[:-2] or "/"}
+    return {"path": path}
+
+
+def _ingress_route(site: Site, config: Config, field: str, match: JSONMapping, to: JSONMapping) -> JSONObject:
+    ref = to.get("service", {})
+    hostname, wanted = site.world.hostname(ref.get("name", ""), config.namespace), ref.get("port", {}).values()
+    clusters = (
+        cluster_name(hostname, port.number)
+        for service in services_named(site.world, hostname, site.proxy.namespace)
+        for port in service.ports
+        if port.number in wanted or port.name in wanted
+    )
+    action = route_action(site, [{"name": next(clusters, UNKNOWN_SERVICE), "weight": 1}])
+    return {"match": match, "metadata": provenance(config, field), "route": action}
 
 
 def forwarding(world: World, route: Config, server_names: Iterable[str] = ()) -> Forwarding:
@@ -130,26 +173,44 @@ def _path_rewrite(spec: JSONMapping, match: JSONMapping) -> JSONObject | None:
 
 
 def _redirect(site: Site, spec: JSONMapping, match: JSONMapping) -> JSONObject:
+    port = spec.get("port") or {"http": 80, "https": 443}.get(spec.get("scheme", ""), site.port)
+    # Envoy keeps an unusual port of the request's host unless it is given another
+    keeps_port = "hostname" not in spec and site.redirect_port(None, site.port)
     return {
         "host_redirect": spec.get("hostname"),
         "scheme_redirect": spec.get("scheme"),
-        "port_redirect": site.redirect_port(spec.get("scheme"), spec.get("port", 0 if "scheme" in spec else site.port)),
+        "port_redirect": port if keeps_port else site.redirect_port(spec.get("scheme"), port),
         "regex_rewrite": _path_rewrite(spec, match),
         "response_code": REDIRECT_CODES[spec.get("statusCode", 302)],
     }
 
 
+def _retries(rule: JSONMapping) -> JSONObject | None:
+    """Return ``retry`` in a VirtualService's words."""
+    if (spec := rule.get("retry")) is None:
+        return None
+    conditions = ["connect-failure", "refused-stream", "reset", *map(str, spec.get("codes", ()))]
+    backoff = {"backoff": spec["backoff"]} if seconds(spec.get("backoff", "0s")) else {}
+    return {"attempts": spec.get("attempts", 2), "retryOn": ",".join(conditions), **backoff}
+
+
 def _action(site: Site, route: Config, rule: JSONMapping, match: JSONMapping) -> JSONObject:
     targets, redirects = _targets(site.world, route, rule), _filters(rule, "requestRedirect")
     if unsupported_filters(rule) or not (targets or redirects):
-        return {"direct_response": {"status": 500}}
+        # for gRPC, Envoy turns 503 into UNAVAILABLE and 404 into UNIMPLEMENTED
+        return {
+            "direct_response": {"status": 500 if route.kind == "HTTPRoute" else 503 if rule.get("backendRefs") else 404}
+        }
     if redirects:
         return {"redirect": _redirect(site, redirects[0], match)}
-    action, timeouts = route_action(site, targets), rule.get("timeouts", {})
+    action, timeouts = route_action(site, targets, _retries(rule)), rule.get("timeouts", {})
     action["cluster_not_found_response_code"] = "INTERNAL_SERVER_ERROR" if route.kind == "HTTPRoute" else None
     action["timeout"] = duration(timeouts.get("request", "0s"))
     if "backendRequest" in timeouts:
-        action["retry_policy"] = {"num_retries": 0, "per_try_timeout": duration(timeouts["backendRequest"])}
+        asked = action["retry_policy"] if "retry" in rule else None
+        action["retry_policy"] = (asked or {"num_retries": 0}) | {
+            "per_try_timeout": duration(timeouts["backendRequest"])
+        }
     for spec in _filters(rule, "urlRewrite"):
         action |= {"host_rewrite_literal": spec.get("hostname"), "regex_rewrite": _path_rewrite(spec, match)}
     for spec in _filters(rule, "requestMirror"):

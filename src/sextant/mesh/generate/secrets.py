@@ -8,6 +8,7 @@ from sextant.mesh.generate.tls import CA_SUFFIX, CREDENTIAL, GATEWAY_CREDENTIAL
 from sextant.mesh.model.config import Config, walk
 from sextant.mesh.model.credentials import ca_bundle, key_pair
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.ingress import ingress_certificates
 from sextant.mesh.model.workloads import ROUTER, Workload
 from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import resource
@@ -45,7 +46,8 @@ def user_secrets(world: World, workload: Workload) -> Sequence[Resource]:
             if world.is_visible(one, workload.namespace)
             and (workload.type == ROUTER or (one.selector and one.namespace == workload.namespace))
         ]
-        for name in sorted({name for one in (*gateways, *rules) for name in credential_names(one)}):
+        names = {name for one in (*gateways, *rules) for name in credential_names(one)}
+        for name in sorted(names.union(one["secretName"] for one in ingress_certificates(world, workload))):
             found += _credential(world, workload.namespace, name)
     for gateway in gateways_of(world, workload) if workload.is_authenticated and workload.type == ROUTER else ():
         if workload.may_read_secrets or workload.service_account == deployment_name(gateway):

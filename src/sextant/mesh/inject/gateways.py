@@ -17,16 +17,16 @@ MANAGED: Final = "gateway.istio.io/managed"
 _RBAC: Final = "rbac.authorization.k8s.io"
 
 
-def _manifests(meta: JSONMapping, selector: Mapping[str, str], service: JSONMapping) -> list[JSONObject]:
+def _manifests(meta: JSONMapping, selector: Mapping[str, str], service: JSONMapping, account: str) -> list[JSONObject]:
     template = {
         "metadata": {
             "labels": {**meta["labels"], INJECT: "true"},
             "annotations": {**meta.get("annotations", {}), TEMPLATES: "gateway"},
         },
-        "spec": {"serviceAccountName": meta["name"], "containers": [{"name": PROXY_CONTAINER, "image": "auto"}]},
+        "spec": {"serviceAccountName": account, "containers": [{"name": PROXY_CONTAINER, "image": "auto"}]},
     }
     return [
-        {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": meta},
+        {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {**meta, "name": account}},
         {"apiVersion": "v1", "kind": "Service", "metadata": meta, "spec": {"selector": selector, **service}},
         {
             "apiVersion": "apps/v1",
@@ -38,7 +38,8 @@ def _manifests(meta: JSONMapping, selector: Mapping[str, str], service: JSONMapp
 
 
 def classic_gateway(name: str, namespace: str, service_type: str) -> list[JSONObject]:
-    """Return a gateway for Istio's own ``Gateway`` kind, with the labels and ports that Istio's samples expect."""
+    """Return a gateway for Istio's own ``Gateway`` kind, with the labels, account and ports that Istio's samples expect."""
+    account = f"{name}-service-account"
     labels = {"app": name, "istio": name.removeprefix("istio-")}
     meta = {"name": name, "namespace": namespace, "labels": labels}
     numbers = {
@@ -50,7 +51,7 @@ def classic_gateway(name: str, namespace: str, service_type: str) -> list[JSONOb
     ports = [{"name": key, "port": port, "targetPort": target} for key, (port, target) in numbers.items()]
     binding = {
         "roleRef": {"apiGroup": _RBAC, "kind": "Role", "name": name},
-        "subjects": [{"kind": "ServiceAccount", "name": name, "namespace": namespace}],
+        "subjects": [{"kind": "ServiceAccount", "name": account, "namespace": namespace}],
     }
     return [
         {
@@ -60,19 +61,19 @@ def classic_gateway(name: str, namespace: str, service_type: str) -> list[JSONOb
             "rules": [{"apiGroups": [""], "resources": ["secrets"], "verbs": ["list"]}],
         },
         {"apiVersion": f"{_RBAC}/v1", "kind": "RoleBinding", "metadata": meta, **binding},
-        *_manifests(meta, labels, {"type": service_type, "ports": ports}),
+        *_manifests(meta, labels, {"type": service_type, "ports": ports}, account),
     ]
 
 
 @derived
 def managed_gateway(world: World, gateway: Config, installation: Installation) -> Sequence[JSONObject]:
-    """Return what a Gateway of the Gateway API owns."""
+    """Return what a Gateway of the Gateway API owns. Without ``infrastructure``, its own labels and annotations pass on."""
     infrastructure, selector = gateway.spec.get("infrastructure", {}), {GATEWAY_NAME: gateway.name}
     meta = {
         "name": deployment_name(gateway),
         "namespace": gateway.namespace,
-        "labels": {**infrastructure.get("labels", {}), **selector, MANAGED: CONTROLLER.replace("/", "-")},
-        "annotations": infrastructure.get("annotations", {}),
+        "labels": {**infrastructure.get("labels", gateway.labels), **selector, MANAGED: CONTROLLER.replace("/", "-")},
+        "annotations": infrastructure.get("annotations", gateway.annotations),
         "ownerReferences": [
             {"apiVersion": f"{GATEWAY_API}/v1", "kind": "Gateway", "name": gateway.name, "uid": gateway.uid}
         ],
@@ -84,11 +85,11 @@ def managed_gateway(world: World, gateway: Config, installation: Installation) -
                 (one.port, "UDP" if one.protocol == "UDP" else "TCP"), f"{one.protocol.lower()}-{one.port}"
             )
     service = {
-        "type": gateway.annotations.get("networking.istio.io/service-type", "LoadBalancer"),
+        "type": {**gateway.annotations, **meta["annotations"]}.get("networking.istio.io/service-type", "LoadBalancer"),
         "ports": [{"name": name, "port": port, "protocol": protocol} for (port, protocol), name in names.items()],
         **next(({"loadBalancerIP": one["value"]} for one in gateway.spec.get("addresses", ()) if "value" in one), {}),
     }
-    *others, deployment = _manifests(meta, selector, service)
+    *others, deployment = _manifests(meta, selector, service, deployment_name(gateway))
     template = deployment["spec"]["template"] = inject(
         world, installation, deployment["spec"]["template"], gateway.namespace
     )

@@ -1,6 +1,7 @@
 """A pod with its proxy, by Istio's labels and annotations."""
 
 import copy
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -27,8 +28,9 @@ from sextant.mesh.inject.bootstrap import (
 from sextant.mesh.inject.capture import PROXY_USER, InjectionError, ruleset
 from sextant.mesh.model.config import PROXY_CONTAINER
 from sextant.mesh.model.endpoints import TLS_MODE
+from sextant.mesh.model.ingress import Topology
 from sextant.mesh.model.policies import hierarchy
-from sextant.mesh.model.workloads import CANONICAL_NAME, ROUTER, SIDECAR, TEMPLATES, Workload
+from sextant.mesh.model.workloads import CANONICAL_NAME, PROXY_CONFIG, ROUTER, SIDECAR, TEMPLATES, Workload
 from sextant.mesh.model.world import World
 
 INJECT: Final = "sidecar.istio.io/inject"
@@ -37,6 +39,10 @@ REVISION: Final = "istio.io/rev"
 DEFAULT_IMAGE: Final = f"sextant.local/proxy:{__version__}"
 HTTP_PROXY_PORT: Final = 15002
 _STATUS: Final = "sidecar.istio.io/status"
+_IDLE_ANNOTATIONS: Final = re.compile(
+    r"(readiness\.)?status\.sidecar\.istio\.io/.*|traffic\.sidecar\.istio\.io/.*Interfaces"
+    r"|sidecar\.istio\.io/(agentLogLevel|bootstrapOverride|capNetBindService|extraStatTags|nativeSidecar|stats.*)"
+)
 _PROBES: Final = {"readinessProbe": "readyz", "livenessProbe": "livez", "startupProbe": "startupz"}
 _DOWNWARD: Final = {"POD_NAME": "metadata.name", "POD_NAMESPACE": "metadata.namespace", "INSTANCE_IP": "status.podIP"}
 _VOLUMES: Final[dict[str, JSONObject]] = {
@@ -72,6 +78,13 @@ class _ProxyConfig(msgspec.Struct, rename="camel"):
     termination_drain_duration: str = "5s"
     proxy_metadata: dict[str, str] = {}
     environment_variables: dict[str, str] = {}
+    gateway_topology: Topology | None = None
+
+
+def idle_annotations(pod: JSONMapping) -> list[str]:
+    """Return a warning for each annotation that Istio's injector follows and this one does not."""
+    keys = filter(_IDLE_ANNOTATIONS.fullmatch, pod["metadata"]["annotations"])
+    return [f"annotation {key} is not supported and has no effect" for key in keys]
 
 
 def is_wanted(labels: Mapping[str, str], annotations: Mapping[str, str], of_namespace: Mapping[str, str]) -> bool:
@@ -140,26 +153,37 @@ def inject(world: World, installation: Installation, original: JSONObject, names
         _add_gateway(spec, proxy, config)
     else:
         _add_sidecar(spec, proxy, ruleset(annotations) if captures else "")
-    spec["volumes"] = [*(spec.get("volumes") or ()), *_VOLUMES.values()]
+    spec["volumes"] = [*(spec.get("volumes") or ()), *_VOLUMES.values(), *_named_items(annotations, "userVolume")]
+    canonical = {CANONICAL_NAME: workload.name[:63].rstrip("-."), **({TLS_MODE: "istio"} if captures else {})}
+    pod["metadata"] = meta | {"labels": canonical | labels, "annotations": _annotated(annotations, spec)}
+    return pod
+
+
+def _annotated(annotations: Mapping[str, str], spec: JSONMapping) -> dict[str, str]:
     added = {
         key: [one["name"] for one in spec[key] if one["name"].startswith("istio")]
         for key in ("initContainers", "containers", "volumes")
     }
-    if "prometheus.io/scrape" not in annotations:
-        annotations |= {
+    found = dict(annotations)
+    if spec["containers"]:
+        found.setdefault("kubectl.kubernetes.io/default-container", spec["containers"][0]["name"])
+    if "prometheus.io/scrape" not in found:
+        found |= {
             "prometheus.io/scrape": "true",
             "prometheus.io/port": str(METRICS_PORT),
             "prometheus.io/path": METRICS_PATH,
         }
-    pod["metadata"] = meta | {
-        "labels": {
-            CANONICAL_NAME: workload.name[:63].rstrip("-."),
-            **({TLS_MODE: "istio"} if captures else {}),
-            **labels,
-        },
-        "annotations": annotations | {_STATUS: orjson.dumps({**added, "revision": "default"}).decode()},
-    }
-    return pod
+    return found | {_STATUS: orjson.dumps({**added, "revision": "default"}).decode()}
+
+
+def _named_items(annotations: Mapping[str, str], option: str) -> list[JSONObject]:
+    """Read an annotation with volumes or mounts in JSON: a list, or an object by name."""
+    key = f"sidecar.istio.io/{option}"
+    try:
+        found = msgspec.json.decode(annotations.get(key) or "[]", type=list[JSONObject] | dict[str, JSONObject])
+    except msgspec.DecodeError as error:
+        raise InjectionError(f"invalid annotation {key}: {error}") from error
+    return found if isinstance(found, list) else [{"name": name, **one} for name, one in found.items()]
 
 
 def _proxy_config(world: World, workload: Workload, annotations: Mapping[str, str]) -> _ProxyConfig:
@@ -167,11 +191,11 @@ def _proxy_config(world: World, workload: Workload, annotations: Mapping[str, st
     for one in hierarchy(world, "ProxyConfig", workload):
         fields |= one.spec
     try:
-        fields |= msgspec.convert(yamlio.load(annotations.get("proxy.istio.io/config", "")) or {}, dict[str, Any])
+        fields |= msgspec.convert(yamlio.load(annotations.get(PROXY_CONFIG, "")) or {}, dict[str, Any])
         config = msgspec.convert(fields, _ProxyConfig)
         seconds(config.termination_drain_duration)
     except (SextantError, msgspec.ValidationError) as error:
-        raise InjectionError(f"invalid annotation proxy.istio.io/config: {error}") from error
+        raise InjectionError(f"invalid annotation {PROXY_CONFIG}: {error}") from error
     config.interception_mode = annotations.get("sidecar.istio.io/interceptionMode", config.interception_mode)
     if config.interception_mode not in ("REDIRECT", "NONE"):
         raise InjectionError(f"invalid interception mode {config.interception_mode!r}: the modes are REDIRECT and NONE")
@@ -255,7 +279,8 @@ def _proxy(
         "securityContext": _CONFINED
         | {"runAsUser": PROXY_USER, "runAsGroup": PROXY_USER, "runAsNonRoot": True, "capabilities": {"drop": ["ALL"]}},
         "volumeMounts": [
-            {"name": volume["name"], "mountPath": path, "readOnly": True} for path, volume in _VOLUMES.items()
+            *({"name": volume["name"], "mountPath": path, "readOnly": True} for path, volume in _VOLUMES.items()),
+            *_named_items(annotations, "userVolumeMount"),
         ],
     }
 

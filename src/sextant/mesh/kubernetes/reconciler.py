@@ -20,7 +20,7 @@ from sextant.mesh.gatewayapi.listeners import is_ours, manual_hosts, refusal
 from sextant.mesh.inject.bootstrap import TRUST_BUNDLE, trust_bundle
 from sextant.mesh.inject.gateways import MANAGED, managed_gateway
 from sextant.mesh.inject.pods import Installation, is_wanted
-from sextant.mesh.kubernetes.objects import API_ERRORS, FIELD_MANAGER, find, manifest
+from sextant.mesh.kubernetes.objects import API_ERRORS, FIELD_MANAGER, ensure, find
 from sextant.mesh.kubernetes.status import wanted_status
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
@@ -119,12 +119,10 @@ class Reconciler:
         found, data = self._world.peek("ConfigMap", namespace, TRUST_BUNDLE), trust_bundle(self._roots())
         if found is None or not data.items() <= found.spec.items():
             meta = {"name": TRUST_BUNDLE, "namespace": namespace, "labels": {"istio.io/config": "true"}}
-            await self._client.apply(
-                CONFIGMAPS,
-                manifest(CONFIGMAPS, {"metadata": meta, "data": data}),
-                field_manager=FIELD_MANAGER,
-                force=True,
-            )
+            stored = await ensure(self._client, CONFIGMAPS, {"metadata": meta, "data": data})
+            if (merged := (stored.get("data") or {}) | data) != stored.get("data"):
+                # istiod's role may update ConfigMaps, but not patch them
+                await self._client.update(CONFIGMAPS, stored | {"data": merged})
 
     async def _deploy(self, gateway: Config) -> None:
         wanted, now = managed_gateway(self._world, gateway, self._installation), self._client.clock.monotonic()

@@ -8,6 +8,7 @@ from sextant.mesh.gatewayapi.listeners import CONTROLLER
 from sextant.mesh.gatewayapi.references import Problem
 from sextant.mesh.gatewayapi.status import condition, status_of
 from sextant.mesh.model.config import Config
+from sextant.mesh.model.ingress import ingress_status
 from sextant.mesh.model.kinds import GATEWAY_KINDS
 from sextant.mesh.model.world import World
 from sextant.mesh.validation.analysis import Finding, findings
@@ -18,6 +19,8 @@ _OWN_CONDITIONS: Final = ("Accepted", "Analyzed", "Programmed", "InsecureFronten
 
 def wanted_status(world: World, config: Config, old: JSONMapping, refusal: str, now: str) -> JSONObject:
     """``refusal`` is what a proxy has said against the object. One of Istio's kinds that is all right has no status."""
+    if config.kind == "Ingress":
+        return {**old, **ingress_status(world, config)}
     invalid = "; ".join(world.rejected[config.key][1]) if config.key in world.rejected else ""
     if config.kind in GATEWAY_KINDS:
         return _merged(old, status_of(world, config, invalid or refusal) or {}, now)

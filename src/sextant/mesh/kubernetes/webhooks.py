@@ -9,7 +9,7 @@ from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.mesh.inject.pods import INJECT, NAMESPACE_LABEL, REVISION, Installation, inject
+from sextant.mesh.inject.pods import INJECT, NAMESPACE_LABEL, REVISION, Installation, idle_annotations, inject
 from sextant.mesh.kubernetes.objects import FIELD_MANAGER, find, manifest
 from sextant.mesh.model.kinds import ISTIO_KINDS
 from sextant.mesh.model.world import World
@@ -55,7 +55,12 @@ def _injection(world: World, installation: Installation, asked: JSONMapping) -> 
     if pod is asked["object"]:
         return {"allowed": True}
     patch = [{"op": "add", "path": f"/{key}", "value": pod[key]} for key in ("metadata", "spec")]
-    return {"allowed": True, "patchType": "JSONPatch", "patch": base64.b64encode(orjson.dumps(patch)).decode()}
+    return {
+        "allowed": True,
+        "patchType": "JSONPatch",
+        "patch": base64.b64encode(orjson.dumps(patch)).decode(),
+        "warnings": idle_annotations(pod),
+    }
 
 
 def _validation(asked: JSONMapping) -> JSONObject:

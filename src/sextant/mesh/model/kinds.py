@@ -10,6 +10,7 @@ import orjson
 from sextant.client.resources import (
     CONFIGMAPS,
     ENDPOINTSLICES,
+    INGRESSES,
     NAMESPACES,
     NODES,
     PODS,
@@ -28,7 +29,11 @@ KEY_SET: Final = "JSONWebKeySet"
 """Not a kind of the API: what a ``jwksUri`` answered, named by that URI."""
 ROUTE_KINDS: Final = ("HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute")
 
-CORE_KINDS: Final = {one.kind: one for one in (CONFIGMAPS, ENDPOINTSLICES, NAMESPACES, NODES, PODS, SECRETS, SERVICES)}
+_INGRESS_CLASSES: Final = ResourceType(INGRESSES.group, "v1", "ingressclasses", "IngressClass", namespaced=False)
+CORE_KINDS: Final = {
+    one.kind: one
+    for one in (CONFIGMAPS, ENDPOINTSLICES, INGRESSES, _INGRESS_CLASSES, NAMESPACES, NODES, PODS, SECRETS, SERVICES)
+}
 ISTIO_KINDS: Final = {
     one.kind: one
     for one in (

@@ -18,6 +18,7 @@ GATEWAY_NAME: Final = "gateway.networking.k8s.io/gateway-name"
 CANONICAL_NAME: Final = "service.istio.io/canonical-name"
 NAME_LABELS: Final = (CANONICAL_NAME, "app.kubernetes.io/name", "app")
 TEMPLATES: Final = "inject.istio.io/templates"
+PROXY_CONFIG: Final = "proxy.istio.io/config"
 LOOPBACK: Final = "127.0.0.1"
 ANY_ADDRESS: Final = "0.0.0.0"  # noqa: S104 - inside a pod's own network
 
@@ -48,6 +49,8 @@ class Workload:
     is_authenticated: bool = False
     may_read_secrets: bool = False
     """Whether the service account may list the Secrets of its namespace."""
+    proxy_config: str = ""
+    """Of a gateway, the annotation ``PROXY_CONFIG``."""
 
     def __hash__(self) -> int:
         """Cheap, as a workload is part of the key of most derived values."""
@@ -121,6 +124,7 @@ def with_pod(world: World, workload: Workload, pod: Config) -> Workload:
         service_account=pod.spec["serviceAccountName"],
         named_ports=frozenset(pod.spec["ports"].items()),
         locality=locality if any(locality) else workload.locality,
+        proxy_config=pod.annotations.get(PROXY_CONFIG, "") if workload.type == ROUTER else "",
     )
 
 

@@ -20,12 +20,13 @@ from sextant.mesh.sources.files import withdraw
 from sextant.mesh.validation.checks import admit
 
 SETTINGS_NAME: Final = "istio"
+_WITH_STATUS: Final = frozenset({*CUSTOM_KINDS, "Ingress"})
 
 logger = logging.getLogger("sextant.mesh")
 
 
 class Stored(NamedTuple):
-    """A custom object as the cluster has it, valid or not."""
+    """An object whose status we write, as the cluster has it, valid or not."""
 
     config: Config
     resource: ResourceType
@@ -81,12 +82,12 @@ class ClusterSource:
 
     def _update(self, old: JSONObject, new: JSONObject) -> None:
         config = new["stored"].config
-        if config.kind in CUSTOM_KINDS or config != old["stored"].config:
+        if config.kind in _WITH_STATUS or config != old["stored"].config:
             self._put(new["stored"])
 
     def _put(self, stored: Stored) -> None:
         config, before = stored.config, self.stored.get(stored.config.key)
-        if config.kind in CUSTOM_KINDS:
+        if config.kind in _WITH_STATUS:
             self.stored[config.key] = stored
         if (before is None or before.config != config) and (reasons := admit(self._world, config)):
             logger.warning("refused %s: %s", config.origin, "; ".join(reasons))
@@ -113,5 +114,5 @@ def _reduced(kind: str, resource: ResourceType, document: JSONObject) -> JSONObj
         for key, value in document["metadata"].items()
         if key in ("name", "namespace", "uid", "resourceVersion")
     }
-    status = (document.get("status") or {}) if kind in CUSTOM_KINDS else {}
+    status = (document.get("status") or {}) if kind in _WITH_STATUS else {}
     return {"metadata": meta, "stored": Stored(config_of(kind, document), resource, meta["resourceVersion"], status)}

@@ -1,5 +1,6 @@
 """An object against its definition, as an API server would judge it."""
 
+import copy
 from collections.abc import Iterator
 from functools import cache
 from typing import Any, Final
@@ -7,7 +8,7 @@ from typing import Any, Final
 from sextant.apimachinery.cel import Budget, CostLimitError, EvaluationError, Program, compile_expression
 from sextant.apimachinery.cel.types import DYN
 from sextant.apimachinery.schema.node import Schema, compile_schema
-from sextant.foundation.jsonio import JSONMapping
+from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.kinds import CUSTOM_KINDS, ISTIO_KINDS, definitions
 
@@ -16,8 +17,19 @@ Field = tuple[str, str, Any]
 """A path, its last name, and the value there."""
 
 
-def _openapi(kind: str) -> Any:
-    return definitions()[kind]["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+@cache
+def _openapi(kind: str) -> JSONObject:
+    """Return the schema of a custom kind, with what the mesh takes from the Gateway API's experimental channel."""
+    schema: JSONObject = definitions()[kind]["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+    if kind == "HTTPRoute":
+        schema, number = copy.deepcopy(schema), {"type": "integer", "minimum": 0}
+        retry = {"attempts": number, "backoff": {"type": "string"}, "codes": {"type": "array", "items": number}}
+        rule = schema["properties"]["spec"]["properties"]["rules"]["items"]
+        rule["properties"]["retry"] = {"type": "object", "properties": retry}
+    elif kind == "TLSRoute":
+        schema = copy.deepcopy(schema)
+        schema["properties"]["spec"]["required"].remove("hostnames")
+    return schema
 
 
 @cache

@@ -1,0 +1,79 @@
+"""How requests come in: Kubernetes' Ingresses, a gateway's addresses, and the balancers in front of it."""
+
+from collections.abc import Sequence
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+
+from sextant.foundation import yamlio
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.services import Service, services_named
+from sextant.mesh.model.settings import SettingsError
+from sextant.mesh.model.workloads import ROUTER, Workload
+from sextant.mesh.model.world import World
+
+_CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
+
+
+class Topology(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    """Istio's ``gatewayTopology``."""
+
+    num_trusted_proxies: Annotated[int, msgspec.Meta(ge=0)] = 0
+    forward_client_cert_details: Literal[
+        "SANITIZE", "FORWARD_ONLY", "APPEND_FORWARD", "SANITIZE_SET", "ALWAYS_FORWARD_ONLY"
+    ] = "SANITIZE_SET"
+    proxy_protocol: dict[str, Any] | None = None
+
+
+@derived
+def topology(world: World, gateway: Workload) -> Topology:
+    """Return what the pod's annotation says, else what the mesh's settings do.
+
+    Raises:
+        SettingsError: it is malformed.
+
+    """
+    try:
+        own = msgspec.convert(yamlio.load(gateway.proxy_config) or {}, dict[str, Any])
+        return msgspec.convert((world.settings.default_config | own).get("gatewayTopology") or {}, Topology)
+    except (yamlio.YAMLError, msgspec.ValidationError) as error:
+        raise SettingsError(f"invalid gatewayTopology: {error}") from error
+
+
+def entrances(service: Service) -> list[JSONObject]:
+    """Return the ``ip`` or ``hostname`` of each load balancer; until there is one, the cluster IP."""
+    found = service.source.spec.get("ingress") or [{"ip": one} for one in service.addresses]
+    return [{key: one[key] for key in ("ip", "hostname") if one.get(key)} for one in found]
+
+
+def _is_ours(world: World, ingress: Config) -> bool:
+    if _CLASS_ANNOTATION in ingress.annotations:
+        return ingress.annotations[_CLASS_ANNOTATION] == "istio"
+    found = world.get("IngressClass", "", ingress.spec.get("ingressClassName", ""))
+    return found is not None and found.spec.get("controller") == "istio.io/ingress-controller"
+
+
+def ingresses_of(world: World, proxy: Workload) -> Sequence[Config]:
+    """Return the Ingresses that a proxy serves: all of our class, if it is the root namespace's ingress gateway."""
+    if (proxy.type, proxy.namespace, proxy.labels.get("istio")) != (
+        ROUTER,
+        world.settings.root_namespace,
+        "ingressgateway",
+    ):
+        return ()
+    return [one for one in world.all("Ingress") if _is_ours(world, one)]
+
+
+def ingress_certificates(world: World, proxy: Workload) -> list[JSONMapping]:
+    """Return the ``tls`` entries. As in Istio their Secrets are in the gateway's namespace."""
+    return [tls for one in ingresses_of(world, proxy) for tls in one.spec.get("tls") or () if tls.get("secretName")]
+
+
+def ingress_status(world: World, ingress: Config) -> JSONObject:
+    """Return our part of an Ingress's status."""
+    home = world.settings.root_namespace
+    services = services_named(world, world.hostname("istio-ingressgateway", home), home)
+    found = [one for service in services for one in entrances(service)]
+    return {"loadBalancer": {"ingress": found}} if found and _is_ours(world, ingress) else {}
