@@ -40,7 +40,7 @@ def test_a_gateways_annotations_reach_its_pod_and_override_the_mesh():
             annotations=annotations,
         )
     )
-    template = managed_gateway(world, world.all("KubernetesGateway")[0], Installation())[-1]["spec"]["template"]
+    template = managed_gateway(world, world.all("KubernetesGateway")[0], Installation())[1]["spec"]["template"]
     world = world_of(
         obj("Pod", **template["metadata"]), settings("defaultConfig: {gatewayTopology: {numTrustedProxies: 1}}")
     )

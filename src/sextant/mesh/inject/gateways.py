@@ -89,9 +89,10 @@ def managed_gateway(world: World, gateway: Config, installation: Installation) -
         "ports": [{"name": name, "port": port, "protocol": protocol} for (port, protocol), name in names.items()],
         **next(({"loadBalancerIP": one["value"]} for one in gateway.spec.get("addresses", ()) if "value" in one), {}),
     }
-    *others, deployment = _manifests(meta, selector, service, deployment_name(gateway))
+    account, entrance, deployment = _manifests(meta, selector, service, deployment_name(gateway))
     template = deployment["spec"]["template"] = inject(
         world, installation, deployment["spec"]["template"], gateway.namespace
     )
     template["metadata"]["labels"][INJECT] = "false"
-    return [*others, deployment]
+    # the Service is last, so a gateway that is Programmed has its Deployment
+    return [account, deployment, entrance]

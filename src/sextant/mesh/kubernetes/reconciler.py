@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import datetime as dt
 import logging
+import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final
 
@@ -14,7 +15,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, SERVICEACCOUNTS, SERVICES
 from sextant.client.rest import RestClient
 from sextant.foundation.backoff import Backoff
-from sextant.foundation.clock import timeout
+from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import SextantError
 from sextant.mesh.gatewayapi.listeners import is_ours, manual_hosts, refusal
 from sextant.mesh.inject.bootstrap import TRUST_BUNDLE, trust_bundle
@@ -39,69 +40,28 @@ class DeploymentError(SextantError):
     """The name of a gateway's Deployment, Service or ServiceAccount is somebody else's."""
 
 
-class Reconciler:
-    """Set ``pending`` after a change. The trust bundle goes to every namespace, or only to those that use the mesh."""
+class _Loop:
+    """Repeats a pass after a change, after a failure, and now and then."""
 
-    def __init__(
-        self,
-        client: RestClient,
-        world: World,
-        stored: Mapping[Key, Stored],
-        installation: Installation,
-        roots: Callable[[], str],
-        refusals: Callable[[], Iterable[tuple[str, str]]],
-        *,
-        trusts_everywhere: bool,
-    ) -> None:
+    def __init__(self, clock: Clock) -> None:
         self.pending = asyncio.Event()
-        self._client = client
-        self._world = world
-        self._stored = stored
-        self._installation = installation
-        self._roots = roots
-        self._refusals = refusals
-        self._trusts_everywhere = trusts_everywhere
-        self._deployed: dict[Key, tuple[object, float]] = {}
+        self._clock = clock
         self._has_failed = False
 
-    async def run(self) -> None:
-        clock, backoff = self._client.clock, Backoff(maximum=RESYNC_SECONDS)
+    async def run(self, one_pass: Callable[[], Awaitable[None]]) -> None:
+        backoff = Backoff(maximum=RESYNC_SECONDS)
         while True:
             self.pending.clear()
             self._has_failed = False
-            await self._reconcile()
+            await one_pass()
             if not self._has_failed:
                 backoff.reset()
-            await clock.sleep(PAUSE_SECONDS)
+            await self._clock.sleep(PAUSE_SECONDS)
             with contextlib.suppress(TimeoutError):
-                async with timeout(clock, backoff.next() if self._has_failed else RESYNC_SECONDS):
+                async with timeout(self._clock, backoff.next() if self._has_failed else RESYNC_SECONDS):
                     await self.pending.wait()
 
-    async def _reconcile(self) -> None:
-        world = self._world
-        gateways = [
-            one
-            for one in world.all(KUBERNETES_GATEWAY)
-            if one.key in self._stored and is_ours(world, one) and not (manual_hosts(one) or refusal(one))
-        ]
-        users = {one.namespace for one in gateways} | {
-            pod.namespace for pod in world.all("Pod") if pod.spec["hasProxy"]
-        }
-        for namespace in world.all("Namespace"):
-            if not namespace.spec["isTerminating"] and (
-                self._trusts_everywhere or namespace.name in users or is_wanted({}, {}, namespace.labels)
-            ):
-                await self._attempt(namespace, self._publish_roots(namespace.name))
-        self._deployed = {key: value for key, value in self._deployed.items() if key in self._stored}
-        faults = dict(self._refusals())
-        for gateway in gateways:
-            if fault := await self._attempt(gateway, self._deploy(gateway)):
-                faults[gateway.origin] = fault
-        for key in list(self._stored):
-            if stored := self._stored.get(key):
-                await self._attempt(stored.config, self._write_status(stored, faults.get(stored.config.origin, "")))
-
-    async def _attempt(self, config: Config, work: Awaitable[None]) -> str:
+    async def attempt(self, config: Config, work: Awaitable[None]) -> str:
         """Return why work for an object was refused. All failures are tried again, and none holds up other objects."""
         try:
             await work
@@ -115,6 +75,79 @@ class Reconciler:
                 return str(error) if isinstance(error, SextantError) and code < 429 else ""
         return ""
 
+
+class Reconciler:
+    """The trust bundle goes to every namespace, or only to those that use the mesh."""
+
+    def __init__(
+        self,
+        client: RestClient,
+        world: World,
+        stored: Mapping[Key, Stored],
+        installation: Installation,
+        roots: Callable[[], str],
+        refusals: Callable[[], Iterable[tuple[str, str]]],
+        *,
+        trusts_everywhere: bool,
+    ) -> None:
+        self._client = client
+        self._world = world
+        self._stored = stored
+        self._installation = installation
+        self._roots = roots
+        self._refusals = refusals
+        self._trusts_everywhere = trusts_everywhere
+        self._deployed: dict[Key, tuple[object, float]] = {}
+        self._faults: dict[Key, str] = {}
+        self._trust, self._deployments, self._status = (_Loop(client.clock) for _ in range(3))
+
+    def changed(self) -> None:
+        for loop in (self._trust, self._deployments, self._status):
+            loop.pending.set()
+
+    async def run(self) -> None:
+        """The three kinds of work do not wait for each other."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._trust.run(self._publish_all))
+            tasks.create_task(self._deployments.run(self._deploy_all))
+            tasks.create_task(self._status.run(self._write_all))
+
+    def _gateways(self) -> list[Config]:
+        return [
+            one
+            for one in self._world.all(KUBERNETES_GATEWAY)
+            if one.key in self._stored and is_ours(self._world, one) and not (manual_hosts(one) or refusal(one))
+        ]
+
+    async def _publish_all(self) -> None:
+        pods = (pod for pod in self._world.all("Pod") if pod.spec["hasProxy"])
+        users = {one.namespace for one in (*self._gateways(), *pods)}
+        for namespace in self._world.all("Namespace"):
+            if not namespace.spec["isTerminating"] and (
+                self._trusts_everywhere or namespace.name in users or is_wanted({}, {}, namespace.labels)
+            ):
+                await self._trust.attempt(namespace, self._publish_roots(namespace.name))
+
+    async def _deploy_all(self) -> None:
+        """While changes wait, only the gateway that was looked at longest ago is checked for damage."""
+        self._deployed = {key: value for key, value in self._deployed.items() if key in self._stored}
+        ordered = sorted(self._gateways(), key=lambda one: self._deployed.get(one.key, (None, math.inf))[1])
+        faults = {}
+        for gateway in ordered:
+            repairs = gateway is ordered[0] or not self._deployments.pending.is_set()
+            if gateway.key in self._stored:
+                faults[gateway.key] = await self._deployments.attempt(gateway, self._deploy(gateway, repairs=repairs))
+        if faults != self._faults:
+            self._faults = faults
+            self._status.pending.set()
+
+    async def _write_all(self) -> None:
+        refusals = dict(self._refusals())
+        for key in list(self._stored):
+            if stored := self._stored.get(key):
+                fault = self._faults.get(key) or refusals.get(stored.config.origin, "")
+                await self._status.attempt(stored.config, self._write_status(stored, fault))
+
     async def _publish_roots(self, namespace: str) -> None:
         found, data = self._world.peek("ConfigMap", namespace, TRUST_BUNDLE), trust_bundle(self._roots())
         if found is None or not data.items() <= found.spec.items():
@@ -124,11 +157,12 @@ class Reconciler:
                 # istiod's role may update ConfigMaps, but not patch them
                 await self._client.update(CONFIGMAPS, stored | {"data": merged})
 
-    async def _deploy(self, gateway: Config) -> None:
+    async def _deploy(self, gateway: Config, *, repairs: bool) -> None:
         wanted, now = managed_gateway(self._world, gateway, self._installation), self._client.clock.monotonic()
         applied, when = self._deployed.get(gateway.key, (None, 0.0))
-        if applied == wanted and now - when < RESYNC_SECONDS:
+        if applied == wanted and (not repairs or now - when < RESYNC_SECONDS):
             return
+        self._deployed.pop(gateway.key, None)
         for one in wanted:
             found = await find(self._client, _OWNED[one["kind"]], one["metadata"]["name"], gateway.namespace)
             labels = (found or one)["metadata"].get("labels") or {}

@@ -198,7 +198,7 @@ class Pilot:
                 control.refusals,
                 trusts_everywhere=not self._config.bridge_address,
             )
-            control.observers.append(reconciler.pending.set)
+            control.observers.append(reconciler.changed)
             host.spawn(reconciler.run(), name="reconciler")
         control.is_synced = True
         logger.info("all objects are read; serving proxies")
