@@ -23,15 +23,16 @@ class RunningUsage:
         self._kind = (group, plural)
         self._objects: dict[str, ResourceList] = {}
         self._totals: dict[str, ResourceList] = {}
-        self._is_following = False
+        self._followed: object = None
 
     async def current(self) -> bool:
         """Take in everything written before this call; False for a kind that is not served."""
         registered = self._registry.any_version(*self._kind)
         if registered is None:
             return False
-        if not self._is_following:
-            self._is_following = True
+        if self._followed is not registered.store.kind.cache:  # a kind that is defined anew has a new cache
+            self._followed = registered.store.kind.cache
+            self._objects, self._totals = {}, {}
             await registered.store.observe(self._observe, with_old=False)
         await registered.store.kind.cache.fresh()
         return True
