@@ -34,8 +34,8 @@ NODES, SETS, DEFINITIONS = (max(4, int(count * SCALE)) for count in (5_000, 1_00
 REPLICAS = 20
 CLIENTS = 8
 NAMESPACE = "many"
-# Watch caches keep deleted objects for five minutes.
-SETTLING_SECONDS = float(os.environ.get("SEXTANT_SETTLING_SECONDS", "480"))
+# Watch caches keep deleted objects for five minutes, the store for up to ten.
+SETTLING_SECONDS = float(os.environ.get("SEXTANT_SETTLING_SECONDS", "660"))
 
 
 def scenarios() -> list[Scenario]:

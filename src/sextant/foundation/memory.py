@@ -21,6 +21,10 @@ _TRIM: Final[Callable[[int], int] | None] = getattr(ctypes.CDLL(None), "malloc_t
 def give_back() -> None:
     """Collect garbage and return what is free to the system."""
     gc.collect()
+    _trim()
+
+
+def _trim() -> None:
     if _TRIM is not None:
         _TRIM(0)
 
@@ -32,9 +36,14 @@ def _processor_seconds() -> float:
 
 async def give_back_when_quiet(clock: Clock, used: Callable[[], float] = _processor_seconds) -> None:
     """Run until cancelled. ``used`` tells the processor seconds spent so far."""
+    due = clock.monotonic()
     while True:
         before = used()
         await clock.sleep(LOOK_SECONDS)
-        if (began := used()) - before < QUIET_SHARE * LOOK_SECONDS:
-            give_back()
-            await clock.sleep((used() - began) / COLLECTING_SHARE)
+        if (began := used()) - before >= QUIET_SHARE * LOOK_SECONDS:
+            continue
+        if clock.monotonic() >= due:
+            gc.collect()
+            due = clock.monotonic() + (used() - began) / COLLECTING_SHARE
+        # cheap, and caches let go of their objects minutes after a collection
+        _trim()

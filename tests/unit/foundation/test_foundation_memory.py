@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import weakref
+from types import SimpleNamespace
 
 import pytest
 
@@ -23,3 +24,14 @@ async def test_cycles_go_in_quiet_times(load, is_collected):
         await clock.advance(LOOK_SECONDS + 1)
         task.cancel()
     assert (seen() is None) is is_collected
+
+
+async def test_free_memory_is_returned_between_costly_collections(monkeypatch):
+    clock, collections, trims = VirtualClock(), [], []
+    monkeypatch.setattr("sextant.foundation.memory.gc", SimpleNamespace(collect=lambda: collections.append(2.0)))
+    monkeypatch.setattr("sextant.foundation.memory._TRIM", trims.append)
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(give_back_when_quiet(clock, lambda: sum(collections)))
+        await clock.advance(3 * LOOK_SECONDS + 1)
+        task.cancel()
+    assert (len(collections), len(trims)) == (1, 3)
