@@ -412,3 +412,15 @@ async def test_what_controller_runtime_expects_of_dry_runs_and_lists(api):
     assert (await api.post(f"{path}?dryRun=All", copied)).status == 201
     listed = await api.get(path, accept="application/vnd.kubernetes.protobuf, */*")
     assert listed.json["items"] == [{"metadata": made["metadata"], "data": made["data"]}]
+
+
+async def test_what_laxer_rules_let_in_can_be_changed_but_not_made_worse(api, monkeypatch):
+    stored = deployment()
+    stored["spec"]["template"]["spec"] |= {"hostUsers": False, "hostPID": True}
+    assert (await api.post(DEPLOYMENTS, stored)).status == 422
+    with monkeypatch.context() as earlier:
+        earlier.setattr("sextant.api.strategies.podspec._check_host_users", lambda *_: [])
+        assert (await api.post(DEPLOYMENTS, stored)).status == 201
+    assert (await api.patch(f"{DEPLOYMENTS}/web", {"spec": {"replicas": 0}})).status == 200
+    worse = await api.patch(f"{DEPLOYMENTS}/web", {"spec": {"template": {"spec": {"hostIPC": True}}}})
+    assert [cause["field"] for cause in worse.json["details"]["causes"]] == ["spec.template.spec.HostIPC"]

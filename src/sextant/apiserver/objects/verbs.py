@@ -431,4 +431,7 @@ def _violations(rules: KindRules, new: JSONObject, old: JSONObject | None, subre
         return errors + rules.strategy.validate_ephemeral_containers(new, old)
     if subresource in {"status", "binding"}:
         return errors + rules.strategy.validate_status_update(new, old)
-    return errors + rules.strategy.validate_update(new, old)
+    broken = rules.strategy.validate_update(new, old)
+    # What was stored under laxer rules can still be scaled, and rid of its finalizers.
+    inherited = {str(error) for error in rules.strategy.validate(old)} if broken else set()
+    return errors + [error for error in broken if str(error) not in inherited]
