@@ -354,3 +354,10 @@ def test_a_full_name_that_the_kernel_does_not_take_is_told() -> None:
     long = pod(subdomain="s" * 50, setHostnameAsFQDN=True)
     with pytest.raises(CRIError, match=r"is too long \(64 is the max, 72 characters requested\)"):
         kernel_hostname(long, "cluster.local")
+
+
+def test_a_shutdown_finds_the_hook_of_a_pod_on_the_hosts_network() -> None:
+    one = {**resources(), "lifecycle": {"preStop": {"httpGet": {"port": 80}}}}
+    on_host = {**pod(one, hostNetwork=True), "status": {"hostIP": "192.0.2.1"}}
+    config = container_config(on_host, one, Start("c", 0, 0), image="i", env={}, mounts=[], memory_capacity=GIB)
+    assert '{"httpGet":{"host":"192.0.2.1","port":80}}' in config["annotations"].values()

@@ -242,6 +242,7 @@ def test_ambient_capabilities_are_in_every_set() -> None:
 def test_every_way_to_ask_for_the_default_seccomp_profile(asked: dict[str, Any]) -> None:
     rules = build_spec(given(context(**asked)))["linux"]["seccomp"]["syscalls"]
     assert [rule["args"][0]["valueTwo"] for rule in rules if rule["names"] == ["socket"]] == [38, 40]
+    assert [rule["action"] for rule in rules if "socketcall" in rule["names"]] == ["SCMP_ACT_LOG"]
 
 
 def test_a_local_seccomp_profile_is_never_passed_over(tmp_path: Path) -> None:

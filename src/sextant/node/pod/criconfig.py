@@ -170,6 +170,9 @@ def _ending_notes(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[
     if (grace := pod["spec"].get("terminationGracePeriodSeconds")) is not None:
         notes[cri.GRACE_SECONDS] = str(grace)
     if hook := (container.get("lifecycle") or {}).get("preStop"):
+        if pod["spec"].get("hostNetwork") and "httpGet" in hook:  # its sandbox has no address to tell
+            host = (pod.get("status") or {}).get("hostIP") or "127.0.0.1"
+            hook = {"httpGet": {"host": host, **hook["httpGet"]}}
         notes[cri.PRE_STOP] = orjson.dumps(hook).decode()
     if container.get("ports"):
         notes[cri.PORTS] = orjson.dumps(container["ports"]).decode()

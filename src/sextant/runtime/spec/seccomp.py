@@ -53,6 +53,9 @@ def default_profile(capabilities: list[str]) -> dict[str, Any]:
         {"names": sorted(refused - {"clone3"}), "action": "SCMP_ACT_ERRNO", "errnoRet": errno.EPERM}
     ]
     rules += [_refused_with("socket", family, mask=0xFFFFFFFF) for family in (_AF_ALG, _AF_VSOCK)]
+    # No filter sees the family in 32-bit x86's socketcall, so libseccomp would refuse every socket made by it.
+    # LOG lets it pass, as containerd does; runc leaves out a rule that has the default action.
+    rules.append({"names": ["socketcall"], "action": "SCMP_ACT_LOG"})
     if "clone3" in refused:
         rules += [missing, _refused_with("clone", _CLONE_NEWUSER, mask=_CLONE_NEWUSER)]
     return {"defaultAction": "SCMP_ACT_ALLOW", "architectures": _architectures(), "syscalls": rules}
