@@ -25,6 +25,17 @@ def test_user_volumes_come_as_a_list_or_by_name():
         injected(userVolume="[1]")
 
 
+def test_proxy_configs_add_up_around_the_annotation():
+    world = world_of(
+        obj("ProxyConfig", "environmentVariables: {A: namespace, B: namespace}"),
+        obj("ProxyConfig", "selector: {matchLabels: {a: b}}, environmentVariables: {C: workload}", "own"),
+    )
+    annotations = {"proxy.istio.io/config": "proxyMetadata: {B: pod, C: pod}"}
+    pod = obj("Pod", "containers: [{name: app}]", labels={"a": "b"}, annotations=annotations)
+    variables = inject(world, Installation(), pod, "default")["spec"]["initContainers"][-1]["env"]
+    assert [one["value"] for one in variables if len(one["name"]) == 1] == ["namespace", "pod", "workload"]
+
+
 def test_an_annotation_without_effect_is_named():
     assert idle_annotations(injected(bootstrapOverride="mine", logLevel="info")) == [
         "annotation sidecar.istio.io/bootstrapOverride is not supported and has no effect"

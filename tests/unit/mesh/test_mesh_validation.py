@@ -2,7 +2,7 @@
 
 import pytest
 
-from meshes import obj, world_of
+from meshes import obj, settings, world_of
 from sextant.mesh.generate.authn import NOBODYS_KEY
 from sextant.mesh.inject.capture import InjectionError
 from sextant.mesh.inject.pods import Installation, inject_manifest
@@ -17,9 +17,9 @@ MANY_MATCHES = f"match: [{'{port: 80},' * 100}]"
 LARGE_ANSWER = f"directResponse: {{status: 200, body: {{string: {'x' * 50_000}}}}}"
 
 
-def passing_through(host, name="it"):
+def passing_through(host, name="it", tls=""):
     return obj(
-        "Gateway", f"servers: [{{hosts: [{host}], port: {{number: 1, name: a, protocol: TLS}}, tls: {{}}}}]", name
+        "Gateway", f"servers: [{{hosts: [{host}], port: {{number: 1, name: a, protocol: TLS}}, tls: {{{tls}}}}}]", name
     )
 
 
@@ -179,6 +179,27 @@ def test_something_strict_stands_in_for_a_policy_that_was_never_valid(kind, spec
             "IST0167",
         ),
         ([passing_through("a.test"), passing_through("./A.test", "rival")], "IST0145"),
+        ([obj("AuthorizationPolicy", "targetRefs: [{kind: Gateway, name: none}]")], "IST0101"),
+        (
+            [
+                settings("extensionProviders: [{name: a, datadog: {}}]"),
+                obj("Telemetry", "tracing: [{providers: [{name: a}]}]"),
+            ],
+            "IST0101",
+        ),
+        ([passing_through("a.test", tls="credentialName: a")], "IST0133"),
+        (
+            [
+                obj(
+                    "Pod",
+                    "containers: [{name: istio-proxy}]",
+                    annotations={"inject.istio.io/templates": "gateway", "proxy.istio.io/config": "["},
+                ),
+                obj("Gateway", "servers: [{hosts: [a], port: {number: 1, name: a, protocol: HTTP}}]"),
+                obj("EnvoyFilter"),
+            ],
+            "IST0167",
+        ),
         ([obj("Sidecar"), obj("Sidecar", name="rival")], "IST0111"),
         ([obj("DestinationRule", "host: web, trafficPolicy: {loadBalancer: {zoneAwareLbSetting: {}}}")], "IST0133"),
         (

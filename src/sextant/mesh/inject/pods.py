@@ -77,7 +77,6 @@ class _ProxyConfig(msgspec.Struct, rename="camel"):
     interception_mode: str = "REDIRECT"
     termination_drain_duration: str = "5s"
     proxy_metadata: dict[str, str] = {}
-    environment_variables: dict[str, str] = {}
     gateway_topology: Topology | None = None
 
 
@@ -187,12 +186,17 @@ def _named_items(annotations: Mapping[str, str], option: str) -> list[JSONObject
 
 
 def _proxy_config(world: World, workload: Workload, annotations: Mapping[str, str]) -> _ProxyConfig:
-    fields = dict(world.settings.default_config)
-    for one in hierarchy(world, "ProxyConfig", workload):
-        fields |= one.spec
+    """The annotation goes before the mesh's and the namespace's settings, and after the workload's. Variables add up."""
+    found, fields, variables = hierarchy(world, "ProxyConfig", workload), dict[str, Any](), dict[str, str]()
+    general, specific = ([one.spec for one in found if bool(one.selector) == wanted] for wanted in (False, True))
     try:
-        fields |= msgspec.convert(yamlio.load(annotations.get(PROXY_CONFIG, "")) or {}, dict[str, Any])
-        config = msgspec.convert(fields, _ProxyConfig)
+        own = msgspec.convert(yamlio.load(annotations.get(PROXY_CONFIG, "")) or {}, dict[str, Any])
+        for layer in (world.settings.default_config, *general, own, *specific):
+            fields |= layer
+            variables |= msgspec.convert(
+                layer.get("proxyMetadata") or layer.get("environmentVariables") or {}, dict[str, str]
+            )
+        config = msgspec.convert(fields | {"proxyMetadata": variables}, _ProxyConfig)
         seconds(config.termination_drain_duration)
     except (SextantError, msgspec.ValidationError) as error:
         raise InjectionError(f"invalid annotation {PROXY_CONFIG}: {error}") from error
@@ -264,10 +268,7 @@ def _proxy(
         ],
         "env": [
             *({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}} for name, path in _DOWNWARD.items()),
-            *(
-                {"name": name, "value": value}
-                for name, value in (config.proxy_metadata | config.environment_variables).items()
-            ),
+            *({"name": name, "value": value} for name, value in config.proxy_metadata.items()),
         ],
         "ports": [{"name": "http-envoy-prom", "containerPort": METRICS_PORT, "protocol": "TCP"}],
         "startupProbe": ready | {"periodSeconds": 1, "failureThreshold": 600},

@@ -21,7 +21,15 @@ _BUILT_IN_PROVIDERS: Final[tuple[JSONObject, ...]] = (
     {"name": "prometheus", "prometheus": {}},
 )
 _REMOTE_PROVIDERS: Final = ("envoyExtAuthzHttp", "envoyExtAuthzGrpc", "envoyOtelAls", "opentelemetry", "zipkin")
-_OF_PROVIDERS: Final = ("name", "envoyFileAccessLog", "prometheus", *_REMOTE_PROVIDERS)
+PROVIDER_TYPES: Final = ("envoyFileAccessLog", "prometheus", *_REMOTE_PROVIDERS)
+_IDLE_IN_PROVIDERS: Final = (
+    "dynatraceSampler",
+    "enable64bitTraceId",
+    "envName",
+    "omitEmptyValues",
+    "resourceDetectors",
+    "traceContextOption",
+)
 _OF_DEFAULT_CONFIG: Final = (
     *("concurrency", "discoveryAddress", "gatewayTopology", "holdApplicationUntilProxyStarts", "interceptionMode"),
     *("proxyMetadata", "terminationDrainDuration", "tracing"),
@@ -153,4 +161,7 @@ def _idle(given: JSONMapping) -> Iterator[str]:
     yield from (f"defaultConfig.{key}" for key in defaults if key not in _OF_DEFAULT_CONFIG)
     yield from (f"defaultConfig.tracing.{key}" for key in defaults.get("tracing") or () if key != "sampling")
     for index, provider in enumerate(given.get("extensionProviders") or ()):
-        yield from (f"extensionProviders[{index}].{key}" for key in provider if key not in _OF_PROVIDERS)
+        yield from (f"extensionProviders[{index}].{key}" for key in provider if key not in ("name", *PROVIDER_TYPES))
+        yield from (
+            path for path, name, _ in walk(provider, f"extensionProviders[{index}]") if name in _IDLE_IN_PROVIDERS
+        )

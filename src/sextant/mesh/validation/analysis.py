@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 
 import orjson
 
+from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.gatewayapi.status import status_of
 from sextant.mesh.generate.envoyfilters import is_addition
@@ -17,10 +18,10 @@ from sextant.mesh.model.config import Config, walk
 from sextant.mesh.model.credentials import ca_bundle, key_pair
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers, split_scoped
-from sextant.mesh.model.kinds import CUSTOM_KINDS, GATEWAY_KINDS
+from sextant.mesh.model.kinds import CUSTOM_KINDS, GATEWAY_KINDS, KUBERNETES_GATEWAY
 from sextant.mesh.model.policies import MESH_GATEWAY, delegate_of, destination_rule, gateway_names, hosts_of, subsets_of
 from sextant.mesh.model.services import Protocol, canonical_host, declared_by, istio_port, services_in, services_named
-from sextant.mesh.model.settings import CIPHER_SUITE
+from sextant.mesh.model.settings import CIPHER_SUITE, PROVIDER_TYPES
 from sextant.mesh.model.workloads import Workload, pod_workload
 from sextant.mesh.model.world import World
 from sextant.mesh.validation.schemas import fields_of, unknown_fields
@@ -60,6 +61,7 @@ _WITHOUT_EFFECT: Final = {
     "ProxyConfig": ("image",),
     "RequestAuthentication": ("timeout",),
     "ServiceEntry": ("network",),
+    "Sidecar": ("http2KeepAlive", "insecureSkipVerify"),
     "Telemetry": ("reportingInterval", "disableContextPropagation", "enableIstioTags", "useRequestIdForTraceSampling"),
     "VirtualService": ("sourceSubnet",),
     "WorkloadEntry": ("network",),
@@ -271,13 +273,26 @@ def _selection(world: World, config: Config) -> Iterator[Finding]:
             )
 
 
+def _targets(world: World, config: Config) -> Iterator[Finding]:
+    for target in config.targets:
+        if target["kind"] == "Gateway" and world.get(KUBERNETES_GATEWAY, config.namespace, target["name"]) is None:
+            yield _missing("Gateway of the Gateway API", target["name"])
+
+
 def _providers(world: World, config: Config) -> Iterator[Finding]:
     for _, name, value in fields_of(config):
-        if name in ("provider", "providers") and not world.settings.provider(value.get("name", "")):
-            yield _missing("extension provider", value.get("name", ""))
+        if name in ("provider", "providers") and world.settings.provider(value.get("name", "")).keys().isdisjoint(
+            PROVIDER_TYPES
+        ):
+            yield _missing("extension provider of a supported type", value.get("name", ""))
 
 
 def _gateway(world: World, config: Config) -> Iterator[Finding]:
+    for index, tls in enumerate(one.get("tls", {}) for one in config.spec["servers"]):
+        if tls.get("mode", "PASSTHROUGH") == "PASSTHROUGH" and tls.keys() & {"credentialName", "serverCertificate"}:
+            yield Finding(
+                "SchemaWarning", f"spec.servers[{index}].tls: the mode PASSTHROUGH, the default, uses no certificates"
+            )
     for namespace in sorted({pod.namespace for pod in _selected(world, config)}):
         for name in credential_names(config):
             if world.get("Secret", namespace, name) is None:
@@ -325,12 +340,16 @@ def _service_entry(world: World, config: Config) -> Iterator[Finding]:
 
 def _envoy_filter(world: World, config: Config) -> Iterator[Finding]:
     proxies = {pod_workload(world, pod) for pod in _selected(world, config) if pod.spec["hasProxy"]}
-    used = {
-        pair
-        for proxy in proxies
-        for type_url in (CLUSTER, LISTENER, ROUTES)
-        for pair in filtered(world, proxy, type_url)[1]
-    }
+    try:
+        used = {
+            pair
+            for proxy in proxies
+            for type_url in (CLUSTER, LISTENER, ROUTES)
+            for pair in filtered(world, proxy, type_url)[1]
+        }
+    except SextantError as error:
+        yield Finding("IneffectivePolicy", f"The configuration of a selected proxy cannot be made: {error}")
+        return
     for index, patch in enumerate(config.spec.get("configPatches", ()) if proxies else ()):
         if (config, index) not in used and not is_addition(patch):
             yield Finding("IneffectivePolicy", f"spec.configPatches[{index}] matches nothing in any proxy.")
@@ -342,8 +361,8 @@ _ANALYZERS: Final[dict[str, Sequence[Callable[[World, Config], Iterator[Finding]
     "Gateway": (_selection, _gateway, _server_conflicts),
     "ServiceEntry": (_service_entry,),
     "EnvoyFilter": (_selection, _envoy_filter),
-    "AuthorizationPolicy": (_selection, _providers),
-    "RequestAuthentication": (_selection,),
+    "AuthorizationPolicy": (_selection, _providers, _targets),
+    "RequestAuthentication": (_selection, _targets),
     "Telemetry": (_selection, _shadowing, _providers),
     **dict.fromkeys(("Sidecar", "PeerAuthentication", "ProxyConfig"), (_selection, _shadowing)),
 }

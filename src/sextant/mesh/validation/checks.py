@@ -360,6 +360,9 @@ def _check_ingress(ingress: JSONMapping) -> None:
     _require(endpoint or ingress.get("captureMode") != "NONE", "without capture a defaultEndpoint is required")
     if "tls" in ingress:
         _require(ingress["tls"].get("mode") in ("SIMPLE", "MUTUAL"), "the TLS mode must be SIMPLE or MUTUAL")
+        _require(
+            not any("credentialname" in key.lower() for key in ingress["tls"]), "credentialName is not supported here"
+        )
         _check_server(ingress)
 
 
