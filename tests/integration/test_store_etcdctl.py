@@ -308,7 +308,8 @@ def test_migrate_both_ways(tmp_path):
 
 @needs_etcd
 def test_the_members_of_a_cluster(tmp_path):
-    with etcd_cluster(tmp_path, 3) as servers:
+    # or it refuses new members for its first five seconds, which is all the time that a command has
+    with etcd_cluster(tmp_path, 3, "--strict-reconfig-check=false") as servers:
         ctl = Ctl(SEXTANT_STORE, ",".join(server.address for server in servers))
         states = json.loads(ctl.run("endpoint", "status", "--cluster", "-w", "json"))
         assert len(states) == 3

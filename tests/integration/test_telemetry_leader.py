@@ -31,8 +31,8 @@ async def test_one_of_two_works() -> None:
             kube_config_path=str(cluster.kubeconfig),
             lease_name="collector",
             lease_namespace="default",
-            lease_duration=Duration(3),
-            renew_deadline=Duration(2),
+            lease_duration=Duration(30),
+            renew_deadline=Duration(20),
             retry_period=Duration(0.2),
         )
         first, second = (KubernetesLeadership(config, settings_for("k8s_leader_elector")) for _ in range(2))

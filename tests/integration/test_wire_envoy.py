@@ -112,7 +112,7 @@ async def running(directory: Path, listeners: list[dict], clusters: list[dict]):
     arguments = ["-c", str(config), "--admin-address-path", str(admin), "--concurrency", "1", "-l", "warning"]
     with (directory / "envoy.log").open("wb") as log:
         process = await asyncio.create_subprocess_exec(
-            str(ENVOY), *arguments, "--use-dynamic-base-id", stdout=log, stderr=log
+            str(ENVOY), *arguments, "--disable-hot-restart", stdout=log, stderr=log
         )
     try:
         yield await _listening(process, admin, len(listeners), directory / "envoy.log")

@@ -28,10 +28,13 @@ class _OpenHow(ctypes.Structure):
 @functools.cache
 def has_openat2() -> bool:
     """Whether the kernel resolves in-root itself (5.6 and later, unless a filter forbids it)."""
+    root = os.open("/", os.O_PATH)
     try:
-        os.close(_openat2(os.open("/", os.O_PATH), b"."))
+        os.close(_openat2(root, b"."))
     except OSError:
         return False
+    finally:
+        os.close(root)
     return True
 
 
