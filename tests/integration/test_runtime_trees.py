@@ -126,6 +126,7 @@ ODD_LAYERS = {
     "names": layer(("./", {"mode": 0o700}), "/absolute", "./a//b/../c", "latin-\udce9", form=tarfile.GNU_FORMAT),
     "global-header": layer("f", pax_headers={"comment": "git archive", "uid": "5"}),
     "attributes": layer(
+        "zoo/",
         ("trusted", xattr("trusted.a", "1")),
         ("apple", xattr("com.apple.provenance", "1")),
         ("labelled", symlink("f") | xattr("security.label", "1")),

@@ -300,6 +300,12 @@ def test_zstd_may_begin_with_a_skippable_frame() -> None:
     assert b"".join(decompress(iter([packed]))) == b"tar"
 
 
+def test_a_merged_directory_has_the_attributes_of_its_topmost_layer(tmp_path: Path) -> None:
+    layers = [apply(tmp_path / n, archive(directory("d", pax_headers={f"SCHILY.xattr.user.{n}": "1"}))) for n in "ab"]
+    merge_layers(layers, apply(tmp_path / "rootfs", archive()))
+    assert os.listxattr(tmp_path / "rootfs/d") == ["user.b"]
+
+
 def test_merging_layers_keeps_hard_links(tmp_path: Path) -> None:
     target = apply(tmp_path / "rootfs", archive())
     merge_layers([apply(tmp_path / "0", archive(member("a/f", b"x"), link("b/g", "a/f", tarfile.LNKTYPE)))], target)

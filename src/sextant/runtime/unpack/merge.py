@@ -56,6 +56,7 @@ def _merge(source: Path, target: Path, copies: dict[int, Path]) -> None:
             if not _is_directory(existing):
                 _remove(place)
                 place.mkdir()
+            _clear_xattrs(place)
             _merge(child, place, copies)
             _copy_attributes(child, place, status)
         else:
@@ -84,6 +85,13 @@ def _copy_attributes(source: Path, target: Path, status: os.stat_result) -> None
         if name != OPAQUE_XATTR:
             os.setxattr(target, name, os.getxattr(source, name, follow_symlinks=False), follow_symlinks=False)
     os.utime(target, ns=(status.st_atime_ns, status.st_mtime_ns), follow_symlinks=False)
+
+
+def _clear_xattrs(directory: Path) -> None:
+    """A directory has those of its topmost layer alone. Security labels may be the host's, and stay."""
+    for name in os.listxattr(directory):
+        if name.startswith(("user.", "system.posix_acl_")):
+            os.removexattr(directory, name)
 
 
 def _is_opaque(directory: Path) -> bool:
