@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from sextant.images.content import ContentStore
 from sextant.images.oci.manifest import digest_of
 from sextant.runtime.errors import ImageError, NotFoundError, UnavailableError
+from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.monitor.log import STDERR, STDOUT, Log
 from sextant.runtime.net.ipam import AddressPool
 from sextant.runtime.streaming.server import exit_status
@@ -122,3 +123,13 @@ def test_content_is_published_only_when_verified(tmp_path: Path) -> None:
 def test_an_exec_ends_with_the_status_that_kubectl_reads() -> None:
     assert exit_status(0) == b'{"metadata":{},"status":"Success"}'
     assert b'"causes":[{"reason":"ExitCode","message":"42"}]' in exit_status(42)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to unmount")
+def test_a_snapshot_that_a_loss_of_power_emptied_goes_with_those_above_it(tmp_path: Path) -> None:
+    snapshots = Snapshotter(tmp_path, use_overlay=False)
+    for key, parent in (("a", ""), ("b", "a"), ("c", "b"), ("d", "c")):
+        snapshots.commit_layer(snapshots.new_layer(), key, parent, {"implied": [], "size": 0})
+    (tmp_path / "2/meta.json").write_bytes(b"")
+    assert [one.key for one in Snapshotter(tmp_path, use_overlay=False).all()] == ["a"]
+    assert [one.name for one in tmp_path.iterdir()] == ["1"]

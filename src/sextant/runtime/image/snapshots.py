@@ -35,6 +35,17 @@ class Snapshot:
     size: int = 0
 
 
+def _read(directory: Path) -> Snapshot | None:
+    """None for what a crash or a loss of power left unfinished; layers are unpacked again when they are needed."""
+    if directory.name.startswith("new-") or not (directory / "meta.json").exists():
+        return None
+    try:
+        return Snapshot(**orjson.loads((directory / "meta.json").read_bytes()))
+    except orjson.JSONDecodeError as problem:
+        logger.warning("snapshot %s is damaged, and is removed with those above it: %s", directory, problem)
+        return None
+
+
 class Snapshotter:
     """Snapshots below ``directory``. ``use_overlay`` false copies layers instead (the native snapshotter)."""
 
@@ -48,13 +59,14 @@ class Snapshotter:
 
     def _load(self) -> None:
         for child in self.directory.iterdir():
-            if child.name.startswith("new-") or not (child / "meta.json").exists():
+            if snapshot := _read(child):
+                self._snapshots[snapshot.key] = snapshot
+            else:
                 unmount(child / "rootfs")
-                shutil.rmtree(child)  # an unpack or a prepare that never finished
-                continue
-            document = orjson.loads((child / "meta.json").read_bytes())
-            snapshot = Snapshot(**document)
-            self._snapshots[snapshot.key] = snapshot
+                shutil.rmtree(child)
+        while orphans := [one.key for one in self.all() if one.parent and one.parent not in self._snapshots]:
+            for key in orphans:
+                self.remove(key)
 
     def get(self, key: str) -> Snapshot | None:
         return self._snapshots.get(key)
