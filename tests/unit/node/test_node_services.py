@@ -83,6 +83,17 @@ def test_local_traffic_stays_on_the_node() -> None:
     assert len(table.chains[entry.removeprefix("goto ")]) == 1, "no masquerade"
 
 
+def test_the_internal_policy_does_not_hold_for_a_node_port() -> None:
+    ports = [{"name": "http", "port": 80, "nodePort": 30080}]
+    web = service("web", type="NodePort", internalTrafficPolicy="Local", ports=ports)
+    found = service_ports([web], [slice_of("web", ("10.0.0.2", {"nodeName": "m"}))], "n")
+    table = table_of(found, service_cidr=CIDR, node_name="n")
+    assert not table.elements["services"]
+    (entry,) = table.elements["node_ports"].values()
+    endpoint = table.chains[entry.removeprefix("goto ")][-1].split()[-2]
+    assert "dnat to 10.0.0.2:" in table.chains[endpoint][-1]
+
+
 # ------------------------------------------------------------------------------------------------------------ stale flows
 def udp(*addresses: str, vip: str = "10.96.0.5") -> ServicePort:
     return ServicePort("d", "dns", "", (vip,), "UDP", 53, tuple(Endpoint(address, 53) for address in addresses))

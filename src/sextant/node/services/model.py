@@ -24,6 +24,7 @@ class ServicePort:
     """One port of one service with the endpoints that may take traffic now.
 
     ``affinity_seconds`` 0 means none. ``local_only`` keeps traffic from outside on endpoints of the node it arrived at.
+    ``elsewhere`` are other nodes' endpoints that ``internalTrafficPolicy: Local`` leaves to the node port alone.
     """
 
     namespace: str
@@ -36,6 +37,7 @@ class ServicePort:
     node_port: int = 0
     affinity_seconds: int = 0
     local_only: bool = False
+    elsewhere: tuple[Endpoint, ...] = ()
 
     @property
     def key(self) -> str:
@@ -119,7 +121,9 @@ def _ports_of(service: JSONMapping, slices: Iterable[JSONMapping], node_name: st
     for port in spec.get("ports") or ():
         protocol = port.get("protocol") or "TCP"
         found = _live_endpoints(slices, port.get("name") or "", protocol)
+        elsewhere: list[Endpoint] = []
         if spec.get("internalTrafficPolicy") == "Local":
+            elsewhere = [endpoint for endpoint in found if endpoint.node != node_name and port.get("nodePort")]
             found = [endpoint for endpoint in found if endpoint.node == node_name]
         yield ServicePort(
             namespace=meta["namespace"],
@@ -132,4 +136,5 @@ def _ports_of(service: JSONMapping, slices: Iterable[JSONMapping], node_name: st
             node_port=port.get("nodePort") or 0,
             affinity_seconds=affinity,
             local_only=spec.get("externalTrafficPolicy") == "Local",
+            elsewhere=tuple(elsewhere),
         )

@@ -45,7 +45,7 @@ def table_of(ports: Sequence[ServicePort], *, service_cidr: str, node_name: str 
     chains: dict[str, Sequence[str]] = dict(_hooks(service_cidr))
     sticky: dict[str, int] = {}
     for port in served:
-        for endpoint in port.endpoints:
+        for endpoint in (*port.endpoints, *port.elsewhere):
             chains[_endpoint_name(port, endpoint)] = _endpoint_rules(port, endpoint)
             if port.affinity_seconds:
                 sticky[_affinity_set(port, endpoint)] = port.affinity_seconds
@@ -160,7 +160,7 @@ def _elements(ports: Sequence[ServicePort], node_name: str) -> dict[str, dict[st
 def _outside(port: ServicePort, node_name: str) -> Sequence[Endpoint]:
     """The endpoints that traffic from outside may reach from this node."""
     if not port.local_only:
-        return port.endpoints
+        return (*port.endpoints, *port.elsewhere)
     return [endpoint for endpoint in port.endpoints if endpoint.node == node_name]
 
 
@@ -168,7 +168,8 @@ def _entry(port: ServicePort, outside: Sequence[Endpoint]) -> list[str]:
     """Traffic from outside: masqueraded, so that replies come back through this node, unless it stays local."""
     if port.local_only:
         return _balance(port, outside)
-    return [f"meta mark set meta mark or {MASQUERADE_MARK}", f"goto {_chain(port)}"]
+    choice = _balance(port, outside) if port.elsewhere else [f"goto {_chain(port)}"]
+    return [f"meta mark set meta mark or {MASQUERADE_MARK}", *choice]
 
 
 def _endpoint_rules(port: ServicePort, endpoint: Endpoint) -> list[str]:
