@@ -338,6 +338,9 @@ async def test_a_changed_image_starts_the_container_anew(world: World) -> None:
 
 
 async def test_a_pod_stays_ready_while_its_image_is_swapped_for_one_that_is_present(world: World) -> None:
+    async def restarted() -> bool:
+        return (await world.status("web"))["containerStatuses"][0]["restartCount"] == 1
+
     await world.start()
     pod = world.pod_of("web")
     pod["spec"]["containers"].append({"name": "other", "image": "busybox:2"})
@@ -346,6 +349,7 @@ async def test_a_pod_stays_ready_while_its_image_is_swapped_for_one_that_is_pres
     patch = [{"op": "replace", "path": "/spec/containers/0/image", "value": "busybox:2"}]
     async with await world.client.watch(r.PODS, "default", bookmarks=False) as watch:
         await world.client.patch(r.PODS, "web", patch, "default", content_type="application/json-patch+json")
+        await world.until(restarted)
         was_ready = False
         async for event in watch:
             status = event.object["status"]

@@ -301,7 +301,7 @@ class _Planner:
 
     def _restart_later(self, run: Container) -> None:
         wait = run.finished_at + backoff_seconds(run) - self.now
-        if wait > 0:
+        if wait > 0 and backoff_seconds(run):  # by rounding or a clock set back, an end may lie in the future
             self.plan.waiting[run.name] = wait
         else:
             self.plan.start.append(Start(run.name, *next_run(run)))
