@@ -200,6 +200,13 @@ def test_something_strict_stands_in_for_a_policy_that_was_never_valid(kind, spec
             ],
             "IST0167",
         ),
+        (
+            [
+                obj("Pod", labels={"a": "x", "b": "x"}),
+                *(obj("PeerAuthentication", f"selector: {{matchLabels: {{{key}: x}}}}", key) for key in "ab"),
+            ],
+            "IST0167",
+        ),
         ([obj("Sidecar"), obj("Sidecar", name="rival")], "IST0111"),
         ([obj("DestinationRule", "host: web, trafficPolicy: {loadBalancer: {zoneAwareLbSetting: {}}}")], "IST0133"),
         (

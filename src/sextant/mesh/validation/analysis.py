@@ -238,6 +238,19 @@ def _older(world: World, config: Config, index: str) -> list[Config]:
     ]
 
 
+def _overlapping(world: World, config: Config) -> list[Config]:
+    """Return the older objects that select one of the same pods by other labels."""
+    older = [
+        one for one in world.all(config.kind, config.namespace) if one.selector and one.seniority < config.seniority
+    ]
+    pods = (
+        [pod for pod in world.all("Pod", config.namespace) if config.selects(pod.labels)]
+        if older and config.selector
+        else []
+    )
+    return [one for one in older if any(one.selects(pod.labels) for pod in pods)]
+
+
 def _shadowing(world: World, config: Config) -> Iterator[Finding]:
     if (
         config.selector
@@ -248,10 +261,10 @@ def _shadowing(world: World, config: Config) -> Iterator[Finding]:
     of_sidecars = (
         "ConflictingSidecarWorkloadSelectors" if config.selector else "MultipleSidecarsWithoutWorkloadSelectors"
     )
-    for older in _older(world, config, config.namespace)[:1]:
+    for older in (_older(world, config, config.namespace) or _overlapping(world, config))[:1]:
         yield Finding(
             of_sidecars if config.kind == "Sidecar" else "IneffectivePolicy",
-            f"{older.origin} is older and selects the same workloads, so this has no effect.",
+            f"{older.origin} is older and selects the same workloads, so this has no effect on them.",
         )
 
 
@@ -306,7 +319,9 @@ def _server_conflicts(world: World, config: Config) -> Iterator[Finding]:
     firsts: dict[tuple[int, str], tuple[Config, Protocol]] = {}
     names: dict[tuple[tuple[int, str], str], Config] = {}
     older = (
-        one for one in world.all("Gateway") if one.selector == config.selector and one.seniority < config.seniority
+        one
+        for one in world.all("Gateway")
+        if (one.selects(config.selector) or config.selects(one.selector)) and one.seniority < config.seniority
     )
     for gateway, server in ((one, server) for one in (*older, config) for server in one.spec["servers"]):
         port = istio_port(server["port"])
