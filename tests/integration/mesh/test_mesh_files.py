@@ -13,6 +13,8 @@ from meshes import ENVOY, needs_envoy, obj
 from sextant.foundation import yamlio
 from sextant.mesh.generate.envoy import address
 from sextant.mesh.inject.bootstrap import bootstrap
+from sextant.mesh.model.world import World
+from sextant.mesh.sources.files import DirectorySource, ManifestError
 from sextant.testing.ports import free_port
 
 pytestmark = needs_envoy
@@ -93,12 +95,27 @@ def test_a_state_of_the_world_envoy_follows_the_files(xds, tmp_path):
             until(lambda status=status: answer() == (status, "default"), 80)
 
 
-def test_grpcs_own_server_enforces_a_policy(xds, tmp_path):
+def test_a_broken_file_stops_the_start_but_not_a_running_mesh(tmp_path, caplog):
+    running, starting = (DirectorySource(tmp_path, World(), print) for _ in range(2))
+    running.read()
+    (tmp_path / "policy.yaml").write_text("kind: [")
+    running.read()
+    assert "policy.yaml" in caplog.text
+    with pytest.raises(ManifestError, match=r"policy\.yaml"):
+        starting.read()
+
+
+@pytest.mark.parametrize(
+    "policy",
+    [
+        "rules: [{to: [{operation: {paths: [/t/Open]}}]}]",
+        "action: CUSTOM, provider: {name: outside}, rules: [{to: [{operation: {paths: [/t/Shut]}}]}]",
+    ],
+)
+def test_grpcs_own_server_enforces_a_policy(xds, tmp_path, policy):
     port = free_port()
     service = obj("Service", f"selector: {{app: a}}, ports: [{{name: grpc, port: {port}}}]")
-    (tmp_path / "mesh.yaml").write_text(
-        yamlio.dump_all([obj("AuthorizationPolicy", "rules: [{to: [{operation: {paths: [/t/Open]}}]}]"), service])
-    )
+    (tmp_path / "mesh.yaml").write_text(yamlio.dump_all([obj("AuthorizationPolicy", policy), service]))
     config = {
         "xds_servers": [{"server_uri": xds, "channel_creds": [{"type": "insecure"}]}],
         "node": {"id": NODE, "metadata": {"GENERATOR": "grpc", "LABELS": {"app": "a"}}},

@@ -14,7 +14,7 @@ from sextant.mesh.generate.telemetry import grpc_service, provider_cluster
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.hosts import covers
 from sextant.mesh.model.policies import applying_to
-from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.workloads import PROXYLESS, Workload
 from sextant.mesh.model.world import World
 
 _FIELDS: Final = {
@@ -69,7 +69,7 @@ def custom_filters(world: World, workload: Workload, *, is_http: bool) -> Iterat
     for name, found in sorted(by_provider.items()):
         rules, prefix = {"action": "DENY", "policies": found}, f"istio_ext_authz_{name}_"
         authorizer = _authorizer(world.settings.provider(name), is_http=is_http)
-        if authorizer is None:
+        if authorizer is None or workload.type == PROXYLESS:  # gRPC has no filter that asks
             yield _rbac({"rules": rules}, is_http=is_http)
             continue
         yield _rbac({"shadow_rules": rules, "shadow_rules_stat_prefix": prefix}, is_http=is_http)

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.generate import tls
-from sextant.mesh.generate.authz import rbac_filters
+from sextant.mesh.generate.authz import custom_filters, rbac_filters
 from sextant.mesh.generate.envoy import ADS, ROUTER_FILTER, address, extension, glob, regex, typed
 from sextant.mesh.generate.filters import CONNECTION_MANAGER, FAULT_FILTER
 from sextant.mesh.generate.routes import EVERY_PATH
@@ -66,10 +66,8 @@ def _server(world: World, workload: Workload, host: str, port: int) -> Resource:
         "name": "inbound",
         "virtual_hosts": [{"domains": ["*"], "routes": [{"match": EVERY_PATH, "non_forwarding_action": {}}]}],
     }
-    guards = [
-        one | {"name": f"{one['name']}.{index}"}
-        for index, one in enumerate(rbac_filters(world, workload, is_http=True))
-    ]
+    filters = [*custom_filters(world, workload, is_http=True), *rbac_filters(world, workload, is_http=True)]
+    guards = [one | {"name": f"{one['name']}.{index}"} for index, one in enumerate(filters)]
     chain: JSONObject = {
         "filters": [extension(CONNECTION_MANAGER, route_config=routes, http_filters=[*guards, ROUTER_FILTER])]
     }

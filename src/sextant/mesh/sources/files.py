@@ -78,7 +78,7 @@ def withdraw(world: World, key: Key) -> None:
 
 
 class DirectorySource:
-    """A file that cannot be read keeps the objects that it had."""
+    """A file that cannot be read keeps the objects that it had. At the first reading it is an error: it may hold policies."""
 
     def __init__(self, directory: Path, world: World, changed: Callable[[str], None]) -> None:
         self._directory = directory
@@ -86,11 +86,13 @@ class DirectorySource:
         self._changed = changed
         self._stamps: dict[Path, tuple[int, int]] = {}
         self._configs: dict[Path, list[Config]] = {}
+        self._has_started = False
 
     def read(self) -> None:
         paths = [one for one in sorted(self._directory.rglob("*")) if one.suffix in (".yaml", ".yml", ".json")]
         before = self._objects()
         self._configs = {path: self._read_file(path) for path in paths}
+        self._has_started = True
         after = self._objects()
         for key in before.keys() - after.keys():
             withdraw(self._world, key)
@@ -114,5 +116,7 @@ class DirectorySource:
                 self._stamps[path] = stat.st_mtime_ns, stat.st_size
                 return list(configs_of(yamlio.load_all(path.read_bytes())))
         except (OSError, SextantError) as error:
+            if not self._has_started and path.is_file():
+                raise ManifestError(f"cannot read {path}: {error}") from error
             logger.warning("cannot read %s: %s", path, error)
         return self._configs.get(path, [])
