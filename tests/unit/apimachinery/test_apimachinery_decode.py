@@ -187,3 +187,9 @@ def test_navigation_for_patches_and_apply():
     assert compile_schema({"type": "array"}).list_type == "atomic"
     assert compile_schema({"type": "object", "x-kubernetes-map-type": "atomic"}).map_type == "atomic"
     assert schema().properties["spec"].type_name == "DeploymentSpec"
+
+
+def test_a_null_in_a_map_of_bytes_or_quantities_is_the_zero_value():
+    document = {"spec": {"data": {"a": None}, "limits": {"cpu": None}}}
+    schema().decode(document)
+    assert document == {"spec": {"data": {"a": ""}, "limits": {"cpu": "0"}}}

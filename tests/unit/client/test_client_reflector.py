@@ -76,7 +76,7 @@ async def test_a_streaming_list_goes_on_as_the_watch(transport, client, clock, s
     assert transport.query(0)["resourceVersionMatch"] == "NotOlderThan"
 
 
-@pytest.mark.parametrize("code", [400, 422])
+@pytest.mark.parametrize("code", [400, 422, 500])
 async def test_falls_back_to_a_list_where_the_server_refuses_to_stream_one(
     transport, client, clock, sink, script, code
 ):

@@ -162,8 +162,9 @@ def _object_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
             elif item is None:
                 if key in properties:
                     dropped.append(key)
-                elif in_place and step.plain is str:
-                    value[key] = ""  # Go's zero value; a null drops out of a struct, but not out of a map
+                elif in_place and (step.plain is str or step.leaf in (_bytes, _quantity)):
+                    # Go's zero value; a null drops out of a struct, but not out of a map
+                    value[key] = "0" if step.leaf is _quantity else ""
             elif step.child is not None:
                 if not item and key in properties and key not in required and _is_empty(item, step.child):
                     dropped.append(key)

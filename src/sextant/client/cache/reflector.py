@@ -129,6 +129,11 @@ class Reflector:
             except _InitialEventsUnavailableError as exc:
                 self._stream_lists = False
                 self._logger.info("no streaming list, using list", extra={"resource": str(self._resource), "why": exc})
+            except StatusError as exc:
+                # On an old etcd the server answers 500. That may also be a passing fault, so we ask again next time.
+                if exc.code != 500:
+                    raise
+                self._logger.debug("streaming list failed", extra={"resource": str(self._resource), "why": exc})
         await self._list()
         return None
 
