@@ -3,6 +3,7 @@
 import asyncio
 import json
 from collections import Counter
+from unittest.mock import AsyncMock
 
 import pytest
 import pytest_asyncio
@@ -430,3 +431,43 @@ async def test_ingresses_of_our_class_are_merged(mesh):
     }.items():
         assert (await mesh.get(f"http://{url}", source="ingressgateway")).workload.startswith(service)
     assert (await mesh.get("https://a.test/a", source="ingressgateway", tls=TRUST)).workload == "second-v1"
+
+
+async def test_a_connected_proxy_follows_its_right_to_secrets(mesh, monkeypatch):
+    await mesh.apply(
+        SECRET, classic("port: {number: 443, name: https, protocol: HTTPS}, tls: {mode: SIMPLE, credentialName: cert}")
+    )
+    discovery = mesh.control.discovery
+    for may in (False, True):
+        monkeypatch.setattr(mesh.control.issuer.authenticator, "may_read_secrets", AsyncMock(return_value=may))
+        await mesh.control.review_rights()
+        served = [kind.resources for group in discovery.members for kind in discovery.groups[group].served.values()]
+        assert any("kubernetes://cert" in one for one in served) == may
+
+
+async def test_a_virtual_service_takes_port_80_of_a_service_without_one(mesh):
+    await mesh.apply(
+        obj("VirtualService", "hosts: [secure], http: [{match: [{port: 80}], route: [{destination: {host: other}}]}]")
+    )
+    assert (await mesh.get("http://secure.default.svc.cluster.local/")).workload == "other-v1"
+
+
+@pytest.mark.parametrize(("names", "status"), [("", 200), ("subjectAltNames: [c.test]", 503)])
+async def test_under_an_own_authority_sni_is_sent_and_only_alternative_names_are_checked(mesh, names, status):
+    rule = obj(
+        "DestinationRule",
+        f"host: secure, trafficPolicy: {{tls: {{mode: SIMPLE, credentialName: cert, sni: c.test, {names}}}}}",
+    )
+    await mesh.apply(SECRET, gateway(), route("backendRefs: [{name: secure, port: 443}]"), rule)
+    assert (await get(mesh)).status == status
+
+
+@pytest.mark.parametrize(("more", "status"), [("", 503), ("{name: edge}", 500)])
+async def test_only_a_route_with_a_gateway_needs_a_grant(mesh, more, status):
+    """The backend has no endpoints, so 503 says that the request was led there."""
+    far = "{group: '', kind: Service, name: it, namespace: far, port: 80}"
+    await mesh.apply(
+        obj("Service", "ports: [{name: http, port: 80}]", "far/it"),
+        obj("HTTPRoute", f"parentRefs: [{far}, {more}], rules: [{{backendRefs: [{far}]}}]"),
+    )
+    assert (await mesh.get("http://it.far/")).status == status

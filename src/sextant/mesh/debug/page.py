@@ -59,7 +59,7 @@ def _graph(edges: Sequence[JSONMapping]) -> str:
         curve = _arrow(*places[one["source"]], *places[one["destination"]])
         parts.append(f'<path class="{"bad" if one["errors"] else "good"}" d="{curve}"/>')
     for name, (x, y) in places.items():
-        label = escape(name if len(name) <= 24 else f"{name[:23]}…")
+        label = escape(name) if len(name) <= 22 else f"<title>{escape(name)}</title>{escape(name[:21])}…"
         parts.append(
             f'<rect x="{x}" y="{y - 18}" width="{_BOX}" height="36" rx="6"/><text x="{x + _BOX // 2}" y="{y + 5}">{label}</text>'
         )

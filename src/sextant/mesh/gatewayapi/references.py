@@ -32,12 +32,13 @@ def _denial(world: World, source: Config, kind: str, ref: JSONMapping) -> Proble
 
 
 def backend(world: World, route: Config, ref: JSONMapping) -> Service | Problem:
-    """Resolve a Service, or Istio's ``Hostname`` of a ServiceEntry."""
+    """Resolve a Service, or Istio's ``Hostname`` of a ServiceEntry. A route for sidecars alone needs no grant."""
     kind = ref.get("group", ""), ref.get("kind", "Service")
     if kind not in (("", "Service"), (NETWORKING, "Hostname")):
         return Problem("InvalidKind", f"backend {ref['name']} is a {kind[1]}, not a Service or a Hostname")
     hostname = world.hostname(ref["name"], ref.get("namespace", route.namespace))
-    if denial := _denial(world, route, "Service", ref):
+    parents = {one.get("kind") for one in route.spec.get("parentRefs", ())}
+    if parents - {"Service", "ServiceEntry"} and (denial := _denial(world, route, "Service", ref)):
         return denial
     for service in services_named(world, hostname, route.namespace):
         is_meant = service.source.kind == "ServiceEntry" or service.namespace == ref.get("namespace", route.namespace)

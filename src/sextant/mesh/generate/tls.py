@@ -123,7 +123,8 @@ def _validation(tls: JSONMapping, names: Iterable[str]) -> JSONObject:
 def originating(world: World, tls: JSONMapping, hostname: str, alpn: Sequence[str]) -> JSONObject:
     """Return the socket for a DestinationRule's ``SIMPLE`` or ``MUTUAL``. The server must prove the name asked for.
 
-    Without ``sni`` that is the host of the request, which the cluster passes on, or else that of the service.
+    Without ``sni`` that is the host of the request, which the cluster passes on, or else that of the service. With
+    ``sni`` and an authority of the user's own, only ``subjectAltNames`` are checked, as in Istio.
     """
     sni = tls.get("sni") or ("" if hostname.startswith("*") else hostname)
     parameters = _parameters(world.settings.tls_defaults, {"minProtocolVersion": "TLSV1_2"})
@@ -131,7 +132,8 @@ def originating(world: World, tls: JSONMapping, hostname: str, alpn: Sequence[st
     if tls["mode"] == "MUTUAL":
         common |= _certificates(tls, "clientCertificate")
     if not tls.get("insecureSkipVerify"):
-        common |= _validation(tls, tls.get("subjectAltNames") or [sni or hostname])
+        trusts_any = tls.get("sni") and (_credentials(tls) or tls.get("caCertificates", SYSTEM_ROOTS) != SYSTEM_ROOTS)
+        common |= _validation(tls, tls.get("subjectAltNames") or ([] if trusts_any else [sni or hostname]))
     follows_request = not any(map(tls.get, ("sni", "subjectAltNames", "insecureSkipVerify")))
     return upstream(common, sni=sni, auto_sni_san_validation=follows_request)
 

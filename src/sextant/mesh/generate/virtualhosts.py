@@ -93,20 +93,20 @@ def _service_hosts(world: World, scope: Workload, service: Service, with_port: b
 
 @derived
 def _serviceless_hosts(world: World, scope: Workload, with_port: bool) -> Sequence[tuple[int, VirtualHost]]:
-    """The hosts of a virtual service that are no service are served on port 80, and on the ports of its other hosts."""
+    """The hosts of a virtual service that are no service are served on port 80, and on the ports of its other hosts.
+
+    As in Istio, a service without a port 80 is none there.
+    """
     found = []
     for config in virtual_services(world, scope, MESH_GATEWAY):
         services = {host: _covered(world, scope, host) for host in hosts_of(world, config)}
         ports = {
             port.number for each in services.values() for one in each for port in one.ports if port.protocol.may_be_http
         }
-        for port in sorted({80, *ports}) if not all(services.values()) else ():
-            if routes := http_routes(Site(world, scope, port), config):
-                found += [
-                    (port, _host(host, port, [host], routes, with_port=with_port))
-                    for host in services
-                    if not services[host]
-                ]
+        for port in sorted({80, *ports}):
+            hosts = [host for host, each in services.items() if not any(port != 80 or one.port(80) for one in each)]
+            if hosts and (routes := http_routes(Site(world, scope, port), config)):
+                found += [(port, _host(host, port, [host], routes, with_port=with_port)) for host in hosts]
     return found
 
 

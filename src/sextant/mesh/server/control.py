@@ -17,6 +17,7 @@ from sextant.foundation.instruments import Meter, exponential_buckets
 from sextant.mesh.ca.identity import Identity
 from sextant.mesh.ca.issuer import Issuer
 from sextant.mesh.debug.plan import origins_of_change
+from sextant.mesh.generate.secrets import user_secrets
 from sextant.mesh.generate.snapshot import snapshot_for
 from sextant.mesh.model.patches import Patch
 from sextant.mesh.model.policies import applying_to
@@ -31,6 +32,7 @@ GATHER_SECONDS: Final = 0.02
 QUIET_SECONDS: Final = 0.1
 """Changes of configuration are collected until none has come for this long; those of endpoints do not wait."""
 LONGEST_SECONDS: Final = 1.0
+RIGHTS_SECONDS: Final = 10.0
 UPKEEP_SECONDS: Final = 30.0
 
 logger = logging.getLogger("sextant.mesh")
@@ -73,6 +75,7 @@ class Control:
         await self.discovery.start(host)
         host.spawn(self._follow(), name="configuration")
         host.spawn(self._keep_up(), name="upkeep")
+        host.spawn(self._follow_rights(), name="rights")
 
     async def stop(self) -> None:
         await self.discovery.stop()
@@ -195,6 +198,24 @@ class Control:
             for client in list(clients):
                 if (workload := self._current(self.workloads[group], client.node)) != self.workloads[group]:
                     self.discovery.move(client, self._group(workload))
+
+    async def review_rights(self) -> None:
+        """Ask again whether accounts may read Secrets, where their proxies refer to any."""
+        for group, workload in list(self.workloads.items()):
+            if workload.is_authenticated and user_secrets(self.world, replace(workload, may_read_secrets=True)):
+                may = await self.issuer.authenticator.may_read_secrets(
+                    Identity(workload.namespace, workload.service_account)
+                )
+                for client in list(self.discovery.members.get(group, ())) if may != workload.may_read_secrets else ():
+                    self.discovery.move(client, self._group(replace(workload, may_read_secrets=may)))
+
+    async def _follow_rights(self) -> None:
+        while True:
+            await self._clock.sleep(RIGHTS_SECONDS)
+            try:
+                await self.review_rights()
+            except GrpcError as error:
+                logger.warning("proxies keep their rights: %s", error)
 
     async def _keep_up(self) -> None:
         """Renew certificates, and forget what no proxy needs any more."""

@@ -183,7 +183,7 @@ class Pilot:
     async def _read_objects(self) -> None:
         control, client, host = self.control, self._client, self._host
         if self._config.config_dir:
-            directory = DirectorySource(self._config.config_dir, self._world, control.changed)
+            directory = DirectorySource(self._config.config_dir, self._world, self._files_changed)
             directory.read()
             host.spawn(directory.follow(host.clock), name="files")
         if client is not None:
@@ -202,6 +202,10 @@ class Pilot:
             host.spawn(reconciler.run(), name="reconciler")
         control.is_synced = True
         logger.info("all objects are read; serving proxies")
+
+    def _files_changed(self, kind: str) -> None:
+        follow_settings(self._world)
+        self.control.changed(kind)
 
     def _read_settings(self) -> bool:
         """Take over the file of settings; return whether it has changed."""

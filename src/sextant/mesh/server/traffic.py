@@ -17,7 +17,7 @@ _MESSAGES: Final = "envoy.service.load_stats.v3.LoadStats"
 
 
 class Traffic:
-    """Requests and errors since the control plane started, by calling workload and called service."""
+    """Requests (for TCP, connections) and errors since the control plane started, by calling workload and called service."""
 
     def __init__(self, control: Control) -> None:
         self.requests = Counter[tuple[str, str]]()
@@ -45,5 +45,5 @@ class Traffic:
                     edge in self.requests or len(self.requests) < MAX_EDGES
                 ):
                     for one in cluster.upstream_locality_stats:
-                        self.requests[edge] += one.total_successful_requests + one.total_error_requests
+                        self.requests[edge] += one.total_issued_requests
                         self.errors[edge] += one.total_error_requests
