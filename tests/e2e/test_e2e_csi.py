@@ -1,7 +1,7 @@
 """The public CSI hostpath driver and its registrar, in a pod as their manifests have them.
 
-``SEXTANT_HOSTPATHPLUGIN`` and ``SEXTANT_CSI_NODE_DRIVER_REGISTRAR`` name the static programs. The test does the work of the
-external provisioner and attacher. The driver refuses every call that comes out of order.
+``SEXTANT_HOSTPATHPLUGIN`` and ``SEXTANT_CSI_NODE_DRIVER_REGISTRAR`` name the static programs, and ``SEXTANT_CSI_PROVISIONER``
+the external provisioner. The test does the work of the attacher. The driver refuses calls that come out of order.
 """
 
 import asyncio
@@ -87,6 +87,15 @@ class Driver:
 
         return asyncio.run(call())
 
+    def attach(self, volume: str) -> None:
+        attachment = until(lambda: self.kubectl.ok("get volumeattachments -o name"), 120)
+        self.control("ControllerPublishVolume", volumeId=volume, nodeId="node-1", volumeCapability=CAPABILITY)
+        self.kubectl.ok(f"patch {attachment} --subresource=status -p", '{"status": {"attached": true}}')
+
+    def detach(self, volume: str) -> None:
+        until(lambda: not self.kubectl.ok("get volumeattachments -o name"), 120)
+        self.control("ControllerUnpublishVolume", volumeId=volume, nodeId="node-1")
+
     def is_registered(self) -> bool:
         return DRIVER in self.kubectl.path("csinodes", "{..drivers}")
 
@@ -143,9 +152,7 @@ def test_a_claim_outlives_its_pods_the_node_and_the_driver(driver: Driver, pods:
     create(pods, "PersistentVolume", "hostpath", capacity=size, csi={"driver": DRIVER, "volumeHandle": volume}, **both)
     create(pods, "PersistentVolumeClaim", "c", resources={"requests": size}, **both)
     create_user(pods, "writer", persistentVolumeClaim={"claimName": "c"})
-    attachment = until(lambda: pods.ok("get volumeattachments -o name"), 120)
-    driver.control("ControllerPublishVolume", volumeId=volume, nodeId="node-1", volumeCapability=CAPABILITY)
-    pods.ok(f"patch {attachment} --subresource=status -p", '{"status": {"attached": true}}')
+    driver.attach(volume)
     wait_until_ready(pods)
     pods.ok("exec writer -- sh -c 'echo kept >/part/f'")
 
@@ -160,8 +167,29 @@ def test_a_claim_outlives_its_pods_the_node_and_the_driver(driver: Driver, pods:
     assert "Read-only" in pods.fails("exec reader -- sh -c 'echo >/v/g'")
     pods.ok("delete pod reader", timeout=120)
 
-    until(lambda: not pods.ok("get volumeattachments -o name"), 120)
+    driver.detach(volume)
     assert volume not in Path("/proc/self/mountinfo").read_text()
     assert (driver.data / volume / "part/f").read_text() == "kept\n"
-    driver.control("ControllerUnpublishVolume", volumeId=volume, nodeId="node-1")
     driver.control("DeleteVolume", volumeId=volume)
+
+
+def test_the_provisioner_makes_a_volume_where_the_pod_goes(driver: Driver, pods: Kubectl) -> None:
+    kind = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "late"}}
+    with pods.cluster.running([peer("csi-provisioner"), f"--csi-address={driver.root}/plugins/hostpath/csi.sock"]):
+        pods.apply(json.dumps(kind | {"provisioner": DRIVER, "volumeBindingMode": "WaitForFirstConsumer"}))
+        claim = {
+            "accessModes": ["ReadWriteOnce"],
+            "storageClassName": "late",
+            "resources": {"requests": {"storage": "1Mi"}},
+        }
+        create_user(pods, "a", ephemeral={"volumeClaimTemplate": {"spec": claim}})
+        name = until(lambda: pods.path("pvc", "{.items[*].spec.volumeName}"), 120)
+        assert pods.path(f"pv {name}", "{.spec.nodeAffinity..values[0]}") == "node-1"
+        driver.attach(volume := pods.path(f"pv {name}", "{.spec.csi.volumeHandle}"))
+        wait_until_ready(pods)
+        pods.ok("exec a -- sh -c 'echo made >/v/f'")
+        assert (driver.data / volume / "f").read_text() == "made\n"
+        pods.ok("delete pod a", timeout=120)
+        driver.detach(volume)
+        until(lambda: name not in pods.ok("get pv"), 120)
+        assert not (driver.data / volume).exists()
