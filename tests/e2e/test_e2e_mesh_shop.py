@@ -106,9 +106,11 @@ def test_canary_strict_mtls_and_authorization(shop):
     cart = shop.path("pods -l app=cart", "{.items[0].status.podIP}")
     assert re.search("ConnectionReset|RemoteDisconnected", fetch(shop, f"http://{cart}:8080/").err)
     assert "\nistio_requests_total{" in fetch(shop, f"http://{cart}:15090/stats/prometheus").out
+    # Envoy leaves a new cluster's first seconds out of its reports, so the calls go on
     until(
         lambda: (
-            '"source":"cart.shop","destination":"payments.shop"'
+            "payments" in fetch(shop, url).out
+            and '"source":"cart.shop","destination":"payments.shop"'
             in fetch(shop, "http://127.0.0.1:15014/debug/traffic").out
         ),
         PATIENCE,
@@ -189,7 +191,6 @@ def test_egress_is_open_then_closed_then_led_through_a_gateway(shop, tmp_path):
         until(lambda: "outside" in call(shop, "10.88.0.1:8099"), PATIENCE)
         with applied(shop, inward, outward, entry, obj("Sidecar", "outboundTrafficPolicy: {mode: REGISTRY_ONLY}")):
             until(lambda: "outside" not in call(shop, "10.88.0.1:8099"), PATIENCE)
-            # Envoy leaves a new cluster's first seconds out of its reports, so the calls go on
             until(
                 lambda: (
                     "outside" in call(shop, "10.88.0.1", "Host: bank.test")
