@@ -260,6 +260,11 @@ async def test_what_is_deleted_right_after_its_creation_costs_no_quota(api, scop
         await api.delete(f"{PODS}/{name}")
 
 
+async def test_a_name_that_is_taken_costs_no_quota(api):
+    await restrict(api, "resourcequotas", "q", hard={"pods": "2"})
+    assert [(await api.post(PODS, pod(name))).status for name in "aaabc"] == [201, 409, 409, 201, 403]
+
+
 async def test_what_one_quota_refuses_costs_nothing_of_another(api):
     await restrict(api, "resourcequotas", "first", hard={"pods": "1"})
     await restrict(api, "resourcequotas", "second", hard={"cpu": "1"})

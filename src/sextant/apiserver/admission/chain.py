@@ -10,6 +10,7 @@ from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.user import UserInfo
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import Reply
 
 CREATE, UPDATE, DELETE, CONNECT = "CREATE", "UPDATE", "DELETE", "CONNECT"
 _SERVERS_OWN = (
@@ -45,6 +46,8 @@ class AdmissionRequest:
     is_repeated: bool = False
     memory: dict[str, Any] = field(default_factory=dict)
     audit_annotations: dict[str, str] = field(default_factory=dict)
+    on_reply: list[Callable[[Reply], None]] = field(default_factory=list)
+    """Called with the reply to the request, a failure's too."""
 
     @property
     def subject(self) -> JSONObject:
@@ -218,4 +221,5 @@ class RequestHooks:
             warn=self._ctx.warn,
             options=self._options,
             audit_annotations=self._ctx.audit_annotations,
+            on_reply=self._ctx.on_reply,
         )

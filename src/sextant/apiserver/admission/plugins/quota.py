@@ -4,6 +4,7 @@ Usage is counted from the objects that exist, plus what writes under way have re
 Does not: share reservations between several API servers.
 """
 
+from functools import partial
 from typing import Any
 
 from sextant.api.podresources import ResourceList, parse_list
@@ -16,6 +17,7 @@ from sextant.apiserver.admission.plugins.running_usage import RunningUsage
 from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import Reply, Response
 
 # A write that has not shown up by then has failed: its reservation lapses.
 _RESERVATION_SECONDS = 10.0
@@ -51,13 +53,24 @@ class ResourceQuota(PassivePlugin):
         except status.StatusError:
             self._release(meta.uid(request.new))
             raise
+        if charged and request.operation == CREATE:
+            request.on_reply.append(partial(self._release_if_refused, meta.uid(request.new)))
         for quota, used in charged:
             if used and not request.dry_run:
                 await self._publish(quota, parse_list(quota["spec"]["hard"]), used)
 
     def _release(self, uid: str) -> None:
-        for held in self._reserved.values():
+        """End an object's reservations, and forget the quotas that have none left in force."""
+        now = self._clock.monotonic()
+        for quota_uid, held in list(self._reserved.items()):
             held.pop(uid, None)
+            if all(expiry <= now for expiry, _ in held.values()):
+                del self._reserved[quota_uid]
+
+    def _release_if_refused(self, uid: str, reply: Reply) -> None:
+        """After an error of the server the object may have been written all the same: that reservation has to lapse."""
+        if isinstance(reply, Response) and 400 <= reply.status < 500:
+            self._release(uid)
 
     async def _charge(
         self, request: AdmissionRequest, quota: JSONObject, charge: ResourceList, before: ResourceList
