@@ -288,6 +288,14 @@ def test_formats(name, good, bad):
             ["anyOf[0].type: Forbidden: must be empty to be structural"],
         ),
         (
+            {
+                "type": "object",
+                "properties": {"b": {"type": "string"}},
+                "not": {"properties": {"b": {"type": "string"}}},
+            },
+            ["not.properties[b].type: Forbidden: must be empty to be structural"],
+        ),
+        (
             {"type": "object", "allOf": [{"properties": {"b": {"minLength": 1}}}]},
             [
                 "properties[b]: Required value: because it is defined in openAPIV3Schema.properties[a].allOf[0].properties[b]"

@@ -27,10 +27,19 @@ _FALSE_IN_JUNCTOR = (
     "x-kubernetes-int-or-string",
 )
 _UNDEFINED_IN_JUNCTOR = ("default", "additionalProperties", "x-kubernetes-list-type", "x-kubernetes-map-type")
+_SCALARS = ("string", "integer", "number", "boolean")
+_PLAIN_KEYWORDS = frozenset(
+    {"type", "description", "format", "enum", "nullable", "minimum", "maximum", "minLength", "maxLength"}
+)
+
+
+def is_plain(node: Any) -> bool:
+    """Whether a node is a scalar with nothing to check, default or compile. Most are, and walks pass them by."""
+    return isinstance(node, dict) and node.get("type") in _SCALARS and _PLAIN_KEYWORDS.issuperset(node)
 
 
 def has_cel(openapi: Any) -> bool:
-    """Whether any node carries ``x-kubernetes-validations``; those rules are not evaluated."""
+    """Whether any node carries ``x-kubernetes-validations``."""
     queue = [openapi]
     while queue:
         node = queue.pop()
@@ -70,12 +79,12 @@ def _schema(node: Any) -> JSONObject | None:
     return node if isinstance(node, dict) else None
 
 
-def _children(node: JSONObject, path: Path) -> Iterator[tuple[JSONObject, str, Path]]:
+def _children(node: JSONObject, path: Path, *, plain_too: bool = False) -> Iterator[tuple[JSONObject, str, Path]]:
     items, additional = _schema(node.get("items")), _schema(node.get("additionalProperties"))
     if items is not None:
         yield items, _ITEM, path.child("items")
     for key, child in (_schema(node.get("properties")) or {}).items():
-        if isinstance(child, dict):
+        if isinstance(child, dict) and (plain_too or not is_plain(child)):
             yield child, _FIELD, path.child("properties").key(key)
     if additional is not None:
         yield additional, _FIELD, path.child("additionalProperties")
@@ -208,7 +217,7 @@ def _is_int_or_string(node: JSONObject, junctor: str, position: int) -> bool:
 
 def _check_nested(node: JSONObject, path: Path) -> Iterator[FieldError]:
     yield from _check_values(node, path, top=False)
-    for child, _, place in _children(node, path):
+    for child, _, place in _children(node, path, plain_too=True):
         yield from _check_nested(child, place)
     for name in _EMPTY_IN_JUNCTOR:
         if node.get(name):

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from sextant.apimachinery import meta
+from sextant.apimachinery.schema.structural import is_plain
 from sextant.foundation.jsonio import JSONObject
 
 GROUP = "apiextensions.k8s.io"
@@ -84,6 +85,8 @@ def nodes(schema: Any) -> Iterator[JSONObject]:
         if not isinstance(node, dict):
             continue
         yield node
+        if is_plain(node):
+            continue
         queue.extend((node.get("properties") or {}).values())
         queue.extend(node.get(key) for key in ("items", "additionalProperties", "not"))
         for key in ("allOf", "anyOf", "oneOf"):

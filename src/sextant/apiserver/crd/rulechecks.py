@@ -8,6 +8,7 @@ from sextant.apimachinery.cel import CompileError, type_of_schema
 from sextant.apimachinery.cel.schema import REQUEST_BYTES, least_bytes
 from sextant.apimachinery.cel.types import Type
 from sextant.apimachinery.field import FieldError, Path
+from sextant.apimachinery.schema.structural import is_plain
 from sextant.apiserver.crd.rules import REASONS, RULES, Schema, compile_rule, field_path
 
 _RULE_LIMIT: Final = 10_000_000
@@ -42,7 +43,8 @@ def _places(place: _Place) -> Iterator[_Place]:
     yield place
     schema, path = place.schema, place.path
     for name, one in (schema.get("properties") or {}).items():
-        yield from _places(place._replace(schema=one, path=path.child("properties").key(name)))
+        if not is_plain(one):
+            yield from _places(place._replace(schema=one, path=path.child("properties").key(name)))
     for key, bound in (("items", "maxItems"), ("additionalProperties", "maxProperties")):
         if isinstance(schema.get(key), Mapping):
             count = None if place.occurrences is None or bound not in schema else place.occurrences * schema[bound]

@@ -9,6 +9,7 @@ from sextant.api import schemas
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import FieldError, Path
 from sextant.apimachinery.schema import check_structural, compile_schema
+from sextant.apimachinery.schema.structural import is_plain
 from sextant.apimachinery.validation import dns1035_label, dns1123_subdomain
 from sextant.apiserver.crd import definition
 from sextant.apiserver.crd.rulechecks import check_definition
@@ -165,7 +166,8 @@ def _check_defaults(schema: JSONObject, path: Path) -> Iterator[FieldError]:
 def _schema_nodes(node: JSONObject, path: Path) -> Iterator[tuple[JSONObject, Path]]:
     yield node, path
     for key, child in (node.get("properties") or {}).items():
-        yield from _schema_nodes(child, path.child("properties").key(key))
+        if not is_plain(child):
+            yield from _schema_nodes(child, path.child("properties").key(key))
     for key in ("items", "additionalProperties"):
         if isinstance(node.get(key), dict):
             yield from _schema_nodes(node[key], path.child(key))
