@@ -2,13 +2,14 @@
 
 import asyncio
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
 from statistics import median
 
 from bench import Result, Scenario
+from bench import _store_jobs as jobs
 from bench._machine import CLOCK, scratch
 from bench._store_servers import LOADED_BY, MAX_CONNECTIONS, Load, Server, both, ours
 from sextant.foundation.lifecycle import StandaloneHost
@@ -33,6 +34,14 @@ PUTS = [
     ("put-small", 100, 256, 10_000),
     ("put-large", 100, 16_384, 3000),
 ]
+Job = Callable[[GrpcChannel], Awaitable[int]]
+# name, what is counted, summary
+JOBS: list[tuple[str, str, str, Job]] = [
+    ("txn", "key", f"{jobs.KEYS:,} keys, {jobs.KEYS_IN_TRANSACTION} in a transaction", jobs.write_in_transactions),
+    ("pages", "key", f"{jobs.KEYS:,} keys of an old revision in pages of {jobs.KEYS_IN_PAGE}", jobs.read_old_pages),
+    ("renew", "renewal", f"renewals of a lease with {jobs.LEASED_KEYS} keys, one by one", jobs.renew_lease),
+    ("lock", "turn", f"{jobs.CONTENDERS} clients take turns at one lock", jobs.contend_for_lock),
+]
 
 
 def scenarios() -> list[Scenario]:
@@ -42,6 +51,7 @@ def scenarios() -> list[Scenario]:
             for name, clients, size, count in PUTS
         ),
         Scenario("range", f"one range of {LISTED_KEYS:,} keys", range_),
+        *(Scenario(name, summary, partial(job, name, unit, summary, work)) for name, unit, summary, work in JOBS),
         Scenario("watch", f"processor time to tell {WATCHERS:,} watchers of an event", watch),
         Scenario("boot", f"start on {BOOTED_KEYS:,} keys", boot),
     ]
@@ -78,6 +88,22 @@ def range_() -> Iterator[Result]:
         yield _compared(
             "range", "ranges/s", f"2 KiB each, one reply of 20 MB, by {LOADED_BY} one by one", servers, measure
         )
+
+
+def job(name: str, unit: str, summary: str, work: Job) -> Iterator[Result]:
+    """Compare the servers' processor time: by the clock, our client would take most of it."""
+
+    async def cost(server: Server, work: Job) -> float:
+        async with server.channel() as channel:
+            before = server.cpu_seconds
+            done = await work(channel)
+            return (server.cpu_seconds - before) / done * 1e6
+
+    how = f"the server's processor time; {summary}; less is better"
+    with both() as servers:
+        for server in servers:
+            asyncio.run(cost(server, jobs.write_in_transactions))
+        yield _compared(name, f"us/{unit}", how, servers, lambda server: asyncio.run(cost(server, work)), rounds=3)
 
 
 def watch() -> Iterator[Result]:

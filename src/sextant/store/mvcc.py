@@ -9,6 +9,7 @@ from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass
+from heapq import merge
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -27,6 +28,7 @@ from sextant.store.selection import bounds, finish, is_in_range, wants_all
 EMPTY_REVISION: Final = 1
 SUB_BITS: Final = 12
 MAX_SUB = 1 << SUB_BITS
+_RECENT_COMMITS: Final = 1000
 _PUT: Final = EventType.PUT
 
 
@@ -88,6 +90,10 @@ class State:
         if request.revision <= 0 or request.revision == self.revision:
             return self._range_current(request)
         self.check_revision(request.revision)
+        if request.revision < self.floor:
+            raise HistoryInLogError
+        if request.range_end and request.limit > 0 and not wants_all(request):
+            return self._page_at(request)
         kvs = self._kvs_at(request.key, request.range_end, request.revision)
         return finish(request, kvs, len(kvs), self.revision)
 
@@ -110,7 +116,11 @@ class State:
             return
         # revisions are contiguous: the place of one follows from the first
         first = self._commits[0].revision
-        yield from islice(self._commits, max(0, revision - first), None)
+        if self.revision - revision < _RECENT_COMMITS:
+            # most watches start at the revision of a read just made, which is found sooner from the end
+            yield from reversed(list(islice(reversed(self._commits), max(0, self.revision - revision + 1))))
+        else:
+            yield from islice(self._commits, max(0, revision - first), None)
 
     def _range_current(self, request: RangeRequest) -> RangeResponse:
         if not request.range_end:
@@ -125,9 +135,38 @@ class State:
         current = self.current
         return finish(request, [current[key] for key in self._keys[low:high]], count, self.revision)
 
+    def _page_at(self, request: RangeRequest) -> RangeResponse:
+        """Answer a range with a limit at an earlier revision, without reading the keys beyond the limit."""
+        key, range_end, revision = request.key, request.range_end, request.revision
+        page: list[KeyValue] = []
+        for name in merge(_walk(self._keys, key, range_end), _walk(self._gone, key, range_end)):
+            kv = self._at(name, revision)
+            if kv is not None:
+                page.append(kv)
+                if len(page) > request.limit:
+                    return finish(request, page, self._count_at(key, range_end, revision), self.revision)
+        return finish(request, page, len(page), self.revision)
+
+    def _count_at(self, key: bytes, range_end: bytes, revision: int) -> int:
+        """Count the keys that a range had, by undoing the changes since; key by key if there are too many of those."""
+        low, high = bounds(self._keys, key, range_end)
+        count = budget = high - low
+        for changed_at, events in reversed(self._commits):
+            if changed_at <= revision:
+                break
+            budget -= len(events)
+            if budget < 0:
+                current = self.current
+                unsure = [name for name in self._keys[low:high] if current[name].create_revision > revision]
+                count = high - low - len(unsure)
+                unsure.extend(_walk(self._gone, key, range_end))
+                return count + sum(self._at(name, revision) is not None for name in unsure)
+            for kind, kv, replaced in events:
+                if (replaced is None or kind is not _PUT) and is_in_range(kv[0], key, range_end):
+                    count += -1 if kind is _PUT else 1
+        return count
+
     def _kvs_at(self, key: bytes, range_end: bytes, revision: int) -> list[KeyValue]:
-        if revision < self.floor:
-            raise HistoryInLogError
         if not range_end:
             found = self._at(key, revision)
             return [] if found is None else [found]
@@ -263,6 +302,13 @@ class State:
         index = bisect_left(self._gone, key)
         if index < len(self._gone) and self._gone[index] == key:
             del self._gone[index]
+
+
+def _walk(keys: list[bytes], key: bytes, range_end: bytes) -> Iterator[bytes]:
+    """Yield those of the sorted ``keys`` that lie in a range, without a copy of all."""
+    low, high = bounds(keys, key, range_end)
+    for index in range(low, high):
+        yield keys[index]
 
 
 def _history_size(kv: KeyValue) -> int:

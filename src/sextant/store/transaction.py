@@ -235,8 +235,8 @@ class Evaluation:
         revision = self._base + 1
         previous = self._get(request.key)
         kv = self._own[request.key] = _replacing(previous, request, revision)
-        self._events.append(Event(EventType.PUT, kv, previous))
-        return PutResponse(revision, previous if request.prev_kv else None)
+        self._events.append(_event((_PUT, kv, previous)))
+        return _put_response((revision, previous if request.prev_kv else None))
 
     def _range(self, request: RangeRequest) -> RangeResponse:
         response = self._read(request)

@@ -23,15 +23,13 @@ class Leases:
 
     async def revoke(self, caller: Caller, fields: Fields) -> Answer:
         lease_id = fields.get("ID", 0)
-        self._api.access.require_somebody(caller)
-        self._api.access.require_writes(caller, self._api.keys_of_lease(lease_id))
+        self._require_writes(caller, lease_id)
         return {"header": self._api.header(await self._api.engine.lease_revoke(lease_id))}
 
     async def keep_alive(self, caller: Caller, fields: Fields) -> Fields:
         """Answer one message of a keep-alive stream: a TTL of 0 says that there is no such lease."""
         lease_id = fields.get("ID", 0)
-        self._api.access.require_somebody(caller)
-        self._api.access.require_writes(caller, self._api.keys_of_lease(lease_id))
+        self._require_writes(caller, lease_id)
         try:
             ttl = (await self._api.engine.lease_keep_alive(lease_id)).granted_ttl
         except RefusedError as exc:
@@ -59,6 +57,11 @@ class Leases:
         found = await self._api.engine.leases()
         self._require_reads(caller, found)
         return {"header": self._api.header(), "leases": [{"ID": lease_id} for lease_id in found]}
+
+    def _require_writes(self, caller: Caller, lease_id: int) -> None:
+        if self._api.access.is_enabled:
+            self._api.access.require_somebody(caller)
+            self._api.access.require_writes(caller, self._api.keys_of_lease(lease_id))
 
     def _require_reads(self, caller: Caller, leases: list[int]) -> None:
         if self._api.access.is_enabled:

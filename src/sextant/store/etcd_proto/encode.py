@@ -102,10 +102,20 @@ def reply_pieces(response: Reply, header: bytes) -> list[bytes]:
         deleted = b"\x10" + encode_varint(response.deleted) if response.deleted else b""
         return [header, deleted, *(length_delimited(b"\x1a", kv_body(kv)) for kv in response.prev_kvs)]
     succeeded = b"\x10\x01" if response.succeeded else b""
-    inner = (
-        length_delimited(_FIELD[3], length_delimited(_TAGS[type(item)], _inner(item))) for item in response.responses
-    )
-    return [header, succeeded, *inner]
+    return [header, succeeded, *_operation_fields(response)]
+
+
+def _operation_fields(response: TxnResponse) -> list[bytes]:
+    """Return the replies within a transaction's; puts in a row mostly have the same, which is encoded once."""
+    fields: list[bytes] = []
+    last: object = None
+    for item in response.responses:
+        if isinstance(item, PutResponse) and item == last:
+            fields.append(fields[-1])
+        else:
+            fields.append(length_delimited(_FIELD[3], length_delimited(_TAGS[type(item)], _inner(item))))
+        last = item
+    return fields
 
 
 def reply(response: Reply, header: bytes) -> bytes:
