@@ -13,6 +13,7 @@ import click
 from sextant.cli import exit_codes
 from sextant.cli.commands.supply.building import build, push, sbom
 from sextant.cli.commands.supply.signing import attest, generate_key_pair, policy_crd, sign, verify
+from sextant.cli.invocation import to_type
 from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.tables import format_table
 
@@ -100,8 +101,9 @@ def _megabytes(size: int) -> str:
 
 def _require_node(layout: Layout) -> None:
     if not layout.cri_socket.exists():
+        status, up = to_type("status", layout=layout), to_type("up", layout=layout)
         raise click.ClickException(
-            f"no node runs in {layout.root}, and images belong to a node: see 'sextant status', or start it with 'sextant up'"
+            f"no node runs in {layout.root}, and images belong to a node: see '{status}', or start it with '{up}'"
         )
 
 
