@@ -189,3 +189,34 @@ def test_down_leaves_no_process_and_no_mount(web: Kubectl) -> None:
     web.cluster.stop()
     assert processes_in(namespace) == []
     assert str(web.cluster.root) not in web.cluster.run(["cat", "/proc/self/mountinfo"]).out
+
+
+@pytest.mark.timeout(400)
+@pytest.mark.skipif("SEXTANT_EVERYDAY" not in os.environ, reason="takes minutes: SEXTANT_EVERYDAY=1 runs it")
+def test_files_of_a_pods_own_user_are_backed_up_and_forgotten(web: Kubectl) -> None:
+    cluster, backup = web.cluster, str(web.cluster.root / "backup.tar.gz")
+    cluster.stop()
+    cluster.start("--only", "node")
+    claim = "{accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}"
+    web.apply(
+        f"""
+apiVersion: v1
+kind: Pod
+metadata: {{name: db}}
+spec:
+  securityContext: {{runAsUser: 999}}
+  terminationGracePeriodSeconds: 0
+  containers: [{{name: c, image: {IMAGE}, command: [sleep, "1000"], volumeMounts: [{{name: v, mountPath: /v}}]}}]
+  volumes: [{{name: v, ephemeral: {{volumeClaimTemplate: {{spec: {claim}}}}}}}]
+"""
+    )
+    web.ok("wait --for=condition=Ready pod/db")
+    web.ok("exec db -- sh -c", "mkdir -m 700 /v/own && echo precious >/v/own/file")
+    cluster.stop()
+    for words in (["backup", backup], ["forget", "--yes"], ["restore", backup]):
+        done = cluster.sextant(*words)
+        assert done.code == 0, done.err
+        assert any(cluster.data_dir.rglob("own/file")) is (words[0] != "forget")
+    cluster.start()
+    assert cluster.sextant("image load", str(cluster.root / "hello.tar")).code == 0
+    assert until(lambda: web("exec db -- cat /v/own/file").out, 120) == "precious\n"

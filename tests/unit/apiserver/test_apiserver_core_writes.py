@@ -363,7 +363,10 @@ TOKEN = {"name": "t", "projected": {"sources": [{"serviceAccountToken": {"path":
         (
             "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings",
             "rbac.authorization.k8s.io/v1 RoleBinding",
-            {"subjects": [SUBJECT], "roleRef": {"kind": "Role", "name": "r", "apiGroup": "rbac.authorization.k8s.io"}},
+            {
+                "subjects": [SUBJECT, {"kind": "User", "name": "u"}],
+                "roleRef": {"kind": "Role", "name": "r", "apiGroup": "rbac.authorization.k8s.io"},
+            },
         ),
         (
             "/apis/apps/v1/namespaces/default/statefulsets",

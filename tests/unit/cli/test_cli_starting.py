@@ -16,7 +16,7 @@ from click.testing import CliRunner
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.cli import invocation
 from sextant.cli.cluster import ClusterSettings, SupervisorLock, load_settings, save_settings, supervisor_pid
-from sextant.cli.commands.doctor import doctor
+from sextant.cli.commands.doctor import Finding, doctor
 from sextant.cli.commands.run import run
 from sextant.cli.commands.up import settings_for, up
 from sextant.cli.layout import Layout
@@ -137,6 +137,14 @@ def test_the_doctors_exit_code_says_that_something_is_missing(monkeypatch):
     result = CliRunner().invoke(doctor, standalone_mode=False)
     assert result.return_value == 3
     assert "apt-get install runc" in result.output
+
+
+def test_the_doctor_names_what_containers_can_do_without_and_ends_well(monkeypatch):
+    lack = Finding("other networks", False, "slirp4netns", "apt-get install slirp4netns", is_optional=True)
+    monkeypatch.setattr("sextant.cli.commands.doctor.look", lambda: [lack])
+    result = CliRunner().invoke(doctor, standalone_mode=False)
+    assert result.return_value == 0
+    assert "apt-get install slirp4netns" in result.output
 
 
 def test_a_missing_extra_is_told_before_the_choice_is_kept(tmp_path, monkeypatch):

@@ -103,6 +103,12 @@ async def test_failed_indexes_do_not_stop_the_others(world):
     assert conditions["FailureTarget"]["message"] == "Job has failed indexes"
 
 
+async def test_a_policy_ends_an_index_that_has_tries_left(world):
+    rule = {"action": "FailIndex", "onPodConditions": [{"type": "Ready", "status": "False"}]}
+    status, _ = await ended(world, ["Failed", "Succeeded"], backoffLimitPerIndex=5, podFailurePolicy={"rules": [rule]})
+    assert (status["failedIndexes"], status["completedIndexes"]) == ("0", "1")
+
+
 async def test_too_many_failed_indexes_end_the_job(world):
     phases = ["Failed", "Failed", "Running"]
     _, conditions = await ended(world, phases, backoffLimitPerIndex=0, maxFailedIndexes=1)

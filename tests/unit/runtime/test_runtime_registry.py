@@ -406,6 +406,32 @@ async def test_tokens_that_end_early_and_servers_that_stumble(registry: FakeRegi
     assert valid == "T2"
 
 
+@pytest.mark.parametrize("habit", ["basic first", "query", "503", "taken back", "issued_at"])
+async def test_each_habit_of_token_servers_by_itself(registry: FakeRegistry, client: Registry, habit: str) -> None:
+    registry.manifests["v1"] = (OCI_MANIFEST, b"{}")
+    realm = f"http://{registry.host}/token" + ("?account=x" if habit == "query" else "")
+    challenges = ['Basic realm="r"'] * (habit == "basic first") + [f'Bearer realm="{realm}",service="s"']
+    stumbles = [Response(503)] * (habit == "503")
+    issued = {"issued_at": "2020-01-01T00:00:00Z"} if habit == "issued_at" else {}
+    token = "first"
+
+    async def guarded(request: Request) -> Reply | None:
+        if request.path != "/token":
+            is_valid = request.headers.get("authorization") == f"Bearer {token}"
+            return None if is_valid else Response(401, [("www-authenticate", one) for one in challenges])
+        if habit == "query" and set(request.query()) != {"account", "service", "scope"}:
+            return Response(400)
+        return (
+            stumbles.pop() if stumbles else Response(body=orjson.dumps({"token": token, "expires_in": 3600, **issued}))
+        )
+
+    registry.override = guarded
+    assert (await client.manifest(reference(registry), "v1"))[1] == b"{}"
+    if habit in {"taken back", "issued_at"}:
+        token = "second"
+    assert (await client.manifest(reference(registry), "v1"))[1] == b"{}"
+
+
 @pytest.mark.parametrize(
     ("text", "seconds"),
     [

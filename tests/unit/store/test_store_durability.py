@@ -80,8 +80,9 @@ WRITER = textwrap.dedent(
 
 def run_writer_and_kill_it(directory, seconds):
     """Run the writer, kill it at a moment, return the last acknowledged number of each of its tasks and the revision."""
+    # without a buffer: communicate() would miss what readline() has read ahead
     process = subprocess.Popen(
-        [sys.executable, "-c", WRITER, directory], stdout=subprocess.PIPE, stderr=subprocess.PIPE
+        [sys.executable, "-c", WRITER, directory], stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0
     )
     try:
         assert process.stdout.readline() == b"ready\n", process.stderr.read().decode()

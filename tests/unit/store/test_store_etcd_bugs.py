@@ -48,7 +48,8 @@ async def opened(directory):
 @asynccontextmanager
 async def connected(directory, *credentials):
     server = create_server(StoreServerConfig(directory=directory, listen=("http://127.0.0.1:0",)), {})
-    options = EtcdOptions(credentials=Credentials(*credentials)) if credentials else None
+    login = Credentials(*credentials) if credentials else None
+    options = EtcdOptions(attempt_seconds=40, total_seconds=50, credentials=login)
     async with running({"store": server}), EtcdClient(["{}:{}".format(*server.addresses[0])], options) as client:
         yield client
 
