@@ -189,6 +189,14 @@ class Kubectl:
         assert result.code == code, f"kubectl {command}: {result.code}\n{result.out}{result.err}"
         return result.err + result.out
 
+    def timed_out(self, command: str, after_saying: str) -> Result:
+        """Run what ends only by the time limit at its ``{}``, which is made longer if it ran out before kubectl got that far."""
+        for limit in ("1s", "4s", "16s"):
+            result = self(command.format(limit))
+            if after_saying in result.out + result.err:
+                return result
+        raise AssertionError(f"kubectl {command} never said {after_saying!r}: {result}")
+
     def get(self, what: str) -> dict[str, Any]:
         document: dict[str, Any] = json.loads(self.ok(f"get {what} -o json"))
         return document
@@ -211,9 +219,9 @@ class Kubectl:
 class Lines:
     """What a running program prints, read beside the test."""
 
-    def __init__(self, process: subprocess.Popen[str]) -> None:
+    def __init__(self, process: subprocess.Popen[str], stream: IO[str] | None = None) -> None:
         self.seen: list[str] = []
-        self._thread = threading.Thread(target=self._read, args=[process.stdout], daemon=True)
+        self._thread = threading.Thread(target=self._read, args=[stream or process.stdout], daemon=True)
         self._thread.start()
 
     def _read(self, stream: IO[str]) -> None:

@@ -18,8 +18,9 @@ sys.path.insert(0, str(Path(__file__).parent))
 from browsers import page
 from clusters import api_cluster, kubectl, node_cluster, pods
 from releases import release
+from stalls import steady_time
 
-__all__ = ["api_cluster", "kubectl", "node_cluster", "page", "pods", "release"]
+__all__ = ["api_cluster", "kubectl", "node_cluster", "page", "pods", "release", "steady_time"]
 
 SLOW_MACHINES = [HealthCheck.too_slow]
 

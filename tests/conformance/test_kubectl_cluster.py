@@ -143,8 +143,8 @@ def test_drain_evicts_and_a_disruption_budget_holds(kubectl: Kubectl, node: str)
     running = '{"status":{"phase":"Running","conditions":[{"type":"Ready","status":"True"}]}}'
     kubectl.ok("patch pod bare --subresource=status -p", running)
     kubectl.ok("wait poddisruptionbudget/all --for=jsonpath={.status.currentHealthy}=1 --timeout=20s")
-    held = kubectl.fails(f"drain {node} --force --timeout=2s", timeout=30)
-    assert "Cannot evict pod as it would violate the pod's disruption budget." in held
+    refusal = "Cannot evict pod as it would violate the pod's disruption budget."
+    assert kubectl.timed_out(f"drain {node} --force --timeout={{}}", refusal).code == 1
     kubectl.ok("delete poddisruptionbudget all")
     kubectl.ok(f"drain {node} --force --timeout=20s")
     kubectl.fails("get pod bare")

@@ -140,7 +140,7 @@ def test_watch(secrets: Kubectl) -> None:
         secrets.ok("delete secret b")
         until(lambda: lines.seen[-1].split()[:3] == ["DELETED", "b", "Opaque"], what="the deletion")
         assert lines.seen[0].split()[:3] == ["MODIFIED", "a", "Opaque"]
-    listed = secrets("get secrets --watch --request-timeout=1s -o name")
+    listed = secrets.timed_out("get secrets --watch --request-timeout={} -o name", "secret/")
     assert (listed.code, listed.out) == (0, "secret/a\nsecret/c\n")
 
 

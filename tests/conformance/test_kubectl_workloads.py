@@ -28,7 +28,7 @@ def test_rollout_history_and_undo(web: Kubectl) -> None:
 
 def test_rollout_status_pause_resume_restart(web: Kubectl) -> None:
     web.ok("wait --for=jsonpath={.status.updatedReplicas}=3 deployment/web")
-    waiting = web("rollout status deployment/web --timeout=3s")
+    waiting = web.timed_out("rollout status deployment/web --timeout={}", "Waiting for deployment")
     assert (waiting.code, "0 of 3 updated replicas are available" in waiting.out) == (1, True)
     assert "Waiting for deployment" in web.ok("rollout status deployment/web --watch=false")
     assert web.ok("rollout pause deployment/web") == "deployment.apps/web paused\n"
@@ -66,17 +66,16 @@ def test_wait(web: Kubectl) -> None:
     assert web.ok("wait --for=jsonpath={.spec.replicas}=3 deployment/web") == "deployment.apps/web condition met\n"
     assert web.ok("wait --for=condition=Progressing deployment/web") == "deployment.apps/web condition met\n"
     assert web.ok("wait --for=condition=Available=false deployment/web") == "deployment.apps/web condition met\n"
-    assert "timed out waiting for the condition" in web.fails(
-        "wait --for=condition=Available deployment/web --timeout=1s"
-    )
+    in_vain = "timed out waiting for the condition"
+    assert web.timed_out("wait --for=condition=Available deployment/web --timeout={}", in_vain).code == 1
     assert 'deployments.apps "none" not found' in web.fails(
-        "wait --for=condition=Available deployment/none --timeout=1s"
+        "wait --for=condition=Available deployment/none --timeout=30s"
     )
     assert web.ok("wait --for=create deployment/web") == "deployment.apps/web condition met\n"
     with web.running("wait --for=delete deployment/web --timeout=20s") as waiting:
         web.ok("delete deployment web")
         assert waiting.wait(20) == 0
-    assert "timed out" in web.fails("wait --for=create configmap/never --timeout=1s")
+    assert web.timed_out("wait --for=create configmap/never --timeout={}", "timed out").code == 1
 
 
 def test_delete_in_the_background_and_in_the_foreground(web: Kubectl) -> None:
@@ -123,7 +122,7 @@ def test_delete_variants(kubectl: Kubectl) -> None:
 
 def test_finalizers_hold_an_object(kubectl: Kubectl) -> None:
     kubectl.apply("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: held, finalizers: [example.com/hold]}\n")
-    assert "timed out" in kubectl.fails("delete configmap held --timeout=1s")
+    assert kubectl.timed_out("delete configmap held --timeout={}", "timed out").code == 1
     assert kubectl.path("configmap held", "{.metadata.deletionTimestamp}") != ""
     kubectl.ok("patch configmap held --type=merge -p", '{"metadata":{"finalizers":null}}')
     kubectl.fails("get configmap held")

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from clusters import IMAGE, Kubectl, needs_kubectl, needs_node, until
+from clusters import IMAGE, Kubectl, Lines, needs_kubectl, needs_node, until
 from registries import BY_KEY, KEY, policy
 from sextant.pipelines.model.params import values_of
 from sextant.pipelines.model.runs import condition_of, is_done
@@ -24,6 +24,7 @@ def systems(node_cluster):
     with ExitStack() as stack:
         for process in [stack.enter_context(node_cluster.running([*SEXTANT, "run", *one])) for one in flags.items()]:
             assert any("ready:" in line for line in process.stderr)
+            Lines(process, process.stderr)  # a full pipe would halt it
         yield
     Kubectl(node_cluster, "default").ok("delete crd -l app.kubernetes.io/managed-by=sextant-pipelines", timeout=120)
 

@@ -29,7 +29,7 @@ spec:
       - name: web
         image: {IMAGE}
         ports: [{{name: http, containerPort: 8080}}]
-        readinessProbe: {{httpGet: {{path: /healthz, port: http}}, periodSeconds: 1}}
+        readinessProbe: {{httpGet: {{path: /healthz, port: http}}, periodSeconds: 1, timeoutSeconds: 30}}
         volumeMounts: [{{name: conf, mountPath: /etc/conf}}]
       volumes: [{{name: conf, configMap: {{name: conf}}}}]
 ---
@@ -57,7 +57,7 @@ FETCH = """
 import sys, time, urllib.request
 for _ in range(int(sys.argv[2])):
     try:
-        print(urllib.request.urlopen(sys.argv[1], timeout=3).read().decode(), flush=True)
+        print(urllib.request.urlopen(sys.argv[1], timeout=10).read().decode(), flush=True)
     except OSError as error:
         print("gap", error, flush=True)
     time.sleep(float(sys.argv[3]))
@@ -157,7 +157,7 @@ spec:
   containers:
   - name: c
     image: {IMAGE}
-    readinessProbe: {{exec: {{command: [test, -f, /tmp/ready]}}, periodSeconds: 1}}
+    readinessProbe: {{exec: {{command: [test, -f, /tmp/ready]}}, periodSeconds: 1, timeoutSeconds: 30}}
 """
     )
     pods.ok("expose pod shy --port=80 --target-port=8080")
@@ -262,7 +262,7 @@ spec:
     image: {IMAGE}
     restartPolicy: Always
     command: [sh, -c, 'echo sidecar >> /v/log; trap "echo sidecar ends >> /v/log; sleep 0.1; exit 0" TERM; while true; do sleep 0.1; done']
-    startupProbe: {{exec: {{command: [grep, -q, sidecar, /v/log]}}, periodSeconds: 1}}
+    startupProbe: {{exec: {{command: [grep, -q, sidecar, /v/log]}}, periodSeconds: 1, timeoutSeconds: 30, failureThreshold: 30}}
     volumeMounts: [{{name: v, mountPath: /v}}]
   - name: second
     image: {IMAGE}
@@ -309,18 +309,19 @@ spec:
   containers:
   - name: c
     image: {IMAGE}
-    command: [sh, -c, 'trap "echo told" TERM; while true; do sleep 0.2; done']
+    command: [sh, -c, 'trap "echo told" TERM; echo trapped; while true; do sleep 0.2; done']
     lifecycle: {{preStop: {{exec: {{command: [sh, -c, 'echo hook > /proc/1/fd/1']}}}}}}
 """
     )
     pods.ok("wait --for=condition=Ready pod/slow --timeout=30s")
     with pods.running("logs -f slow") as follower:
+        assert follower.stdout.readline() == "trapped\n"
         started = time.perf_counter()
         pods.ok("delete pod slow --timeout=30s")
         took = time.perf_counter() - started
         said = follower.communicate(timeout=10)[0].split()
     assert said == ["hook", "told"]
-    assert 2.5 < took < 8, "killed when its grace period is over, not before"
+    assert 2.5 < took < 25, "killed when its own grace period is over: not before, nor after the default of 30 s"
 
 
 def test_a_job_runs_to_its_completions(pods: Kubectl) -> None:

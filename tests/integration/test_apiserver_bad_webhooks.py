@@ -8,12 +8,14 @@ import pytest
 from apiservers import bare_cluster, https_server
 from sextant.client.resources import CONFIGMAPS, SECRETS
 from sextant.wire.http.messages import Response
+from stalls import ignoring_stalls
 
 CONFIGURATIONS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
 OBJECT = {"metadata": {"generateName": "o"}}
 
 
 @pytest.mark.parametrize(("policy", "code"), [("Fail", 500), ("Ignore", 201)])
+@ignoring_stalls
 async def test_the_failure_policy_decides(tmp_path, policy, code):
     async def create():
         return (await client.transport.request("POST", CONFIGMAPS.path("default"), body=orjson.dumps(OBJECT))).status

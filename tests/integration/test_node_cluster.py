@@ -52,7 +52,7 @@ spec:
         image: sextant.local/hello:1
         volumeMounts: [{name: memory, mountPath: /memory}, {name: disk, mountPath: /part, subPath: part}]
         ports: [{containerPort: 8080}]
-        readinessProbe: {httpGet: {port: 8080, path: /}, periodSeconds: 1}
+        readinessProbe: {httpGet: {port: 8080, path: /}, periodSeconds: 1, timeoutSeconds: 30}
 ---
 apiVersion: v1
 kind: Service

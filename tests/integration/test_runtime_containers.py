@@ -124,7 +124,7 @@ async def test_graceful_stop_runs_the_trap_and_a_deaf_one_is_killed(cri: Cri) ->
     await cri.running(deaf, "sleep 100", pid="1")  # runc's own, before it, does not
     started = SystemClock().monotonic()
     await cri.call("StopContainer", containerId=deaf, timeout=1)
-    assert 0.9 < SystemClock().monotonic() - started < 5
+    assert 0.9 < SystemClock().monotonic() - started < 30  # by itself it would end after 100
     assert (await cri.status(deaf))["exitCode"] == 137
 
 

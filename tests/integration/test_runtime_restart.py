@@ -111,7 +111,8 @@ async def test_containers_live_through_a_kill_of_the_runtime(daemon: Daemon, tmp
 
 async def test_a_start_that_a_kill_cut_short_is_carried_out(daemon: Daemon, tmp_path: Path) -> None:
     slow = tmp_path / "runc"
-    slow.write_text('#!/bin/sh\nfor word; do [ "$word" = start ] && sleep 2 && exit 1; done\nexec runc "$@"\n')
+    hold = "while kill -0 $PPID; do sleep 0.05; done"  # until the runtime is killed
+    slow.write_text(f'#!/bin/sh\nfor word; do [ "$word" = start ] && {hold} && exit 1; done\nexec runc "$@"\n')
     slow.chmod(0o755)
     with daemon.up(str(slow)) as cri:
         await load(cri, tmp_path)
@@ -122,7 +123,7 @@ async def test_a_start_that_a_kill_cut_short_is_carried_out(daemon: Daemon, tmp_
     with pytest.raises(TransportError):
         await starting
     with daemon.up() as cri:
-        await SystemClock().sleep(0.5)
+        await cri.running(container, "sleep 1000", pid="1")
         assert (await cri.status(container))["state"] == "CONTAINER_RUNNING"
         assert (await cri.exec(container, "cat", "/proc/1/cmdline"))[0] == "sleep\x001000\x00"
 

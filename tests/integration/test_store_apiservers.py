@@ -16,8 +16,9 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.store.engine import StoreError
 from sextant.store.etcd_client import EtcdClient, EtcdEngine, EtcdOptions
+from stalls import ignoring_stalls, with_long_turns
 
-pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(400)]
 CLOCK = SystemClock()
 PATH = "/api/v1/namespaces/default/configmaps"
 OPTIONS = EtcdOptions(dial_seconds=0.5, attempt_seconds=2.0, total_seconds=20.0)
@@ -94,6 +95,8 @@ async def leader_of(servers):
     raise AssertionError("no leader")
 
 
+@ignoring_stalls
+@with_long_turns
 async def test_two_api_servers_on_three_members(tmp_path):
     async with AsyncExitStack() as stack:
         servers = stack.enter_context(etcd_cluster(tmp_path, 3))

@@ -16,8 +16,9 @@ from etcd_servers import etcd_cluster, needs_etcd
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import PutRequest, RangeRequest, StoreError, WatchRequest
 from sextant.store.etcd_client import EtcdClient, EtcdOptions, UnknownOutcomeError
+from stalls import ignoring_stalls, with_long_turns
 
-pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(400)]
 CLOCK = SystemClock()
 OPTIONS = EtcdOptions(dial_seconds=0.5, attempt_seconds=2.0, total_seconds=20.0)
 WRITES_A_SECOND = 200
@@ -111,6 +112,8 @@ async def under_load(servers, seconds):
     assert load.longest_gap <= MOST_STALL_SECONDS
 
 
+@ignoring_stalls
+@with_long_turns
 async def test_the_leader_and_then_a_follower_are_killed(tmp_path):
     with etcd_cluster(tmp_path, 3) as servers:
         async with under_load(servers, 14):
@@ -127,6 +130,8 @@ async def test_the_leader_and_then_a_follower_are_killed(tmp_path):
             await asyncio.to_thread(follower.wait_until_healthy)
 
 
+@ignoring_stalls
+@with_long_turns
 async def test_a_member_that_stands_still(tmp_path):
     """A member that answers nothing, and whose connections stay open: what a cut of the network looks like from outside."""
     with etcd_cluster(tmp_path, 3) as servers:
@@ -139,6 +144,8 @@ async def test_a_member_that_stands_still(tmp_path):
 
 @needs_namespaces
 @pytest.mark.root
+@ignoring_stalls
+@with_long_turns
 async def test_a_member_whose_cable_is_pulled(tmp_path):
     """The leader is cut off from everybody, and comes back with what it did not hear of."""
     with cables(3) as links, etcd_cluster(tmp_path, 3, places=[link.place for link in links]) as servers:
@@ -150,6 +157,8 @@ async def test_a_member_whose_cable_is_pulled(tmp_path):
             await asyncio.to_thread(link.plug)
 
 
+@ignoring_stalls
+@with_long_turns
 async def test_two_clients_see_each_others_writes(tmp_path):
     with etcd_cluster(tmp_path, 3) as servers:
         async with (

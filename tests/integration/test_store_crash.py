@@ -14,11 +14,13 @@ from etcd_servers import sextant_server
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import PutRequest, RangeRequest, StoreError, TxnRequest, WatchRequest
 from sextant.store.etcd_client import EtcdClient, EtcdOptions
+from waits import until
 
 ROUNDS = int(os.environ.get("SEXTANT_CRASH_ROUNDS", "4"))
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(60 + 10 * ROUNDS)]
 CLOCK = SystemClock()
 WRITERS = 8
+PATIENT = EtcdOptions(dial_seconds=10, attempt_seconds=20, total_seconds=40, connect_seconds=40)
 
 
 class Writer:
@@ -43,14 +45,14 @@ class Writer:
 async def one_round(server, writers, rng):
     server.start()
     await asyncio.to_thread(server.wait_until_healthy)
-    options = EtcdOptions(dial_seconds=0.2, attempt_seconds=1.0, total_seconds=0.5)
-    async with EtcdClient([server.address]) as patient:
-        await verify(patient, writers)
-    async with EtcdClient([server.address], options) as client:
+    async with EtcdClient([server.address], PATIENT) as client:
+        await verify(client, writers)
+        before = [writer.tried for writer in writers]
         running = [asyncio.ensure_future(writer.run(client)) for writer in writers]
+        await until(lambda: all(one.acknowledged > tried + 1 for one, tried in zip(writers, before, strict=True)))
         await CLOCK.sleep(rng.uniform(0.05, 0.6))
         await asyncio.to_thread(server.kill)
-        await asyncio.wait(running)
+    await asyncio.gather(*running)
 
 
 async def verify(client, writers):
@@ -75,7 +77,7 @@ async def test_nothing_acknowledged_is_lost(tmp_path):
             await one_round(server, writers, rng)
         server.start()
         await asyncio.to_thread(server.wait_until_healthy)
-        async with EtcdClient([server.address]) as client:
+        async with EtcdClient([server.address], PATIENT) as client:
             await verify(client, writers)
             await history_is_whole(client)
     finally:

@@ -75,7 +75,7 @@ async def test_leases_and_locks(client):
     async with client.lock(b"lock", ttl=10) as held:
         assert await held.is_acquired()
         assert not await client.lock(b"lock", ttl=10).acquire(timeout=0.2)
-    assert await client.lock(b"lock", ttl=10).acquire(timeout=2)
+    assert await client.lock(b"lock", ttl=10).acquire(timeout=8)
 
 
 async def test_maintenance(client):

@@ -16,6 +16,7 @@ from sextant.wire.http.h2 import frames
 from sextant.wire.http.messages import Response, SharedChunk, StreamingResponse
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import H2Limits, Limits, raise_open_files
+from stalls import ignoring_stalls
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "unit" / "wire"))
 from h2_text import Reader, frame_of
@@ -217,6 +218,7 @@ async def test_one_byte_window_drip_ends():
         assert "ENHANCE_YOUR_CALM" in (await attacker.the_end())[-1]
 
 
+@ignoring_stalls
 async def test_slow_drip_and_no_window_at_all_lose_their_stream():
     limits = Limits(stall_seconds=0.6, resolution_seconds=0.05)
     async with serving(limits) as server, await Attacker.dial(server) as attacker:
@@ -238,6 +240,7 @@ async def test_slow_drip_and_no_window_at_all_lose_their_stream():
         await attacker.until("DATA 5")
 
 
+@ignoring_stalls
 async def test_a_peer_that_reads_nothing_is_dropped_and_bounded():
     limits = Limits(stall_seconds=0.6, resolution_seconds=0.05)
     async with serving(limits) as server, neighbour(server):
@@ -260,6 +263,7 @@ async def test_a_peer_that_reads_nothing_is_dropped_and_bounded():
     ],
     ids=["nothing", "half a preface", "no settings", "half a header block"],
 )
+@ignoring_stalls
 async def test_slowloris(data):
     limits = Limits(header_seconds=0.4, resolution_seconds=0.05)
     async with serving(limits) as server, neighbour(server):
@@ -274,6 +278,7 @@ async def test_slowloris(data):
             assert server.stats.timeouts == 1
 
 
+@ignoring_stalls
 async def test_slow_bodies_are_408():
     limits = Limits(body_seconds=0.4, resolution_seconds=0.05)
     async with serving(limits) as server, await Attacker.dial(server) as attacker:
@@ -284,6 +289,7 @@ async def test_slow_bodies_are_408():
         assert ":status=200" in await attacker.until("HEADERS 3")
 
 
+@ignoring_stalls
 async def test_a_dead_peer_is_noticed():
     limits = Limits(
         h2=H2Limits(keepalive_seconds=0.3, keepalive_timeout_seconds=0.3), resolution_seconds=0.05, stall_seconds=0.3
@@ -296,6 +302,7 @@ async def test_a_dead_peer_is_noticed():
         assert not any(line.startswith("GOAWAY") for line in lines)
 
 
+@ignoring_stalls
 async def test_idle_connections_are_closed_in_order():
     async with (
         serving(Limits(idle_seconds=0.4, resolution_seconds=0.05)) as server,
@@ -304,6 +311,7 @@ async def test_idle_connections_are_closed_in_order():
         assert (await attacker.the_end())[-1] == "GOAWAY | 0 NO_ERROR"
 
 
+@ignoring_stalls
 async def test_old_connections_are_ended_in_order():
     limits = Limits(h2=H2Limits(max_age_seconds=0.4), resolution_seconds=0.05)
     async with serving(limits) as server, await Attacker.dial(server) as attacker:
@@ -313,6 +321,7 @@ async def test_old_connections_are_ended_in_order():
         assert "GOAWAY | 1 NO_ERROR" in await attacker.the_end()
 
 
+@ignoring_stalls
 async def test_slow_watchers_cost_only_themselves():
     limits = Limits(stream_pending_bytes=200_000)
     async with serving(limits) as server:

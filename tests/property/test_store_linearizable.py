@@ -116,6 +116,9 @@ class Clients:
         call.returned = self.tick()
         return call.response
 
+    def answered(self):
+        return sum(call.response is not None for call in self.calls)
+
     def note_death(self):
         """What the server that is now dead has not done by now it will never do."""
         death = self.tick()
@@ -155,7 +158,7 @@ class Clients:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(60 + 3 * SECONDS)
+@pytest.mark.timeout(120 + 3 * SECONDS)
 async def test_killed_and_restarted_servers_stay_linearizable(tmp_path):
     server = Server(tmp_path / "store")
     await server.start()
@@ -166,7 +169,7 @@ async def test_killed_and_restarted_servers_stay_linearizable(tmp_path):
         async with asyncio.TaskGroup() as tasks:
             for name in range(CLIENTS):
                 tasks.create_task(clients.run(name))
-            while clock.monotonic() < deadline:
+            while clock.monotonic() < deadline or server.kills < 3 or clients.answered() <= 5 * SECONDS:
                 await clock.sleep(LIFE_SECONDS * clients.rng.uniform(0.3, 1.3))
                 await server.kill()
                 clients.note_death()

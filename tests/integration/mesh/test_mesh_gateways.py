@@ -131,7 +131,7 @@ async def test_header_filters_mirrors_and_weights(mesh, kind):
 )
 async def test_failures(mesh, rule, status):
     await mesh.apply(gateway(), route(rule))
-    assert (await get(mesh, "/", {"x-delay": "1"})).status == status
+    assert (await get(mesh, "/", {"x-delay": "10"})).status == status
 
 
 async def test_cors_with_a_wildcard(mesh):

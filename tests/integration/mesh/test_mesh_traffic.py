@@ -11,6 +11,7 @@ from meshes import needs_envoy, obj, settings
 from sextant.foundation.clock import SystemClock
 from sextant.mesh import Patch
 from sextant.testing.mesh import LocalMesh, MeshError
+from sextant.wire.http.messages import Response
 
 pytestmark = [*needs_envoy, pytest.mark.asyncio(loop_scope="module"), pytest.mark.xdist_group("mesh-traffic")]
 SUBSETS = obj(
@@ -121,7 +122,7 @@ async def test_faults_timeouts_retries_and_mirrors(mesh):
     while "other-v1" not in mesh.arrivals:
         await SystemClock().sleep(0.01)
     assert mesh.arrivals.count("web-v1") == 4
-    assert (await mesh.get("http://web/slow", {"x-delay": "1"})).status == 504
+    assert (await mesh.get("http://web/slow", {"x-delay": "10"})).status == 504
 
 
 async def test_cors(mesh):
@@ -152,13 +153,24 @@ async def test_consistent_hash(mesh):
 
 
 async def test_a_full_pool_refuses(mesh):
+    async def hold(_request):
+        await has_refused.wait()
+        return Response(200)
+
+    async def ask():
+        answer = await mesh.get("http://held/")
+        has_refused.set()
+        return answer
+
+    has_refused = asyncio.Event()
+    await mesh.service("held", handler=hold)
     await mesh.apply(
         obj(
             "DestinationRule",
-            "host: other, trafficPolicy: {connectionPool: {tcp: {maxConnections: 1}, http: {http1MaxPendingRequests: 1}}}",
+            "host: held, trafficPolicy: {connectionPool: {tcp: {maxConnections: 1}, http: {http1MaxPendingRequests: 1}}}",
         )
     )
-    answers = await asyncio.gather(*(mesh.get("http://other/", {"x-delay": "0.3"}) for _ in range(8)))
+    answers = await asyncio.gather(*(ask() for _ in range(8)))
     assert {one.status for one in answers} == {200, 503}
 
 

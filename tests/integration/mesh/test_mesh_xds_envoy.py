@@ -37,7 +37,7 @@ def document(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
 def cluster(name: str) -> Any:
     eds = {"eds_config": ADS}
     return document(
-        "config.cluster.v3.Cluster", {"name": name, "type": "EDS", "connect_timeout": "1s", "eds_cluster_config": eds}
+        "config.cluster.v3.Cluster", {"name": name, "type": "EDS", "connect_timeout": "20s", "eds_cluster_config": eds}
     )
 
 

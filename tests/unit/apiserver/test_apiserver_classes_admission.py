@@ -6,6 +6,7 @@ import pytest
 
 from sextant.apiserver.admission.builtin import built_in_plugins
 from sextant.foundation.clock import SystemClock
+from stalls import ignoring_stalls
 
 PODS = "/api/v1/namespaces/default/pods"
 RUNTIMES = "/apis/node.k8s.io/v1/runtimeclasses"
@@ -67,6 +68,7 @@ async def test_claims_grow_where_their_class_allows_it(api, phase, expands, code
     assert grown.status == code
 
 
+@ignoring_stalls
 async def test_pods_wait_for_the_default_account_of_a_new_namespace(api):
     await api.post("/api/v1/namespaces", {"metadata": {"name": "new"}})
     waiting = asyncio.create_task(api.post("/api/v1/namespaces/new/pods", pod()))

@@ -6,6 +6,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.apiserver.cache.cacher import RING_MINIMUM, RING_SECONDS, WatchCache
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.store.engine import RangeRequest
+from stalls import ignoring_stalls
 
 from .conftest import Events, running_api
 
@@ -172,6 +173,7 @@ async def test_watchers_of_one_selection_share_frames(api):
     assert hub.watcher_count == 0
 
 
+@ignoring_stalls
 async def test_replaying_any_revision_gives_the_list(api):
     revisions = []
     for n in range(6):

@@ -8,6 +8,7 @@ import pytest
 from sextant.client.cache.reflector import Reflector, ReflectorSettings
 from sextant.client.resources import PODS
 from sextant.foundation.clock import SystemClock
+from stalls import ignoring_stalls
 
 LISTING = ReflectorSettings(stream_lists=False)
 
@@ -176,6 +177,7 @@ async def test_a_silent_connection_is_dropped_and_the_watch_resumed(transport, c
 
 
 @pytest.mark.parametrize("turns", range(1, 20))
+@ignoring_stalls
 async def test_it_can_be_stopped_at_any_moment(transport, client, clock, sink, script, turns):
     """Also while it lets go of the timer of a finished streaming list."""
     transport.stream_answer(script.bookmark(7, initial_end=True))

@@ -8,6 +8,7 @@ from sextant.client.rest import DeleteOptions
 from sextant.controllers.deployment.revisions import REVISION
 from sextant.controllers.manager import ControllerManager
 from sextant.foundation.lifecycle import StandaloneHost
+from stalls import ignoring_stalls
 
 
 def deployment(namespace, name="web", replicas=3, image="app:1", **spec):
@@ -351,6 +352,7 @@ async def test_a_suspended_job_runs_nothing_until_resumed_and_goes_after_its_tim
 
 
 @pytest.mark.parametrize("world", [{"node_grace_seconds": 2.0}], indirect=True)
+@ignoring_stalls
 async def test_a_silent_node_is_tainted_and_its_pods_leave(world):
     namespace = await world.namespace()
     for name in ("node-1", "node-2"):

@@ -26,6 +26,7 @@ from sextant.mesh.xds.resources import (
 )
 from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError
+from stalls import ignoring_stalls
 
 sys.path.insert(0, str(Path(__file__).parent))
 from xds_client import ADS, RESPONSES, Client, WireClient, cluster, endpoints, listener
@@ -329,6 +330,7 @@ async def test_a_client_that_does_not_read_is_dropped() -> None:
             await SystemClock().sleep(0.01)
 
 
+@ignoring_stalls
 async def test_a_connection_ends_with_age() -> None:
     discovery = Discovery()
     discovery.set([])

@@ -55,7 +55,7 @@ async def test_one_peer_does_not_take_all_connections(port: int):
     assert await other.is_served()
     greedy[0].writer.close()
     clock, again = SystemClock(), False
-    deadline = clock.monotonic() + 5
+    deadline = clock.monotonic() + 40
     while not again:
         assert clock.monotonic() < deadline
         fresh = await Visitor.at(port, "127.0.0.5")

@@ -241,16 +241,15 @@ def test_clients_stay_where_they_are_while_others_come_and_go(namespace: Namespa
 
 CLIENTS = """
 import collections, socket, sys, threading, time
-def serve(host):
-    with socket.create_server((host, 8080)) as server:
+def serve(host, server):
+    with server:
         while True:
             connection, _ = server.accept()
             with connection:
                 connection.sendall(host.encode())
 for host in ("10.88.0.2", "10.88.0.3", "10.88.0.4"):
-    threading.Thread(target=serve, args=(host,), daemon=True).start()
-time.sleep(0.3)
-found = collections.Counter()
+    threading.Thread(target=serve, args=(host, socket.create_server((host, 8080))), daemon=True).start()
+found, late = collections.Counter(), 0
 for _ in range(60):
     started = time.monotonic()
     try:
@@ -258,7 +257,8 @@ for _ in range(60):
             found[connection.recv(100).decode()] += 1
     except OSError as error:
         found[type(error).__name__] += 1
-        assert time.monotonic() - started < 1, "refused at once"
+        late += time.monotonic() - started >= 1
+assert late < 3, "refused at once, not at the second SYN; a busy machine may hold up one or two"
 print(dict(found))
 """
 

@@ -39,6 +39,7 @@ from sextant.store.etcd_client.errors import is_transient, is_undone
 from sextant.store.etcd_client.watches import MAX_QUEUED_BYTES
 from sextant.store.factory import StoreServerConfig, create_server
 from sextant.wire.grpc import GrpcError, Status
+from stalls import ignoring_stalls
 
 CLOCK = SystemClock()
 PATIENT = EtcdOptions(dial_seconds=5, attempt_seconds=10, total_seconds=30)
@@ -93,6 +94,7 @@ async def test_errors_are_the_stores_own(client):
         await client.lease_keep_alive(77)
 
 
+@ignoring_stalls
 async def test_a_dead_endpoint_costs_one_dial(client, server):
     targets = [f"127.0.0.1:{free_port()}", address(server)]
     async with EtcdClient(targets, PATIENT) as other:
@@ -103,6 +105,7 @@ async def test_a_dead_endpoint_costs_one_dial(client, server):
         assert other.endpoints[0] == address(server)
 
 
+@ignoring_stalls
 async def test_nobody_there_is_said_in_time():
     options = EtcdOptions(dial_seconds=0.2, attempt_seconds=0.2, total_seconds=0.5)
     async with EtcdClient([f"127.0.0.1:{free_port()}"], options) as client:
@@ -127,6 +130,7 @@ async def deaf_server():
         yield "{}:{}".format(*server.sockets[0].getsockname())
 
 
+@ignoring_stalls
 async def test_a_write_without_an_answer_is_unknown_and_a_read_goes_elsewhere(client, server):
     options = EtcdOptions(attempt_seconds=0.2, total_seconds=5)
     async with deaf_server() as deaf:
@@ -221,6 +225,7 @@ async def test_a_large_transaction_comes_in_fragments_and_whole(client):
     assert [(event.kv.key, event.prev_kv.value) for event in batch.events] == [(name, name * 200_000) for name in names]
 
 
+@ignoring_stalls
 async def test_a_lease_is_kept_alive_and_ends_with_its_block(client):
     async with client.lease(ttl=2) as lease:
         await client.put(PutRequest(b"a", lease=lease.id))
@@ -231,6 +236,7 @@ async def test_a_lease_is_kept_alive_and_ends_with_its_block(client):
     assert (await client.range(RangeRequest(b"a"))).count == 0
 
 
+@ignoring_stalls
 async def test_the_loss_of_a_lease_is_told(client):
     async with client.lease(ttl=2) as lease:
         await client.lease_revoke(lease.id)
@@ -261,6 +267,7 @@ async def test_locks_exclude_and_their_tokens_grow(client, server):
     assert len(set(tokens)) == 5
 
 
+@ignoring_stalls
 async def test_giving_up_a_lock_frees_the_place(client):
     async with client.lease(ttl=10) as first, client.lease(ttl=10) as second:
         held = client.lock(b"l", first)

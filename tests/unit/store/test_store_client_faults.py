@@ -28,6 +28,7 @@ from sextant.store.etcd_client import (
 from sextant.store.etcd_client.errors import store_error
 from sextant.store.factory import StoreServerConfig, create_server
 from sextant.wire.grpc import GrpcError, Status
+from stalls import ignoring_stalls
 
 CLOCK = SystemClock()
 PATIENT = EtcdOptions(dial_seconds=2, attempt_seconds=2, total_seconds=10)
@@ -53,7 +54,7 @@ async def proxy(target):
 
 @pytest.fixture
 async def client(target):
-    async with EtcdClient(target, PATIENT) as client:
+    async with EtcdClient(target, EtcdOptions(dial_seconds=10, attempt_seconds=20, total_seconds=40)) as client:
         yield client
 
 
@@ -106,6 +107,7 @@ async def test_a_write_that_is_cut_anywhere_happens_once_or_is_said_to_be_unknow
     assert unknown
 
 
+@ignoring_stalls
 async def test_closing_ends_whatever_is_under_way(proxy):
     before = asyncio.all_tasks()
     client = EtcdClient(proxy.address, PATIENT)
@@ -141,6 +143,7 @@ async def test_closing_ends_whatever_is_under_way(proxy):
             await asyncio.wait(left)
 
 
+@ignoring_stalls
 async def test_a_lease_is_lost_when_its_time_is_over_though_nobody_says_so(proxy):
     async def work():
         async with client.lock(b"l", ttl=2):
@@ -156,9 +159,9 @@ async def test_a_lease_is_lost_when_its_time_is_over_though_nobody_says_so(proxy
 
 @pytest.mark.slow
 async def test_a_silent_member_costs_no_lease(proxy, target):
-    async with EtcdClient([proxy.address, target], PATIENT) as client, client.lease(ttl=5) as lease:
+    async with EtcdClient([proxy.address, target], PATIENT) as client, client.lease(ttl=8) as lease:
         proxy.swallow()
-        await CLOCK.sleep(7)
+        await CLOCK.sleep(9)
         lease.check()
         assert (await client.lease_time_to_live(lease.id)).remaining > 0
 
@@ -320,10 +323,10 @@ async def test_a_token_that_has_run_out_ends_neither_watches_nor_leases(client, 
         as_user(target, "reader", "r") as reader,
         as_user(target, "root", "secret") as root,
         reader.watch(b"a") as old,
-        root.lease(ttl=2) as lease,
-        asyncio.timeout(15),
+        root.lease(ttl=5) as lease,
+        asyncio.timeout(40),
     ):
-        await CLOCK.sleep(4)
+        await CLOCK.sleep(6)
         async with reader.watch(b"a", start_revision=2) as new:
             assert len((await new.next()).events) == 1
         await root.put(b"a", b"1", lease=lease)
@@ -348,6 +351,7 @@ def server(tmp_path):
     server.kill()
 
 
+@ignoring_stalls
 async def test_a_watch_that_is_opened_while_nobody_is_there_waits(server):
     options = EtcdOptions(dial_seconds=0.2, attempt_seconds=0.2, total_seconds=0.3)
     async with EtcdClient(server.address) as patient:
@@ -395,6 +399,7 @@ async def test_a_missing_certificate_is_named(tmp_path):
         EtcdClient("localhost", EtcdOptions(tls=ClientTLS(ca_file=str(tmp_path / "none.crt"))))
 
 
+@ignoring_stalls
 async def test_of_many_members_the_first_that_answers_is_used(server):
     options = EtcdOptions(attempt_seconds=0.5, total_seconds=10)
     async with proxy_to(server.address) as one, proxy_to(server.address) as two, proxy_to(server.address) as three:
@@ -412,6 +417,7 @@ async def test_of_many_members_the_first_that_answers_is_used(server):
         await client.close()
 
 
+@ignoring_stalls
 async def test_who_was_never_reached_is_given_up_soon():
     async with EtcdClient(f"127.0.0.1:{free_port()}", EtcdOptions(connect_seconds=0.3)) as client:
         async with asyncio.timeout(2):

@@ -9,6 +9,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.store.etcd_client import EtcdClient, EventType, LeaseLostError, PutRequest, TxnRequest, mirror
 from sextant.store.factory import StoreServerConfig, create_server
+from stalls import ignoring_stalls
 
 CLOCK = SystemClock()
 
@@ -136,6 +137,7 @@ async def test_a_lock_brings_its_lease_and_tasks_exclude_each_other_under_one(cl
     assert await client.leases() == []
 
 
+@ignoring_stalls
 async def test_a_leadership_that_is_lost_cancels_its_block(client):
     ended = []
 

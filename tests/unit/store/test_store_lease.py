@@ -11,6 +11,7 @@ from sextant.store.errors import Reason, RefusedError
 from sextant.store.lease import Lessor
 from sextant.store.local import FileLog
 from sextant.store.mvcc import MAX_SUB
+from stalls import ignoring_stalls
 
 
 async def settle(store, clock, seconds):
@@ -187,6 +188,7 @@ class JumpingClock(SystemClock):
 
 
 @pytest.mark.parametrize(("leap", "ttl"), [(3600, 10), (3, 2)])
+@ignoring_stalls
 async def test_a_pause_of_the_process_expires_nobody(open_store, leap, ttl):
     clock = JumpingClock()
     async with open_store(clock) as store:

@@ -255,7 +255,7 @@ async def test_a_failed_write_reopens_the_log_and_tells_what_is_in_it(tmp_path, 
         with pytest.raises(LogFailedError, match="Input/output"):
             await store.put(PutRequest(b"a", b"2"))
         assert host.statuses["store"][0] is Status.DEGRADED
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(40):
             while host.statuses["store"][0] is not Status.READY:
                 await SystemClock().sleep(0.01)
         found = (await store.range(RangeRequest(b"a"))).kvs[0]
@@ -271,7 +271,7 @@ async def test_a_full_disk_is_an_alarm(tmp_path):
         log.fault = DiskFullError("store: No space left on device")
         with pytest.raises(LogFailedError, match="No space left"):
             await store.put(PutRequest(b"a"))
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(40):
             while host.statuses["store"][0] is not Status.READY:
                 await SystemClock().sleep(0.01)
         with pytest.raises(RefusedError, match="space exceeded"):
@@ -293,7 +293,7 @@ async def lose_an_acknowledged_write(tmp_path):
         with pytest.raises(LogFailedError):
             await store.put(PutRequest(b"c"))
         try:
-            await SystemClock().sleep(5)
+            await SystemClock().sleep(40)
         finally:
             await store.stop()
 

@@ -12,6 +12,7 @@ from sextant.wire.http.messages import Response, TransportError, UpgradeRefusedE
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import ClientLimits
+from stalls import ignoring_stalls
 from waits import delivered, until
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -208,6 +209,7 @@ async def test_nobody_there_is_not_sent(tmp_path):
         await client.close()
 
 
+@ignoring_stalls
 async def test_timeouts():
     async with Scripted([b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nabc"]) as server:
         client = HttpClient(server.url)

@@ -10,6 +10,7 @@ from sextant.wire.http.client import HttpClient
 from sextant.wire.http.failover import FailoverTransport
 from sextant.wire.http.messages import Response, TransportError
 from sextant.wire.http.server import HttpServer, TCPListener
+from stalls import ignoring_stalls
 
 
 async def start(host, name, port=0):
@@ -59,6 +60,7 @@ async def test_what_a_server_may_have_seen_is_not_sent_to_another():
         await good.stop()
 
 
+@ignoring_stalls
 async def test_no_server_and_no_answer():
     with pytest.raises(ValueError, match="at least one"):
         FailoverTransport([])

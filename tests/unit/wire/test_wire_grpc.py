@@ -9,6 +9,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.grpc import GrpcChannel, GrpcError, GrpcServer, Services, Status, frame
 from sextant.wire.http.server import TCPListener, UnixListener
+from stalls import ignoring_stalls
 from waits import until
 
 
@@ -38,6 +39,7 @@ class Application:
     def __init__(self):
         self.recorders = []
         self.cancelled = []
+        self.unanswered = []
 
     def services(self, **options) -> Services:
         services = Services(**options)
@@ -73,7 +75,10 @@ class Application:
 
     def later(self, request, call):
         answer = GrpcError(Status.ABORTED, "late") if request == b"no" else request
-        asyncio.get_running_loop().call_later(0.01, call.answer, answer)
+        self.unanswered.append((call, answer))
+        while self.unanswered and request != b"nobody waits":
+            call, answer = self.unanswered.pop(0)
+            asyncio.get_running_loop().call_later(0.01, call.answer, answer)
 
     async def meta(self, request, call):
         call.set_initial_metadata([("x-first", "1"), ("x-first-bin", b"\x00\x01")])
@@ -209,6 +214,7 @@ async def test_metadata_both_ways(channel):
     assert ("x-last", "2") in reply.trailing_metadata
 
 
+@ignoring_stalls
 async def test_deadlines(channel, application, server):
     await channel.unary("/t.T/Echo", b"")  # the connection is there
     with pytest.raises(GrpcError) as failure:
@@ -266,6 +272,7 @@ async def test_a_lost_connection_ends_its_calls(application):
         assert await channel.unary("/t.T/Echo", b"again") == b"again"
 
 
+@ignoring_stalls
 async def test_stopping_ends_streams_and_waits_for_unary_calls(application):
     async with StandaloneHost("grpc") as host:
         services = application.services()
@@ -348,6 +355,7 @@ async def test_unix_sockets_and_failover(application, tmp_path):
     await channel.close()
 
 
+@ignoring_stalls
 async def test_waiting_for_a_server(application, tmp_path):
     path = str(tmp_path / "g.sock")
     channel = GrpcChannel(f"unix://{path}")

@@ -15,6 +15,7 @@ from sextant.wire.http.hpack import encode_plain
 from sextant.wire.http.messages import Response, TransportError
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import ClientLimits, H2Limits, Limits
+from stalls import ignoring_stalls
 
 CLOCK = SystemClock()
 OK = encode_plain([(b":status", b"200")])
@@ -179,6 +180,7 @@ async def test_more_requests_than_streams_wait_or_take_another_connection():
         await server.stop()
 
 
+@ignoring_stalls
 async def test_a_cancelled_request_ends_its_stream_only():
     async with Scripted(answer, ignore, answer) as server, client_of(server) as client:
         await client.request("GET", "/0")  # the connection is there
@@ -189,6 +191,7 @@ async def test_a_cancelled_request_ends_its_stream_only():
         assert not [stream for stream in server.connections[0][0].streams.values() if not stream.is_closed]
 
 
+@ignoring_stalls
 async def test_silence_with_open_requests_ends_the_connection():
     limits = ClientLimits(h2=H2Limits(keepalive_seconds=0.2, keepalive_timeout_seconds=0.2))
     async with Scripted(ignore) as server, client_of(server, limits=limits) as client:
@@ -203,6 +206,7 @@ async def test_silence_with_open_requests_ends_the_connection():
                 await task
 
 
+@ignoring_stalls
 async def test_a_server_that_minds_pings_is_asked_less():
     limits = ClientLimits(h2=H2Limits(keepalive_seconds=0.1))
     stern = H2Limits(ping_strikes=1, busy_ping_seconds=9)
@@ -214,6 +218,7 @@ async def test_a_server_that_minds_pings_is_asked_less():
         assert client._h2._pool._h2_limits.keepalive_seconds == pytest.approx(0.2)
 
 
+@ignoring_stalls
 async def test_idle_connections_send_no_pings():
     limits = ClientLimits(h2=H2Limits(keepalive_seconds=0.05))
     async with Scripted(answer, limits=H2Limits(ping_strikes=0)) as server, client_of(server, limits=limits) as client:
@@ -333,6 +338,7 @@ async def test_grpc_and_resets(name, code):
         await channel.close()
 
 
+@ignoring_stalls
 async def test_who_waits_for_a_connection_shares_its_failure():
     """A server that accepts and says nothing costs a hundred requests one time limit, not a hundred."""
     accepted = []

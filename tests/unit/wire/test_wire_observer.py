@@ -9,6 +9,7 @@ from sextant.wire.grpc import GrpcChannel, GrpcError, Services, Status
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Response, StreamingResponse
 from sextant.wire.http.server import HttpServer, Stats, TCPListener
+from stalls import ignoring_stalls
 from waits import until
 
 
@@ -24,6 +25,7 @@ async def handler(request):
 
 
 @pytest.mark.parametrize("http2", [False, True])
+@ignoring_stalls
 async def test_requests_are_told_of_when_they_are_over(http2, caplog):
     heard = []
     async with StandaloneHost("http") as host:
@@ -50,6 +52,7 @@ async def test_requests_are_told_of_when_they_are_over(http2, caplog):
     assert heard[3].seconds > 0.02
 
 
+@ignoring_stalls
 async def test_calls_are_told_of_with_their_status():
     heard = []
 

@@ -26,6 +26,7 @@ from sextant.wire.http.messages import (
     WebSocketResponse,
 )
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
+from stalls import ignoring_stalls
 
 
 class Application:
@@ -264,6 +265,7 @@ async def test_aborted_stream_is_an_error_for_the_reader(transport: Transport, a
     await wait_for(lambda: application.ended == ["stream"])
 
 
+@ignoring_stalls
 async def test_timeout_cancels_the_handler(transport: Transport, application: Application) -> None:
     await transport.request("GET", "/")  # the connection is there
     with pytest.raises(TimeoutError):

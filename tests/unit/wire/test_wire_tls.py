@@ -21,6 +21,7 @@ from sextant.wire.http.messages import Response, TransportError
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import Limits
 from sextant.wire.tls import ClientTLS, ServerTLS, identity_of
+from stalls import ignoring_stalls
 from waits import until
 
 
@@ -112,6 +113,7 @@ async def test_garbage_instead_of_a_handshake(authority, data):
         assert server.stats.requests == 1
 
 
+@ignoring_stalls
 async def test_slow_handshakes_end_and_hold_their_place_until_then(authority):
     limits = Limits(handshake_seconds=1.5, connections=2)
     async with Serving(authority.server_tls(), limits) as server:
@@ -134,6 +136,7 @@ async def test_peer_that_leaves_in_the_handshake(authority):
         assert (await ask(server, authority.client_tls())).status == 200
 
 
+@ignoring_stalls
 async def test_stop_with_a_handshake_under_way(authority):
     async with Serving(authority.server_tls()) as server:
         _, writer = await asyncio.open_connection(*server.addresses[0])

@@ -1,6 +1,5 @@
 """What the storage does when its disk or its files fail it."""
 
-import asyncio
 import errno
 import os
 import subprocess
@@ -8,7 +7,7 @@ import subprocess
 import numpy as np
 import pytest
 
-from sextant.foundation.clock import SystemClock, VirtualClock
+from sextant.foundation.clock import VirtualClock
 from sextant.foundation.files import LockHeldError
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.tsdb import Options, upkeep
@@ -18,6 +17,7 @@ from sextant.metrics.tsdb.wal.log import TORN
 from sextant.scrape.batch import Batch
 from sextant.scrape.labels import labels_of
 from sextant.testing.faulty_disk import Fault, FaultKind, FaultyDisk
+from waits import until
 
 from .samples import START, layout, named, samples
 
@@ -169,12 +169,13 @@ async def test_a_directory_has_one_owner(open_storage):
 
 
 async def test_samples_are_on_the_disk_within_two_seconds(open_storage):
-    async with open_storage() as storage:
+    clock = VirtualClock(START / 1000)
+    async with open_storage(clock=clock) as storage:
         storage.target(()).write(row(0, layout("a")))
         log = storage._writer.log
-        async with asyncio.timeout(2):
-            while log._synced < log.size:
-                await SystemClock().sleep(0.05)
+        assert log._synced < log.size
+        await clock.advance(2)
+        await until(lambda: log._synced >= log.size)
 
 
 @pytest.fixture

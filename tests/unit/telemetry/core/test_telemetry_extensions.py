@@ -4,6 +4,7 @@ import asyncio
 import base64
 import gzip
 import json
+import threading
 import urllib.request
 from pathlib import Path
 from urllib.error import HTTPError
@@ -14,6 +15,7 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.telemetry.extensions.basicauth.passwords import apr1, is_right
 from sextant.testing.collector import RunningCollector, collector
+from waits import until
 
 PIPELINE = """
 exporters: {sink: }
@@ -173,15 +175,20 @@ extensions: {pprof: {endpoint: "127.0.0.1:0"}}
 receivers: {otlp: {protocols: {grpc: {endpoint: "127.0.0.1:0"}}}}
 """ + PIPELINE.replace("EXTENSIONS", "pprof")
 
-    def busy_on_purpose(until: float) -> None:
-        while clock.monotonic() < until:
+    def busy_on_purpose() -> None:
+        has_begun.set()
+        while not is_over.is_set():
             sum(range(1000))
 
-    clock = SystemClock()
+    has_begun, is_over = threading.Event(), threading.Event()
     async with collector(config) as running:
         address = extension(running, "pprof")
-        working = asyncio.create_task(asyncio.to_thread(busy_on_purpose, clock.monotonic() + 1))
-        status, body = await get(address, "/debug/pprof/profile?seconds=0.8")
+        working = asyncio.create_task(asyncio.to_thread(busy_on_purpose))
+        try:
+            await until(has_begun.is_set)
+            status, body = await get(address, "/debug/pprof/profile?seconds=0.8")
+        finally:
+            is_over.set()
         await working
         assert (status, b"busy_on_purpose" in gzip.decompress(body)) == (200, True)
         assert (await get(address, "/debug/pprof/profile?seconds=x"))[0] == 400
