@@ -263,6 +263,19 @@ async def test_resources_stats_and_updates(cri: Cri) -> None:
     assert pods[0]["linux"]["network"]["defaultInterface"]["name"] == "eth0"
 
 
+async def test_a_log_that_cannot_be_reopened_says_so_and_goes_on(cri: Cri, tmp_path: Path) -> None:
+    sandbox = await cri.sandbox("p", logDirectory=str(tmp_path / "logs"))
+    script = "until test -e /tmp/go; do sleep 0.02; done; echo kept; sleep 600"
+    container = await cri.run(sandbox, "c", ["sh", "-c", script], logPath="c.log")
+    log = tmp_path / "logs" / "c.log"
+    aside = log.rename(log.with_suffix(".0"))
+    log.mkdir()
+    with pytest.raises(CRICallError, match=r"failed to reopen the log .* Is a directory"):
+        await cri.call("ReopenContainerLog", containerId=container)
+    await cri.exec(container, "sh", "-c", ": >/tmp/go")
+    await until(lambda: aside.read_text().endswith(" F kept\n"))
+
+
 async def test_log_rotation_loses_no_line(cri: Cri, tmp_path: Path) -> None:
     sandbox = await cri.sandbox("p", logDirectory=str(tmp_path / "logs"))
     script = "i=0; while [ $i -lt 3000 ]; do echo $i; i=$((i+1)); done"

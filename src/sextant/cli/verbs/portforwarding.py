@@ -16,6 +16,7 @@ from sextant.cli.verbs.pods import named_pods
 from sextant.cli.verbs.session import Session
 from sextant.cli.verbs.targets import resolve
 from sextant.client.resources import PODS, SERVICES
+from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError, UpgradeRefusedError, WebSocket
@@ -24,6 +25,7 @@ PROTOCOL = "v4.channel.k8s.io"
 LOOPBACK = "127.0.0.1"
 DATA, ERROR = 0, 1
 PIECE = 32 * 1024
+MAX_ANSWER_BYTES = 256 << 20
 
 
 class ForwardError(SextantError):
@@ -56,14 +58,28 @@ async def forward_ports(session: Session, target: str, ports: Sequence[str]) -> 
 
 
 async def exchange(session: Session, pod: JSONObject, port: int, request: bytes) -> bytes:
-    """Send bytes to a port of a pod, and return all that comes back until the other side closes."""
+    """Send bytes to a port of a pod, and return all that comes back until the other side closes.
+
+    Raises:
+        ForwardError: the answer is too long, or has not ended in the time that the session gives a request.
+
+    """
     path = PODS.path(pod["metadata"]["namespace"], pod["metadata"]["name"], "portforward")
     socket = await _connect(session, path, port)
+    whose, seconds = f"port {port} of pod {pod['metadata']['name']}", session.client.timeout_seconds
+    answer = bytearray()
     try:
-        await socket.send(bytes([DATA]) + request)
-        return b"".join([piece async for piece in _received(socket, port)])
+        async with timeout(session.clock, seconds):
+            await socket.send(bytes([DATA]) + request)
+            async for piece in _received(socket, port):
+                answer += piece
+                if len(answer) > MAX_ANSWER_BYTES:
+                    raise ForwardError(f"the answer from {whose} is longer than {MAX_ANSWER_BYTES >> 20} MiB")
+    except TimeoutError as error:
+        raise ForwardError(f"no whole answer from {whose} within {seconds:g} s (see --request-timeout)") from error
     finally:
         await socket.close()
+    return bytes(answer)
 
 
 async def _connect(session: Session, path: str, port: int) -> WebSocket:

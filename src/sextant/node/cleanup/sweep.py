@@ -7,6 +7,7 @@ import asyncio
 import logging
 import shutil
 from collections.abc import Awaitable, Callable, Collection
+from functools import partial
 from pathlib import Path
 
 from sextant.foundation.cgroups import CgroupTree
@@ -105,7 +106,10 @@ class Sweeper:
             path = (
                 log_directory(pod, self._services.log_root) / metadata["name"] / f"{metadata.get('attempt') or 0}.log"
             )
-            await self._rotator.rotate(path, lambda box=item["id"]: self._cri.reopen_log(box))  # type: ignore[misc]
+            try:
+                await self._rotator.rotate(path, partial(self._cri.reopen_log, item["id"]))
+            except (CRIError, OSError) as error:  # as on a full disk, when the rest of the housekeeping is needed most
+                logger.warning("%s was not rotated: %s", path, error)
 
 
 def remove_strange_logs(root: Path, known: Collection[str]) -> None:

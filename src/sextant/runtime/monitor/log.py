@@ -19,10 +19,12 @@ class Log:
         self.reopen()
 
     def reopen(self) -> None:
-        self.close()
+        """Go on in the file that is at the path now; if that cannot be opened, in the old one."""
         if self.path:
             flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
-            self._fd = os.open(self.path, flags, 0o640)
+            opened = os.open(self.path, flags, 0o640)
+            self.close()
+            self._fd = opened
 
     def close(self) -> None:
         if self._fd >= 0:

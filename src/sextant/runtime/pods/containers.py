@@ -493,7 +493,9 @@ class ContainerService:
     async def reopen_log(self, container: Container) -> None:
         if container.state != RUNNING:
             raise FailedPreconditionError("container is not running")
-        await self.link(container).request("reopen", id=container.id)
+        reply = await self.link(container).request("reopen", id=container.id)
+        if "error" in reply:
+            raise InternalError(f"failed to reopen the log of container {container.id}: {reply['error']}")
 
     def _now(self) -> int:
         return int(self._clock.now() * 1e9)

@@ -94,7 +94,7 @@ class SpdyForwarder:
 
     async def _forward(self, stream: int, port: int, carrier: Carrier) -> None:
         with await self._dial(port) as connection:
-            sender = asyncio.ensure_future(self._send_in(stream, connection))
+            sender = self._tasks.create(self._send_in(stream, connection), name=f"into port {port}")
             try:
                 with contextlib.suppress(ConnectionResetError):
                     while data := await asyncio.get_running_loop().sock_recv(connection, 65536):
@@ -102,9 +102,10 @@ class SpdyForwarder:
                         await self._flush(carrier)
             finally:
                 sender.cancel()
-                await asyncio.gather(sender, return_exceptions=True)
+                await asyncio.wait([sender])
 
     async def _send_in(self, stream: int, connection: socket.socket) -> None:
-        while data := await self._inbox[stream].get():
-            await asyncio.get_running_loop().sock_sendall(connection, data)
-        connection.shutdown(socket.SHUT_WR)
+        with contextlib.suppress(OSError):  # the pod has hung up, which the reader of this connection learns too
+            while data := await self._inbox[stream].get():
+                await asyncio.get_running_loop().sock_sendall(connection, data)
+            connection.shutdown(socket.SHUT_WR)

@@ -5,7 +5,7 @@ import contextlib
 import secrets
 import socket
 import struct
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any
 
@@ -172,7 +172,8 @@ class StreamingServer:
 
         async def sink(channel: int, data: bytes) -> None:
             if channel == RESIZE or (channel in (STDIN, CLOSE) and message.get("stdin")):
-                await talk.send_frame(channel, data)
+                with contextlib.suppress(ConnectionError):  # the container has ended: its last output is still to come
+                    await talk.send_frame(channel, data)
 
         async def copy() -> None:
             while (frame := await talk.frame()) is not None:
@@ -267,24 +268,29 @@ async def _copy(stream: Descriptor, websocket: WebSocket, channel: int | None) -
 
 async def _copy_socket(connection: socket.socket, websocket: WebSocket, channel: int) -> None:
     loop = asyncio.get_running_loop()
-    with contextlib.suppress(ConnectionResetError):
+    with contextlib.suppress(ConnectionError):
         while data := await loop.sock_recv(connection, 65536):
             await _send(websocket, channel, data)
 
 
-async def _all(copies: list[Any]) -> None:
-    await asyncio.gather(*copies)
+async def _all(copies: list[Coroutine[Any, Any, None]]) -> None:
+    async with asyncio.TaskGroup() as group:
+        for copy in copies:
+            group.create_task(copy)
 
 
 async def _first_of(*works: Awaitable[None]) -> None:
-    """Run all until one ends; the others are cancelled."""
+    """Run all until one ends; the others are cancelled. A failure is raised, unless it only says that a peer has gone."""
     tasks = [asyncio.ensure_future(work) for work in works]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:
         for task in tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        outcomes = await asyncio.gather(*tasks, return_exceptions=True)
+    for outcome in outcomes:
+        if isinstance(outcome, Exception) and not isinstance(outcome, ConnectionError):
+            raise outcome
 
 
 async def _send(websocket: WebSocket, channel: int, data: bytes) -> None:
