@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import select
 import socket
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -99,11 +100,23 @@ def lock_holder(path: Path) -> int | None:
     if not path.exists():
         return None
     with path.open("r+") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return int(file.read().strip() or 0)
-        return None
+        return int(file.read().strip() or 0) if _is_held(file.fileno()) else None
+
+
+def _is_held(descriptor: int) -> bool:
+    """Asks with a shared lock, so that two who ask at once do not take each other for the holder."""
+    if not _try_lock(descriptor, fcntl.LOCK_SH):
+        return True
+    fcntl.flock(descriptor, fcntl.LOCK_UN)
+    return False
+
+
+def _try_lock(descriptor: int, kind: int) -> bool:
+    try:
+        fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
 
 
 class SupervisorLock:
@@ -113,10 +126,10 @@ class SupervisorLock:
         self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
 
     def acquire(self) -> bool:
-        try:
-            fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return False
+        while not _try_lock(self._fd, fcntl.LOCK_EX):
+            if _is_held(self._fd):
+                return False
+            select.select([], [], [], 0.01)  # somebody only asks who holds it
         os.ftruncate(self._fd, 0)
         os.pwrite(self._fd, str(os.getpid()).encode(), 0)
         return True

@@ -42,7 +42,7 @@ class Layout:
 
     @property
     def run(self) -> Path:
-        """Pid, lock and socket files; meaningless after a reboot."""
+        """Pid, lock and socket files, and the settings of the last ``up``."""
         return self.root / "run"
 
     @property

@@ -1,10 +1,14 @@
 """A cluster's kubeconfig among those of others: every cluster, user and context keeps a name of its own."""
 
+import base64
 from collections.abc import Collection
 from pathlib import Path
 
+from cryptography import x509
+
 from sextant.cli.layout import Layout
 from sextant.client.kubeconfig import Kubeconfig, load_file, merge_into
+from sextant.foundation.jsonio import JSONObject
 
 NAME, USER = "sextant", "admin"
 _AUTHORITY = "certificate-authority-data"
@@ -22,6 +26,8 @@ def merge_cluster(layout: Layout, target: Path) -> str:
     name = known[0] if known else _free(NAME, existing.clusters.keys() | existing.contexts.keys(), layout.root.name)
     context = existing.contexts.get(name) or {}
     user = str(context.get("user") or "") if known else ""
+    if user in existing.users and _subject(existing.users[user]) != _subject(own.users[USER]):
+        user = ""  # the context has been given to somebody else, whose credentials stay
     user = user or _free(USER, existing.users.keys(), layout.root.name)
     renamed = Kubeconfig(
         clusters={name: cluster},
@@ -31,6 +37,14 @@ def merge_cluster(layout: Layout, target: Path) -> str:
     )
     merge_into(target, renamed)
     return name
+
+
+def _subject(user: JSONObject) -> x509.Name | None:
+    """Whom the certificate inside a user's entry names, None where there is none."""
+    try:
+        return x509.load_pem_x509_certificate(base64.b64decode(user.get("client-certificate-data") or "")).subject
+    except ValueError:
+        return None
 
 
 def _free(wanted: str, taken: Collection[str], suffix: str) -> str:

@@ -1,5 +1,7 @@
 """A backup has all that a restored cluster needs."""
 
+import random
+
 import pytest
 
 from sextant.cli.layout import Layout
@@ -29,3 +31,36 @@ def test_a_cluster_restored_elsewhere_keeps_its_traces_there(tmp_path):
     backups.save(old, tmp_path / "backup.tgz")
     backups.restore(new, tmp_path / "backup.tgz")
     assert f'directory: "{new.root}/telemetry"' in defaults.telemetry_configuration(new).read_text()
+
+
+@pytest.mark.parametrize("name", ["store", "node/volumes"])
+def test_what_was_moved_to_another_disk_is_saved(tmp_path, name):
+    old, new, disk = Layout(tmp_path / "old"), Layout(tmp_path / "new"), tmp_path / "disk"
+    disk.mkdir()
+    (disk / "data").write_text("kept")
+    (old.root / name).parent.mkdir(parents=True)
+    (old.root / name).symlink_to(disk)
+    backups.save(old.create(), tmp_path / "backup.tar")
+    (disk / "data").unlink()
+    backups.restore(new, tmp_path / "backup.tar")
+    assert (new.root / name / "data").read_text() == "kept"
+
+
+def test_a_backup_that_was_cut_off_is_refused(tmp_path):
+    old, archive = Layout(tmp_path / "old").create(), tmp_path / "backup.tgz"
+    (old.store / "log").write_bytes(random.Random(1).randbytes(400_000))
+    backups.save(old, archive)
+    archive.write_bytes(archive.read_bytes()[:300_000])
+    with pytest.raises(backups.BackupError, match="is no backup of a cluster"):
+        backups.restore(Layout(tmp_path / "new"), archive)
+
+
+@pytest.mark.parametrize("name", ["my data", "link"])
+def test_nothing_is_forgotten_through_a_mount(tmp_path, monkeypatch, name):
+    layout = Layout(tmp_path / "my data").create()
+    (tmp_path / "link").symlink_to(layout.root)
+    point = str(layout.node.resolve() / "pods").replace(" ", r"\040")
+    (tmp_path / "mounts").write_text(f"1 1 0:1 / {point} rw - ext4 /dev/a rw\n")
+    monkeypatch.setattr(backups, "_MOUNTINFO", tmp_path / "mounts")
+    with pytest.raises(backups.BackupError, match="my data/node/pods is still mounted"):
+        backups.forget(Layout(tmp_path / name))

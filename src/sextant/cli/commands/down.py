@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import signal
 from pathlib import Path
 
 import click
@@ -10,7 +9,7 @@ import click
 from sextant.cli import exit_codes
 from sextant.cli.cluster import POD_BRIDGE, load_settings, supervisor_pid
 from sextant.cli.layout import Layout, data_dir_option
-from sextant.cli.supervision.leftovers import leftovers, stop_leftovers
+from sextant.cli.supervision.leftovers import leftovers, stop_leftovers, stop_process
 
 STOP_SECONDS = 60.0
 
@@ -50,20 +49,9 @@ def down(data_dir: Path) -> int:
 
 def stop_supervisor(layout: Layout, pid: int) -> None:
     """Ask the supervisor to stop its parts and wait until it has."""
-    from sextant.foundation.clock import SystemClock
-
-    clock = SystemClock()
-    handle = os.pidfd_open(pid)
-    try:
-        signal.pidfd_send_signal(handle, signal.SIGTERM)
-        deadline = clock.monotonic() + STOP_SECONDS
-        while supervisor_pid(layout) == pid and clock.monotonic() < deadline:
-            signal.sigtimedwait([], 0.05)
-        if supervisor_pid(layout) == pid:
-            click.echo(f"process {pid} did not stop within {STOP_SECONDS:.0f} s and is killed", err=True)
-            signal.pidfd_send_signal(handle, signal.SIGKILL)
-    finally:
-        os.close(handle)
+    # it may have ended while the pods did, and its number be another's by now
+    if supervisor_pid(layout) == pid and not stop_process(pid, STOP_SECONDS):
+        click.echo(f"process {pid} did not stop within {STOP_SECONDS:.0f} s and is killed", err=True)
 
 
 def stop_containers(layout: Layout) -> None:

@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 import tarfile
+import zlib
 from pathlib import Path
 
 import click
@@ -31,6 +32,7 @@ _SETTINGS = (
 KEPT = ("pki", "store", "node/volumes", "kubeconfig", "metrics", "mesh", "registry", "run/cluster.json", *_SETTINGS)
 """What cannot be made anew, besides the systems' own configurations."""
 KNOWN = ("runtime", "node", "run", "logs", "telemetry", *KEPT)
+_MOUNTINFO = Path("/proc/self/mountinfo")
 _ORIGIN = "comment"
 """The archive's header that names the data directory it was made of; every tar passes over this one."""
 
@@ -61,7 +63,7 @@ def save(layout: Layout, archive: Path) -> None:
             ) as tar:
                 for name in (*KEPT, *_configurations()):
                     if (layout.root / name).exists():
-                        tar.add(layout.root / name, name)
+                        tar.add((layout.root / name).resolve(), name)  # it may be a link to a larger disk
             file.flush()
             os.fsync(file.fileno())
         temporary.replace(archive)
@@ -91,7 +93,7 @@ def restore(layout: Layout, archive: Path) -> None:
                 tar.extract(member, layout.root, numeric_owner=True)
             if origin := tar.pax_headers.get(_ORIGIN):
                 relocate_telemetry(Layout(Path(origin)), layout)
-    except tarfile.TarError as error:
+    except (tarfile.TarError, EOFError, zlib.error) as error:
         raise BackupError(f"{archive} is no backup of a cluster: {error}") from error
 
 
@@ -105,8 +107,8 @@ def _require_inside(root: Path, member: tarfile.TarInfo, archive: Path) -> None:
 
 def forget(layout: Layout) -> None:
     """Delete everything that is a cluster's; the directory itself stays if there is anything else in it."""
-    mounts = [line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()]
-    if inside := [path for path in mounts if Path(path).is_relative_to(layout.root / "node")]:
+    node = layout.root.resolve() / "node"
+    if inside := [path for path in _mount_points() if path.is_relative_to(node)]:
         raise BackupError(f"{inside[0]} is still mounted: '{to_type('down', layout=layout)}' first")
     for name in (*KNOWN, *_configurations()):
         path = layout.root / name
@@ -116,6 +118,12 @@ def forget(layout: Layout) -> None:
             path.unlink(missing_ok=True)
     if not any(layout.root.iterdir()):
         layout.root.rmdir()
+
+
+def _mount_points() -> list[Path]:
+    """The kernel names them without links, and writes a space as an octal escape."""
+    fields = (line.split(b" ")[4] for line in _MOUNTINFO.read_bytes().splitlines())
+    return [Path(os.fsdecode(field.decode("unicode_escape").encode("latin-1"))) for field in fields]
 
 
 def done_as_root(layout: Layout, *words: str) -> bool:

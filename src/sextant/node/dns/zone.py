@@ -19,7 +19,7 @@ class Zone:
     def __init__(self, domain: str, serial: int) -> None:
         self.domain = domain
         self._soa = dns.soa_record(domain, serial)
-        self._records: dict[str, list[dns.Record]] = {}
+        self._records: dict[str, dict[dns.Record, None]] = {}  # each once, in their order
         self._aliases: dict[str, str] = {}
         self._exists: set[str] = {domain, f"svc.{domain}", f"pod.{domain}"}
         self._add(dns.text_record(f"dns-version.{domain}", SCHEMA_VERSION))
@@ -32,7 +32,7 @@ class Zone:
             return None
         if name in self._aliases:
             return dns.Answer(dns.NOERROR, [dns.name_record(name, dns.CNAME, self._aliases[name])])
-        records = self._records.get(name, [])
+        records = self._records.get(name, {})
         found = [record for record in records if query.type in (record.type, dns.ANY)]
         if name == self.domain and query.type == dns.SOA:
             found = [self._soa]
@@ -111,9 +111,7 @@ class Zone:
             self._add(dns.name_record(reverse, dns.PTR, name))
 
     def _add(self, record: dns.Record) -> None:
-        records = self._records.setdefault(record.name, [])
-        if record not in records:
-            records.append(record)
+        self._records.setdefault(record.name, {})[record] = None
 
 
 def _is_address(text: str) -> bool:
