@@ -1,16 +1,19 @@
 """Container logs: the reader's options, following across rotations, the rotation itself."""
 
 import gzip
+import os
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.node.cri import CRIError
+from sextant.node.cleanup.sweep import Sweeper
+from sextant.node.cri import POD_UID, CRIError
 from sextant.node.logs.reader import Follower, LogOptions, rotated_files, stream_log, tail_text
-from sextant.node.logs.rotation import LogRotator
+from sextant.node.logs.rotation import MAX_BYTES, LogRotator
 
 STAMP = "2026-01-01T00:00:{:02d}.000000000Z"
 
@@ -174,6 +177,23 @@ async def test_rotation_keeps_five_files(tmp_path: Path) -> None:
     assert [file.suffix == ".gz" for file in files] == [True, True, True, False]
     text = await shown(tmp_path)
     assert text == "".join(f"{n}\n" * 4 for n in range(4, 8)) + "last\n"
+
+
+async def test_a_failed_rotation_holds_up_no_other(tmp_path: Path) -> None:
+    pod = {"metadata": {"namespace": "n", "name": "p", "uid": "u"}}
+    logs = {name: tmp_path / "n_p_u" / name / "0.log" for name in "ab"}
+    for path in logs.values():
+        path.parent.mkdir(parents=True)
+        path.touch()
+        os.truncate(path, MAX_BYTES)
+    cri = AsyncMock()
+    cri.containers.return_value = [
+        {"id": name, "labels": {POD_UID: "u"}, "state": "CONTAINER_RUNNING", "metadata": {"name": name}}
+        for name in logs
+    ]
+    cri.reopen_log.side_effect = [CRIError("Internal", "no space left"), None]
+    await Sweeper(Mock(log_root=tmp_path), lambda: [pod], set, cri, VirtualClock()).rotate_logs()
+    assert [len(rotated_files(path)) for path in logs.values()] == [0, 1]
 
 
 async def test_a_failed_rotation_leaves_the_log_as_it_was(tmp_path: Path) -> None:

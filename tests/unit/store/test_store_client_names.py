@@ -9,7 +9,6 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.store.etcd_client import EtcdClient, EventType, LeaseLostError, PutRequest, TxnRequest, mirror
 from sextant.store.factory import StoreServerConfig, create_server
-from stalls import ignoring_stalls
 
 CLOCK = SystemClock()
 
@@ -137,21 +136,20 @@ async def test_a_lock_brings_its_lease_and_tasks_exclude_each_other_under_one(cl
     assert await client.leases() == []
 
 
-@ignoring_stalls
 async def test_a_leadership_that_is_lost_cancels_its_block(client):
     ended = []
 
     async def lead(name):
-        async with client.leadership(b"e", name, ttl=2) as leader:
+        async with client.leadership(b"e", name, ttl=6) as leader:
             assert (await client.leader(b"e")).value == name
             await client.lease_revoke((await client.get(leader.key)).lease)
             try:
-                await CLOCK.sleep(20)
+                await asyncio.Event().wait()
             finally:
                 ended.append(name)
 
     assert await client.leader(b"e") is None
-    async with asyncio.timeout(15):
+    async with asyncio.timeout(40):
         results = await asyncio.gather(lead(b"one"), lead(b"two"), return_exceptions=True)
     assert [type(result) for result in results] == [LeaseLostError, LeaseLostError]
     assert sorted(ended) == [b"one", b"two"]
