@@ -10,6 +10,7 @@ from sextant.client.response_status import is_not_found
 from sextant.client.rest import STRATEGIC_PATCH, DeleteOptions
 from sextant.controllers import conditions, pods
 from sextant.controllers.context import ControllerContext
+from sextant.controllers.nodes.health import ready_status
 from sextant.controllers.nodes.lifecycle import NODE_INDEX, by_node
 from sextant.foundation.jsonio import JSONObject
 
@@ -74,7 +75,7 @@ class PodGarbageCollector:
 
     def _is_out_of_service(self, pod: JSONObject) -> bool:
         node = self._nodes.get(pod["spec"].get("nodeName", ""))
-        if node is None:
+        if node is None or ready_status(node) == "True":
             return False
         return any(taint["key"] == OUT_OF_SERVICE for taint in (node.get("spec") or {}).get("taints") or ())
 

@@ -324,10 +324,22 @@ async def test_the_pods_of_a_job_deleted_alone_can_be_deleted(world):
 
     async def freed():
         [pod] = await world.items(r.PODS, namespace)
-        return pod if not pod["metadata"].get("finalizers") else None
+        return not pod["metadata"].get("finalizers") and "ownerReferences" not in pod["metadata"]
 
-    pod = await world.until(freed)
-    assert "ownerReferences" not in pod["metadata"]
+    await world.until(freed)
+
+
+async def test_a_running_job_is_deleted_in_the_foreground(world):
+    namespace = await world.namespace()
+    world.kubelet.phase_of = lambda _pod: "Pending"
+    await world.client.create(r.JOBS, job(namespace))
+    await world.until(lambda: world.items(r.PODS, namespace))
+    await world.client.delete(r.JOBS, "job", namespace, options=DeleteOptions(propagation="Foreground"))
+
+    async def is_gone():
+        return not await world.items(r.JOBS, namespace) and not await world.items(r.PODS, namespace)
+
+    await world.until(is_gone)
 
 
 async def test_a_suspended_job_runs_nothing_until_resumed_and_goes_after_its_time(world):

@@ -5,7 +5,8 @@ import pytest
 from sextant.apimachinery.meta import rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client import resources as r
-from sextant.controllers.job import indexes, perindex, success
+from sextant.controllers.job import indexes, perindex, planning, success
+from sextant.controllers.job.accounting import Ledger
 
 NOW = 1_800_000_000.0
 
@@ -38,6 +39,13 @@ def test_a_policy_fails_an_index_before_its_limit():
         backoffLimitPerIndex=5, podFailurePolicy={"rules": [{"action": "FailIndex", "onPodConditions": hopeless}]}
     )
     assert perindex.look_at(subject, [pod(0), pod(1, conditions=hopeless)], set()).failed == {1}
+
+
+def test_a_job_that_shrinks_forgets_the_indexes_beyond_its_end():
+    subject = job(completions=2, backoffLimitPerIndex=0) | {"status": {"completedIndexes": "1,2", "failedIndexes": "3"}}
+    done = planning.completed_indexes(subject, [])
+    assert (done, perindex.look_at(subject, [], done).failed) == ({1}, set())
+    assert planning.next_status(subject, [], Ledger(succeeded=2), done, NOW)["succeeded"] == 1
 
 
 def test_each_index_waits_by_itself():
@@ -115,11 +123,29 @@ async def test_too_many_failed_indexes_end_the_job(world):
     assert conditions["Failed"]["reason"] == "MaxFailedIndexesExceeded"
 
 
+async def test_a_suspension_fails_no_index(world):
+    namespace = await world.namespace()
+    world.kubelet.phase_of = lambda _pod: "Pending"
+    spec = {"restartPolicy": "Never", "containers": [{"name": "c", "image": "app:1"}]}
+    template = {"metadata": {"finalizers": ["example.com/slow"]}, "spec": spec}
+    subject = job(completions=1, backoffLimitPerIndex=0, template=template)
+    await world.client.create(r.JOBS, {"metadata": {"name": "j", "namespace": namespace}, **subject})
+    await world.until(lambda: world.items(r.PODS, namespace))
+    await world.client.patch(r.JOBS, "j", {"spec": {"suspend": True}}, namespace)
+
+    async def stopped():
+        status = (await world.client.get(r.JOBS, "j", namespace)).get("status") or {}
+        return status.get("conditions") and not status.get("active") and status
+
+    assert not (await world.until(stopped)).get("failedIndexes")
+
+
 async def test_a_success_policy_ends_the_job_early(world):
     rules = [{"succeededIndexes": "0"}]
     status, conditions = await ended(world, ["Succeeded", "Running"], successPolicy={"rules": rules})
     assert conditions["Complete"]["reason"] == conditions["SuccessCriteriaMet"]["reason"] == "SuccessPolicy"
     assert (status["succeeded"], status["completedIndexes"], "completionTime" in status) == (1, "0", True)
+    assert "failed" not in status
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from sextant.client import resources as r
+from sextant.client.rest import DeleteOptions
 from sextant.controllers.endpoints import mirroring
 from sextant.controllers.history import snapshot
+from sextant.controllers.ownership import controller_reference
 
 TEMPLATE = {"metadata": {"labels": {"app": "db"}}, "spec": {"containers": [{"name": "c", "image": "app:1"}]}}
 CLAIM = {
@@ -186,3 +188,32 @@ async def test_whom_to_trust_is_a_bundle_too(world):
     (found,) = await world.until(bundles)
     assert found["metadata"]["name"].startswith("kubernetes.io:kube-apiserver-serving:")
     assert found["spec"] == {"signerName": "kubernetes.io/kube-apiserver-serving", "trustBundle": CA}
+
+
+async def test_a_pending_pod_of_a_stateful_set_gets_its_claim_back(world):
+    namespace = await world.namespace()
+    world.kubelet.phase_of = lambda _pod: "Pending"
+    spec = {"selector": {"matchLabels": {"app": "db"}}, "template": TEMPLATE, "volumeClaimTemplates": [CLAIM]}
+    await world.client.create(r.STATEFULSETS, {"metadata": {"name": "db", "namespace": namespace}, "spec": spec})
+    await world.until(lambda: world.items(r.PODS, namespace))
+    old = await world.client.patch(r.PERSISTENTVOLUMECLAIMS, "data-db-0", {"metadata": {"finalizers": None}}, namespace)
+    await world.client.delete(r.PERSISTENTVOLUMECLAIMS, "data-db-0", namespace)
+    new = await world.until(lambda: world.get(r.PERSISTENTVOLUMECLAIMS, "data-db-0", namespace))
+    assert new["metadata"]["uid"] != old["metadata"]["uid"]
+
+
+async def test_a_foreground_deletion_also_takes_what_does_not_block_it(world):
+    namespace = await world.namespace()
+
+    async def make(name, **metadata):
+        return await world.client.create(r.CONFIGMAPS, {"metadata": {"name": name, "namespace": namespace, **metadata}})
+
+    reference = controller_reference(await make("owner"), r.CONFIGMAPS)
+    await make("slow", ownerReferences=[reference], finalizers=["example.com/slow"])
+    await make("loose", ownerReferences=[{**reference, "blockOwnerDeletion": False}])
+    await world.client.delete(r.CONFIGMAPS, "owner", namespace, options=DeleteOptions("Foreground"))
+
+    async def is_gone():
+        return await world.get(r.CONFIGMAPS, "loose", namespace) is None
+
+    await world.until(is_gone)

@@ -12,6 +12,7 @@ from sextant.api.strategies.podspec import check_template
 from sextant.api.strategies.workloads import MISMATCH
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.labels import SelectorError, selector_from_label_selector
+from sextant.foundation.durations import parse_seconds
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError, Path
@@ -181,7 +182,7 @@ def schedule_problem(schedule: str) -> str:
     if schedule.startswith(("TZ=", "CRON_TZ=")):
         return "cannot use TZ or CRON_TZ in schedule, use timeZone field instead"
     if schedule.startswith("@every "):
-        return ""
+        return _interval_problem(schedule)
     if schedule.startswith("@"):
         return "" if schedule in _MACROS else f"unrecognized descriptor: {schedule}"
     parts = schedule.split()
@@ -193,6 +194,14 @@ def schedule_problem(schedule: str) -> str:
             problem = _cron_problem(piece.lower(), low, high, names)
             if problem:
                 return problem
+    return ""
+
+
+def _interval_problem(schedule: str) -> str:
+    try:
+        parse_seconds(schedule.removeprefix("@every "))
+    except ValueError as error:
+        return f"failed to parse duration {schedule}: {error}"
     return ""
 
 

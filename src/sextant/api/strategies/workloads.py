@@ -163,7 +163,9 @@ class StatefulSetStrategy(WorkloadStrategy):
             path = SPEC.child("updateStrategy")
             errors.append(field.invalid(path, spec.get("updateStrategy"), "must be 'RollingUpdate' or 'OnDelete'"))
         rolling = (spec.get("updateStrategy") or {}).get("rollingUpdate") or {}
-        errors += checks.not_negative(rolling, ["partition"], SPEC.child("updateStrategy", "rollingUpdate"))
+        where = SPEC.child("updateStrategy", "rollingUpdate")
+        errors += checks.not_negative(rolling, ["partition"], where)
+        errors += _check_int_or_percent(rolling, ("maxUnavailable",), where)
         return errors + super().check(obj)
 
     def template(self, spec: JSONObject) -> JSONObject:

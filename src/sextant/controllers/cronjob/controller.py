@@ -18,6 +18,7 @@ from sextant.controllers.cronjob.planning import (
     what_is_due,
 )
 from sextant.controllers.cronjob.schedule import ScheduleError, parse
+from sextant.controllers.job.planning import is_finished
 from sextant.controllers.own_writes import RETRY_SECONDS, OwnWrites
 from sextant.controllers.ownership import CONTROLLER_INDEX, by_controller
 from sextant.foundation.jsonio import JSONObject
@@ -81,7 +82,7 @@ class CronJobController:
             )
         if due.time is None or due.is_too_late:
             return wait, owned
-        running = [job for job in owned if job["metadata"]["uid"] in {one["uid"] for one in active_references(owned)}]
+        running = [job for job in owned if not is_finished(job)]
         policy = spec.get("concurrencyPolicy", "Allow")
         if policy == "Forbid" and running:
             self._recorder.normal(
@@ -93,7 +94,7 @@ class CronJobController:
         if policy == "Replace":
             for job in running:
                 await self._delete(job)
-            owned = [job for job in owned if job not in running]
+            owned = [job for job in owned if is_finished(job)]
         created = await self._create(cron_job, due.time)
         status["lastScheduleTime"] = rfc3339(due.time.timestamp())
         return wait, owned + ([created] if created else [])
@@ -124,7 +125,7 @@ class CronJobController:
         if active:
             status["active"] = active
         if success := last_success(owned):
-            status["lastSuccessfulTime"] = success
+            status["lastSuccessfulTime"] = max(success, status.get("lastSuccessfulTime") or "")
         if status != (cron_job.get("status") or {}):
             written = await self._client.update_status(CRONJOBS, {**cron_job, "status": status})
             self._writes.record(key, written)

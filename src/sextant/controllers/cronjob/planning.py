@@ -3,10 +3,11 @@
 from copy import deepcopy
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo
 
 from sextant.apimachinery.meta import annotations, labels, parse_rfc3339, rfc3339
 from sextant.client.resources import CRONJOBS
-from sextant.controllers.cronjob.schedule import Schedule
+from sextant.controllers.cronjob.schedule import Interval, Schedule
 from sextant.controllers.job.planning import is_finished
 from sextant.controllers.ownership import controller_reference
 from sextant.foundation.jsonio import JSONObject
@@ -27,12 +28,14 @@ class Due:
     is_too_late: bool = False
 
 
-def what_is_due(cron_job: JSONObject, schedule: Schedule, now: float) -> Due:
+def what_is_due(cron_job: JSONObject, schedule: Schedule | Interval, now: float) -> Due:
     """Find the latest time that was missed: of several only that one is caught up with."""
     moment = datetime.fromtimestamp(now, UTC)
     status, spec = cron_job.get("status") or {}, cron_job["spec"]
     since = parse_rfc3339(status.get("lastScheduleTime") or cron_job["metadata"]["creationTimestamp"])
     deadline = spec.get("startingDeadlineSeconds")
+    if isinstance(schedule, Interval):
+        return _due_by_interval(schedule.seconds, since, now, deadline)
     earliest = datetime.fromtimestamp(since, UTC)
     if deadline is not None:
         earliest = max(earliest, moment - timedelta(seconds=float(deadline)))
@@ -47,6 +50,13 @@ def what_is_due(cron_job: JSONObject, schedule: Schedule, now: float) -> Due:
             break
     is_too_late = latest is not None and deadline is not None and latest + timedelta(seconds=float(deadline)) < moment
     return Due(latest, missed, schedule.next_after(moment), is_too_late)
+
+
+def _due_by_interval(seconds: int, since: float, now: float, deadline: int | None) -> Due:
+    missed = max(0, int((now - since) // seconds))
+    latest = datetime.fromtimestamp(since + missed * seconds, UTC)
+    is_too_late = deadline is not None and latest.timestamp() + deadline < now
+    return Due(latest if missed else None, missed, latest + timedelta(seconds=seconds), is_too_late)
 
 
 def _last_before(schedule: Schedule, moment: datetime) -> datetime | None:
@@ -76,7 +86,7 @@ def make_job(cron_job: JSONObject, due: datetime) -> JSONObject:
 def _local_stamp(cron_job: JSONObject, due: datetime) -> str:
     if not cron_job["spec"].get("timeZone"):
         return rfc3339(due.timestamp())
-    return due.isoformat()
+    return due.astimezone(ZoneInfo(cron_job["spec"]["timeZone"])).isoformat().replace("+00:00", "Z")
 
 
 def active_references(owned: Jobs) -> list[JSONObject]:

@@ -1,6 +1,7 @@
-"""Cron schedules: five fields or a name, in a time zone. Pure.
+"""Cron schedules: five fields or a name, in a time zone; or ``@every`` and a duration. Pure.
 
-Times that a change to summer time leaves out are skipped; of hours that come twice the first counts.
+Times that a change to summer time leaves out are skipped; of hours that come twice the first counts, unless the
+schedule names every hour.
 """
 
 import calendar
@@ -8,6 +9,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from sextant.foundation.durations import parse_seconds
 
 _NAMED = {
     "@yearly": "0 0 1 1 *",
@@ -42,20 +45,19 @@ class Schedule:
 
     def next_after(self, moment: datetime) -> datetime | None:
         """Return the first due minute after ``moment``, None if none comes within five years."""
-        local = moment.astimezone(self.zone).replace(tzinfo=None, second=0, microsecond=0) + timedelta(minutes=1)
-        end = local + _HORIZON
-        while local < end:
+        found = moment.astimezone(UTC).replace(second=0, microsecond=0) + timedelta(minutes=1)
+        end = found + _HORIZON
+        while found < end:
+            local = found.astimezone(self.zone)
             if local.month not in self.months or not self._is_day(local):
-                local = (local + timedelta(days=1)).replace(hour=0, minute=0)
-            elif local.hour not in self.hours:
-                local = (local + timedelta(hours=1)).replace(minute=0)
+                # Midnight is approached hour by hour: this day may be a short one.
+                found += timedelta(hours=max(0, 21 - local.hour), minutes=60 - local.minute)
+            elif local.hour not in self.hours or (local.fold and len(self.hours) < 24):
+                found += timedelta(minutes=60 - local.minute)
             elif local.minute not in self.minutes:
-                local += timedelta(minutes=1)
+                found += timedelta(minutes=1)
             else:
-                found = local.replace(tzinfo=self.zone).astimezone(UTC)
-                if found > moment and found.astimezone(self.zone).replace(tzinfo=None) == local:
-                    return found
-                local += timedelta(minutes=1)
+                return found
         return None
 
     def between(self, after: datetime, until: datetime) -> Iterator[datetime]:
@@ -70,13 +72,25 @@ class Schedule:
         return day or weekday if self.is_either_day else day and weekday
 
 
-def parse(text: str, zone: str | None = None) -> Schedule:
+@dataclass(frozen=True, slots=True)
+class Interval:
+    """Due so many seconds after it last was."""
+
+    seconds: int
+
+
+def parse(text: str, zone: str | None = None) -> Schedule | Interval:
     """Read a schedule.
 
     Raises:
         ScheduleError: it is not one; the message says which part.
 
     """
+    if text.startswith("@every "):
+        try:
+            return Interval(max(1, int(parse_seconds(text.removeprefix("@every ")))))
+        except ValueError as exc:
+            raise ScheduleError(f"failed to parse duration {text}: {exc}") from exc
     fields = _NAMED.get(text.strip().lower(), text).split()
     if len(fields) != 5:
         raise ScheduleError(f"expected exactly 5 fields, found {len(fields)}: {text!r}")
@@ -99,19 +113,21 @@ def parse(text: str, zone: str | None = None) -> Schedule:
 
 
 def _is_star(text: str) -> bool:
-    return text.startswith(("*", "?"))
+    """Whether a field leaves the choice of days to the other; ``*/2`` does not."""
+    return any(part.removesuffix("/1") in {"*", "?"} for part in text.split(","))
 
 
 def _field(text: str, low: int, high: int, names: dict[str, int] | None = None) -> frozenset[int]:
     found: set[int] = set()
+    open_end = 6 if names is _DAYS else high  # 7 is Sunday only where it is written
     for part in text.split(","):
         span, _, step = part.partition("/")
         first, dash, last = span.partition("-")
         if span in {"*", "?"}:
-            start, end = low, high if high != 7 else 6
+            start, end = low, open_end
         else:
             start = _number(first, names, text)
-            end = _number(last, names, text) if dash else (high if step else start)
+            end = _number(last, names, text) if dash else (max(start, open_end) if step else start)
         size = _number(step, None, text) if step else 1
         if not low <= start <= end <= high or size < 1:
             raise ScheduleError(f"{part!r} is not within {low}-{high}: {text!r}")

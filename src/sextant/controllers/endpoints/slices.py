@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from sextant.apimachinery.labels import Selector, selector_from_set
-from sextant.apimachinery.meta import controller_of, labels
+from sextant.apimachinery.meta import labels
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.indexer import Indexer
 from sextant.client.controller.runner import Result, Runner
@@ -129,6 +129,4 @@ class EndpointSliceController:
 
 
 def _is_ours(one: JSONObject) -> bool:
-    return labels(one).get(MANAGED_BY_LABEL) == MANAGER or (
-        controller_of(one) is not None and MANAGED_BY_LABEL not in labels(one)
-    )
+    return labels(one).get(MANAGED_BY_LABEL) == MANAGER

@@ -131,6 +131,7 @@ class GarbageCollector:
         if not blocking:
             await self._remove_finalizer(resource, live, FOREGROUND)
             return None
+        self._deleting.pace(node.uid, len(node.dependents))
         self._deleting.enqueue_all(one.uid for one in blocking if not one.is_deleting_dependents)
         return None
 
@@ -173,7 +174,7 @@ class GarbageCollector:
             return OwnerState.ABSENT
         metadata = owner["metadata"]
         is_waiting = metadata.get("deletionTimestamp") and FOREGROUND in (metadata.get("finalizers") or ())
-        return OwnerState.WAITING if is_waiting and reference.get("blockOwnerDeletion") else OwnerState.SOLID
+        return OwnerState.WAITING if is_waiting else OwnerState.SOLID
 
     async def _delete(self, node: Node, resource: ResourceType, live: JSONObject, propagation: str) -> None:
         metadata = live["metadata"]

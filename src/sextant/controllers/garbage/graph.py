@@ -116,7 +116,7 @@ class Graph:
                 owner = self._add_virtual(node, reference)
                 # Nobody has seen this owner: it may be gone, or only not have been observed yet.
                 attention.delete.append(uid)
-            elif uid not in before and is_foreign(owner, node):
+            elif uid not in before and (owner.is_deleting_dependents or is_foreign(owner, node)):
                 attention.delete.append(node.uid)
             owner.dependents[node.uid] = None
         for uid, reference in before.items():

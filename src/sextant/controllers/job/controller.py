@@ -72,7 +72,7 @@ class JobController:
         await self._free_orphans(key, job)
         if job is None:
             return None
-        if planning.is_finished(job) or job["metadata"].get("deletionTimestamp") or _is_managed_elsewhere(job):
+        if _is_over(job) or _is_managed_elsewhere(job):
             return None
         if self._writes.is_behind(key):
             return Result(after=RETRY_SECONDS)
@@ -88,7 +88,7 @@ class JobController:
         active = [pod for pod in owned if pods.is_active(pod)]
         policy = apply_policy(job, owned)
         done = planning.completed_indexes(job, [pod for pod in owned if pods.phase(pod) == "Succeeded"])
-        failures = perindex.look_at(job, owned, done)
+        failures = perindex.look_at(job, [pod for pod in owned if has_finalizer(pod) or pods.is_active(pod)], done)
         now = self._clock.now()
         ledger = take_stock(job, owned, policy.ignored)
         ending = (
@@ -110,6 +110,8 @@ class JobController:
     async def _manage(self, look: _Look) -> float:
         """Create or delete pods. Returns how long to wait before failed pods may be replaced."""
         if look.ending is not None:
+            if look.ending.is_success:  # those that are no longer needed have not failed
+                await asyncio.gather(*(self._free(pod) for pod in look.active))
             await self._control.delete(look.job, look.active)
             return 0.0
         wanted = planning.wanted_active(look.job, look.active, look.ledger, look.done)
@@ -166,9 +168,9 @@ class JobController:
         )
 
     async def _free_orphans(self, key: str, job: JSONObject | None) -> None:
-        """Let go of pods that nobody will count any more: their job is gone, replaced or finished."""
+        """Let go of pods that nobody will count any more: their job is gone, going, replaced or finished."""
         namespace, name = split_key(key)
-        alive = job["metadata"]["uid"] if job is not None and not planning.is_finished(job) else ""
+        alive = job["metadata"]["uid"] if job is not None and not _is_over(job) else ""
         for pod in self._pods.by_index(CONTROLLER_INDEX, f"{JOBS.kind}/{namespace}/{name}"):
             reference = controller_of(pod)
             if reference is not None and reference["uid"] != alive and has_finalizer(pod):
@@ -188,6 +190,10 @@ class JobController:
         except StatusError as exc:
             if not is_not_found(exc) and exc.code != 409:
                 raise
+
+
+def _is_over(job: JSONObject) -> bool:
+    return planning.is_finished(job) or bool(job["metadata"].get("deletionTimestamp"))
 
 
 def _is_tracked_orphan(pod: JSONObject) -> bool:

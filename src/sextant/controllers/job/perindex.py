@@ -41,7 +41,8 @@ def look_at(job: JSONObject, owned: Pods, done: set[int]) -> IndexFailures:
     if not is_per_index(job):
         return IndexFailures()
     completions = job["spec"].get("completions") or 0
-    failed = indexes.parse((job.get("status") or {}).get("failedIndexes") or "")
+    noted = indexes.parse((job.get("status") or {}).get("failedIndexes") or "")
+    failed = {index for index in noted if index < completions}
     broken = [
         (index, pod)
         for pod in owned

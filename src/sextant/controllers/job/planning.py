@@ -31,8 +31,8 @@ def completed_indexes(job: JSONObject, newly_succeeded: Pods) -> set[int]:
     """Return the indexes that have succeeded, those of this look included."""
     limit = job["spec"].get("completions") or 0
     known = indexes.parse((job.get("status") or {}).get("completedIndexes", ""))
-    fresh = {index for pod in newly_succeeded if (index := indexes.index_of(pod)) is not None and index < limit}
-    return known | fresh
+    fresh = {index for pod in newly_succeeded if (index := indexes.index_of(pod)) is not None}
+    return {index for index in known | fresh if index < limit}
 
 
 def is_complete(job: JSONObject, active: Pods, ledger: Ledger, done: set[int]) -> bool:
@@ -137,8 +137,9 @@ def next_status(
         status["active"] = len(active)
     status["ready"] = sum(pods.is_ready(pod) for pod in active)
     status["terminating"] = terminating
-    if is_indexed(job) and done:
-        status["completedIndexes"] = indexes.render(done)
+    if is_indexed(job):
+        status.pop("succeeded", None)  # indexes are counted, not pods
+        status |= {"succeeded": len(done), "completedIndexes": indexes.render(done)} if done else {}
     if is_per_index(job):
         status["failedIndexes"] = indexes.render(failed or set())
     if job["spec"].get("suspend"):

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable
 from sextant.apimachinery.meta import key_of, parse_rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.indexer import split_key
+from sextant.client.cache.informer import EventHandler, last_state
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import NODES, PODS
 from sextant.client.response_status import is_not_found
@@ -27,10 +28,15 @@ class TaintEvictionController:
         nodes, pod_informer = context.informers.informer(NODES), context.informers.informer(PODS)
         self._nodes, self._pods = nodes.store, pod_informer.store
         self._pods.add_index(NODE_INDEX, by_node)
-        # When a taint without a time of its own was first met.
-        self._first_seen: dict[tuple[str, str, str], float] = {}
+        # When a taint without a time of its own was first met: by the node's UID, then by key and value.
+        self._first_seen: dict[str, dict[tuple[str, str], float]] = {}
         self.runner = Runner("taint-eviction", self.sync, context.clock, concurrency=context.concurrency("eviction", 8))
         self.runner.watch(pod_informer, when=lambda _old, new: new is not None)
+        forgetting = EventHandler(
+            on_update=lambda old, new: self._forget_taints(old, kept=no_execute_taints(new)),
+            on_delete=lambda deleted: self._forget_taints(last_state(deleted), kept=[]),
+        )
+        self.runner.add_handler(nodes, forgetting)
         self.runner.watch(nodes, self._keys_on_node, when=_taints_changed)
 
     async def run(self) -> None:
@@ -44,7 +50,9 @@ class TaintEvictionController:
         if node is None:
             return None
         now = self._clock.now()
-        due = eviction_time(pod, no_execute_taints(node), lambda taint: self._since(node, taint, now))
+        due = eviction_time(
+            pod, no_execute_taints(node), lambda taint: max(self._since(node, taint, now), _placed_at(pod))
+        )
         if due == FOREVER:
             return None
         if due > now:
@@ -58,7 +66,12 @@ class TaintEvictionController:
     def _since(self, node: JSONObject, taint: JSONObject, now: float) -> float:
         if taint.get("timeAdded"):
             return parse_rfc3339(taint["timeAdded"])
-        return self._first_seen.setdefault((node["metadata"]["uid"], taint["key"], taint.get("value", "")), now)
+        return self._first_seen.setdefault(node["metadata"]["uid"], {}).setdefault(_identity(taint), now)
+
+    def _forget_taints(self, node: JSONObject, kept: list[JSONObject]) -> None:
+        seen = self._first_seen.pop(node["metadata"]["uid"], {})
+        if left := {one: seen[one] for one in map(_identity, kept) if one in seen}:
+            self._first_seen[node["metadata"]["uid"]] = left
 
     async def _evict(self, pod: JSONObject) -> None:
         namespace, name = split_key(key_of(pod))
@@ -113,3 +126,13 @@ def _taints_changed(old: JSONObject | None, new: JSONObject | None) -> bool:
     if new is None:
         return False
     return old is None or no_execute_taints(old) != no_execute_taints(new)
+
+
+def _identity(taint: JSONObject) -> tuple[str, str]:
+    return taint["key"], taint.get("value", "")
+
+
+def _placed_at(pod: JSONObject) -> float:
+    """When the pod came to its node: a taint that was there before counts from then."""
+    scheduled = conditions.find((pod.get("status") or {}).get("conditions"), "PodScheduled") or {}
+    return parse_rfc3339(scheduled.get("lastTransitionTime") or pod["metadata"]["creationTimestamp"])

@@ -1,12 +1,13 @@
 """The shell of the stateful set controller."""
 
 from sextant.apimachinery.labels import selector_from_label_selector
-from sextant.apimachinery.meta import labels
+from sextant.apimachinery.meta import key_of, labels
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner, controller_key
 from sextant.client.resources import CONTROLLERREVISIONS, PERSISTENTVOLUMECLAIMS, PODS, STATEFULSETS
 from sextant.client.response_status import is_already_exists, is_namespace_terminating, is_not_found
 from sextant.client.rest import DeleteOptions
+from sextant.controllers import pods
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.history import HASH_LABEL, REVISION_HASH_LABEL, History, hash_of
 from sextant.controllers.own_writes import RETRY_SECONDS, OwnWrites
@@ -21,6 +22,7 @@ from sextant.controllers.statefulset.planning import (
     next_step,
     ordinal,
 )
+from sextant.controllers.volumes.binder import claims_of_pod
 from sextant.foundation.jsonio import JSONObject
 
 _STALE_CLAIM_SECONDS = 0.5
@@ -39,13 +41,16 @@ class StatefulSetController:
         revisions = informers.informer(CONTROLLERREVISIONS)
         self._sets, self._pods = sets.store, pod_informer.store
         self._pods.add_index(CONTROLLER_INDEX, by_controller)
-        self._claims = informers.informer(PERSISTENTVOLUMECLAIMS).store
+        self._pods.add_index("claim", claims_of_pod)
+        claim_informer = informers.informer(PERSISTENTVOLUMECLAIMS)
+        self._claims = claim_informer.store
         self._history = History(context.client, STATEFULSETS, revisions.store, REVISION_HASH_LABEL)
         self._writes = OwnWrites(self._pods)
         self.runner = Runner("statefulset", self.sync, context.clock, concurrency=context.concurrency("statefulset"))
         self.runner.watch(sets)
         self.runner.watch(revisions, controller_key(STATEFULSETS.kind))
-        self.runner.watch(pod_informer, controller_key(STATEFULSETS.kind))
+        self.runner.watch(pod_informer, self._sets_of_pod)
+        self.runner.watch(claim_informer, self._sets_of_claim, when=lambda _old, new: new is None)
 
     async def run(self) -> None:
         await self.runner.run()
@@ -74,7 +79,16 @@ class StatefulSetController:
             await self._client.update_status(STATEFULSETS, {**stateful_set, "status": status})
         used = {hash_of(update), hash_of(at.current), *(labels(pod).get(HASH_LABEL, "") for pod in owned)}
         await self._history.clean_up(stateful_set, used)
+        await self._restore_claims(at)
         return Result(after=step.wait)
+
+    def _sets_of_pod(self, pod: JSONObject) -> list[str]:
+        """By name, not by owner: a pod that is not the set's yet may be adopted, or stand in the way."""
+        key = key_of(pod).rpartition("-")[0]
+        return [key] if key in self._sets else []
+
+    def _sets_of_claim(self, claim: JSONObject) -> list[str]:
+        return [key for pod in self._pods.by_index("claim", key_of(claim)) for key in self._sets_of_pod(pod)]
 
     def _current_revision(self, stateful_set: JSONObject, update: JSONObject) -> JSONObject:
         name = (stateful_set.get("status") or {}).get("currentRevision")
@@ -109,13 +123,22 @@ class StatefulSetController:
         for pod in step.delete:
             await self._delete(key, at, pod)
 
-    async def _create(self, key: str, at: Situation, number: int) -> None:
-        for claim in make_claims(at, number):
+    async def _restore_claims(self, at: Situation) -> None:
+        """A claim that was still going when its pod came back is made anew."""
+        for number, pod in at.by_ordinal().items():
+            if number in at.wanted and pods.phase(pod) == "Pending" and not pods.is_terminating(pod):
+                await self._create_claims([one for one in make_claims(at, number) if key_of(one) not in self._claims])
+
+    async def _create_claims(self, missing: list[JSONObject]) -> None:
+        for claim in missing:
             try:
                 await self._client.create(PERSISTENTVOLUMECLAIMS, claim)
             except StatusError as exc:
-                if not is_already_exists(exc):
+                if not is_already_exists(exc) and not is_namespace_terminating(exc):
                     raise
+
+    async def _create(self, key: str, at: Situation, number: int) -> None:
+        await self._create_claims(make_claims(at, number))
         name = f"{at.stateful_set['metadata']['name']}-{number}"
         try:
             self._writes.record(key, await self._client.create(PODS, make_pod(at, number)))

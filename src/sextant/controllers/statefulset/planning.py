@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from sextant.apimachinery.meta import annotations, labels
 from sextant.client.resources import STATEFULSETS
 from sextant.controllers import pods
+from sextant.controllers.deployment.scaling import resolve
 from sextant.controllers.history import HASH_LABEL, hash_of, template_of
 from sextant.controllers.ownership import controller_reference
 from sextant.controllers.statefulset.claims import claim_name, owners
@@ -53,6 +54,18 @@ class Situation:
     def is_ordered(self) -> bool:
         return bool(self.spec.get("podManagementPolicy", "OrderedReady") == "OrderedReady")
 
+    @property
+    def is_rolling(self) -> bool:
+        return bool((self.spec.get("updateStrategy") or {}).get("type", "RollingUpdate") == "RollingUpdate")
+
+    @property
+    def rolling_update(self) -> JSONObject:
+        return (self.spec.get("updateStrategy") or {}).get("rollingUpdate") or {}
+
+    @property
+    def first_updated(self) -> int:
+        return self.first + int(self.rolling_update.get("partition") or 0)
+
     def by_ordinal(self) -> dict[int, JSONObject]:
         return {number: pod for pod in self.owned if (number := ordinal(self.stateful_set, pod)) is not None}
 
@@ -61,20 +74,7 @@ class Situation:
 
     def revision_for(self, number: int) -> JSONObject:
         """Return the revision a pod is made from: below the partition the set stays what it was."""
-        strategy = self.spec.get("updateStrategy") or {}
-        if strategy.get("type", "RollingUpdate") != "RollingUpdate":
-            return self.current
-        partition = (strategy.get("rollingUpdate") or {}).get("partition") or 0
-        if number >= self.first + partition and self._is_rolled_out_above(number):
-            return self.update
-        return self.current
-
-    def _is_rolled_out_above(self, number: int) -> bool:
-        """A pod that is missing in the middle of a rollout comes back as what it was, unless its turn has come."""
-        if hash_of(self.current) == hash_of(self.update):
-            return True
-        found = self.by_ordinal()
-        return all(other in found and is_of(found[other], self.update) for other in self.wanted if other > number)
+        return self.current if self.is_rolling and number < self.first_updated else self.update
 
 
 def ordinal(stateful_set: JSONObject, pod: JSONObject) -> int | None:
@@ -94,7 +94,7 @@ def next_step(at: Situation) -> Step:
     With OrderedReady one thing happens at a time, and only while every pod before it is ready.
     """
     found = at.by_ordinal()
-    step = Step()
+    step = Step(wait=pods.seconds_to_available(found.values(), at.spec.get("minReadySeconds") or 0, at.now))
     for number in at.wanted:
         pod = found.get(number)
         if pod is not None and pods.is_finished(pod) and not pods.is_terminating(pod):
@@ -103,42 +103,38 @@ def next_step(at: Situation) -> Step:
         elif pod is None:
             step.create.append(number)
         elif at.is_ordered and (pods.is_terminating(pod) or not at.is_available(pod)):
-            step.wait = pods.seconds_to_available([pod], at.spec.get("minReadySeconds") or 0, at.now)
             return step
         if at.is_ordered and (step.create or step.delete):
             return step
     condemned = [found[number] for number in sorted(found, reverse=True) if number not in at.wanted]
     if at.is_ordered and condemned:
-        return _scale_down_ordered(at, condemned, found)
+        step.delete = _scale_down_ordered(at, condemned)
+        return step
     step.delete += [pod for pod in condemned if not pods.is_terminating(pod)]
-    if not step.create and not step.delete and not condemned:
+    if at.is_rolling and not step.create and not step.delete and not condemned:
         step.delete = _next_update(at, found)
     return step
 
 
-def _scale_down_ordered(at: Situation, condemned: Pods, found: dict[int, JSONObject]) -> Step:
-    last = condemned[0]
-    if any(pods.is_terminating(pod) for pod in found.values()):
-        return Step()
-    unhealthy = [pod for pod in found.values() if not at.is_available(pod) and pod is not last]
-    return Step() if unhealthy else Step(delete=[last])
+def _scale_down_ordered(at: Situation, condemned: Pods) -> Pods:
+    """The highest ordinal goes, unless both it and one before it are unhealthy."""
+    last, *before = condemned
+    if any(map(pods.is_terminating, condemned)):
+        return []
+    return [last] if at.is_available(last) or all(map(at.is_available, before)) else []
 
 
 def _next_update(at: Situation, found: dict[int, JSONObject]) -> Pods:
-    """Return the next pod to replace by its new revision; none while one is not yet back."""
-    strategy = at.spec.get("updateStrategy") or {}
-    if strategy.get("type", "RollingUpdate") != "RollingUpdate":
-        return []
-    partition = (strategy.get("rollingUpdate") or {}).get("partition") or 0
-    for number in reversed(at.wanted):
-        pod = found[number]
-        if number < at.first + partition:
-            return []
-        if not is_of(pod, at.update):
-            return [] if pods.is_terminating(pod) else [pod]
-        if not at.is_available(pod) or pods.is_terminating(pod):
-            return []
-    return []
+    """Return the outdated pods to replace now: those that are down anyway, and others within maxUnavailable."""
+    down = {number for number, pod in found.items() if pods.is_terminating(pod) or not at.is_available(pod)}
+    allowed = max(1, resolve(at.rolling_update.get("maxUnavailable", 1), len(at.wanted), round_up=False))
+    outdated = [
+        number
+        for number in reversed(range(at.first_updated, at.wanted.stop))
+        if not is_of(found[number], at.update) and not pods.is_terminating(found[number])
+    ]
+    serving = [found[number] for number in outdated if number not in down]
+    return [found[number] for number in outdated if number in down] + serving[: max(0, allowed - len(down))]
 
 
 def make_pod(at: Situation, number: int) -> JSONObject:

@@ -10,9 +10,9 @@ from sextant.apimachinery import meta
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import CSIDRIVERS, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, VOLUMEATTACHMENTS
 from sextant.controllers.context import ControllerContext
+from sextant.controllers.volumes.binder import claims_of_pod
 from sextant.foundation.jsonio import JSONObject
 
-_ALL = "attachments"
 _MANY_NODES = {"ReadWriteMany", "ReadOnlyMany"}
 
 
@@ -22,51 +22,71 @@ class VolumeAttacher:
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
         kinds = (PODS, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, CSIDRIVERS, VOLUMEATTACHMENTS)
-        pods, *others = informers = [context.informers.informer(kind) for kind in kinds]
+        pods, claims, volumes, drivers, attachments = informers = [context.informers.informer(kind) for kind in kinds]
         self._pods, self._claims, self._volumes, self._drivers, self._attachments = (one.store for one in informers)
+        self._pods.add_index("claim", claims_of_pod)
+        self._claims.add_index("volume", _volume_of_claim)
+        self._volumes.add_index("driver", _driver_of_volume)
+        self._attachments.add_index("volume", _volume_of_attachment)
         self.runner = Runner("attach-detach", self.sync, context.clock)
-        self.runner.watch(pods, lambda pod: [_ALL] if any(_claim_keys(pod)) else [])
-        for informer in others:
-            self.runner.watch(informer, lambda _obj: [_ALL])
+        self.runner.watch(pods, self._volumes_of_pod)
+        self.runner.watch(claims, _volume_of_claim)
+        self.runner.watch(volumes)
+        self.runner.watch(drivers, lambda driver: map(meta.name, self._volumes.by_index("driver", meta.name(driver))))
+        self.runner.watch(attachments, _volume_of_attachment)
 
     async def run(self) -> None:
         await self.runner.run()
 
-    async def sync(self, _key: str) -> Result | None:
-        wanted = {_name(volume, node): (volume, node) for volume, node in self._in_use()}
-        attached = set()
-        for one in self._attachments.list():
-            name, volume = meta.name(one), self._volumes.get(one["spec"]["source"].get("persistentVolumeName", ""))
-            if volume is None or "csi" not in volume["spec"] or name != _name(volume, one["spec"]["nodeName"]):
+    async def sync(self, key: str) -> Result | None:
+        """Attach and detach the volume named ``key``."""
+        volume = self._volumes.get(key)
+        if volume is None or "csi" not in volume["spec"]:
+            return None
+        wanted = {_name(volume, node): node for node in self._nodes_needing(volume)}
+        is_attached = False
+        for one in self._attachments.by_index("volume", key):
+            if (name := meta.name(one)) != _name(volume, one["spec"]["nodeName"]):
                 continue
-            attached.add(meta.name(volume))
+            is_attached = True
             if wanted.pop(name, None) is None and "deletionTimestamp" not in one["metadata"]:
                 await self._client.delete(VOLUMEATTACHMENTS, name)
-        for name, (volume, node) in wanted.items():
-            if meta.name(volume) not in attached or _MANY_NODES & set(volume["spec"]["accessModes"]):
-                attached.add(meta.name(volume))
-                source = {"persistentVolumeName": meta.name(volume)}
+        for name, node in wanted.items():
+            if not is_attached or _MANY_NODES & set(volume["spec"]["accessModes"]):
+                is_attached = True
+                source = {"persistentVolumeName": key}
                 spec = {"attacher": volume["spec"]["csi"]["driver"], "nodeName": node, "source": source}
                 await self._client.create(VOLUMEATTACHMENTS, {"metadata": {"name": name}, "spec": spec})
         return None
 
-    def _in_use(self) -> Iterator[tuple[JSONObject, str]]:
-        for pod in self._pods.list():
-            for key in _claim_keys(pod):
-                claim = self._claims.get(key)
-                volume = self._volumes.get(claim["spec"].get("volumeName", "")) if claim else None
-                if volume is not None and "csi" in volume["spec"]:
-                    driver = self._drivers.get(volume["spec"]["csi"]["driver"])
-                    if driver is None or driver["spec"].get("attachRequired", True):
-                        yield volume, pod["spec"]["nodeName"]
+    def _nodes_needing(self, volume: JSONObject) -> list[str]:
+        """The oldest pod's node first, so that looks in quick succession choose the same."""
+        driver = self._drivers.get(volume["spec"]["csi"]["driver"])
+        if driver is not None and not driver["spec"].get("attachRequired", True):
+            return []
+        claims = self._claims.by_index("volume", meta.name(volume))
+        users = [pod for claim in claims for pod in self._pods.by_index("claim", meta.key_of(claim))]
+        self.runner.pace(meta.name(volume), len(users))
+        users.sort(key=lambda pod: (pod["metadata"]["creationTimestamp"], meta.name(pod)))
+        return [node for pod in users if (node := pod["spec"].get("nodeName"))]
+
+    def _volumes_of_pod(self, pod: JSONObject) -> Iterator[str]:
+        for key in claims_of_pod(pod):
+            if claim := self._claims.get(key):
+                yield from _volume_of_claim(claim)
 
 
-def _claim_keys(pod: JSONObject) -> Iterator[str]:
-    for volume in (pod["spec"].get("volumes") or ()) if pod["spec"].get("nodeName") else ():
-        if "ephemeral" in volume:
-            yield f"{meta.namespace(pod)}/{meta.name(pod)}-{volume['name']}"
-        elif "persistentVolumeClaim" in volume:
-            yield f"{meta.namespace(pod)}/{volume['persistentVolumeClaim']['claimName']}"
+def _volume_of_claim(claim: JSONObject) -> list[str]:
+    return [name] if (name := claim["spec"].get("volumeName")) else []
+
+
+def _volume_of_attachment(attachment: JSONObject) -> list[str]:
+    source = (attachment.get("spec") or {}).get("source") or {}
+    return [name] if (name := source.get("persistentVolumeName")) else []
+
+
+def _driver_of_volume(volume: JSONObject) -> list[str]:
+    return [name] if (name := (volume["spec"].get("csi") or {}).get("driver")) else []
 
 
 def _name(volume: JSONObject, node: str) -> str:

@@ -1,0 +1,81 @@
+"""Controllers called by hand, one look at a time: that shows what they leave alone."""
+
+import asyncio
+
+import pytest
+
+from sextant.client import resources as r
+from sextant.client.cache.factory import InformerFactory
+from sextant.client.events import EventRecorder
+from sextant.controllers.context import ControllerContext, ControllersConfig
+from sextant.controllers.endpoints.slices import EndpointSliceController
+from sextant.controllers.nodes.eviction import TaintEvictionController
+from sextant.controllers.podgc import OUT_OF_SERVICE, PodGarbageCollector
+from sextant.foundation.lifecycle import StandaloneHost
+from sextant.testing.cluster import Cluster, ClusterOptions
+
+TAINT = {"key": "k", "effect": "NoExecute"}
+
+
+@pytest.fixture
+async def context():
+    async with Cluster(ClusterOptions(controllers=())) as cluster:
+        client = cluster.client()
+        yield ControllerContext(client, InformerFactory(client), EventRecorder(client, "test"), ControllersConfig())
+
+
+async def cached(context, resource, obj):
+    made = await context.client.create(resource, obj)
+    context.informers.informer(resource).store.put(made)
+    return made
+
+
+async def pod_on(context, taint):
+    node = {"spec": {"taints": [taint]}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+    await cached(context, r.NODES, {"metadata": {"name": "n"}, **node})
+    await context.client.create(r.SERVICEACCOUNTS, {"metadata": {"name": "a", "namespace": "default"}})
+    spec = {"nodeName": "n", "serviceAccountName": "a", "containers": [{"name": "c", "image": "i"}]}
+    spec["tolerations"] = [{**TAINT, "tolerationSeconds": 3600}]
+    await cached(context, r.PODS, {"metadata": {"name": "p", "namespace": "default"}, "spec": spec})
+
+
+async def test_an_operators_endpoint_slice_stays(context):
+    owner = {"apiVersion": "example.com/v1", "kind": "Database", "name": "db", "uid": "u", "controller": True}
+    metadata = {
+        "name": "db",
+        "namespace": "default",
+        "labels": {"kubernetes.io/service-name": "db"},
+        "ownerReferences": [owner],
+    }
+    made = await cached(context, r.ENDPOINTSLICES, {"metadata": metadata, "addressType": "IPv4"})
+    await EndpointSliceController(context).sync("default/db")
+    assert await context.client.get(r.ENDPOINTSLICES, "db", "default") == made
+
+
+async def test_a_ready_node_ends_its_pods_itself_though_out_of_service(context):
+    await pod_on(context, {**TAINT, "key": OUT_OF_SERVICE})
+    ending = await context.client.delete(r.PODS, "p", "default")
+    context.informers.informer(r.PODS).store.put(ending)
+    await PodGarbageCollector(context).collect()
+    assert await context.client.get(r.PODS, "p", "default") == ending
+
+
+async def test_an_old_taint_counts_from_the_pods_arrival(context):
+    await pod_on(context, {**TAINT, "timeAdded": "2001-01-01T00:00:00Z"})
+    assert (await TaintEvictionController(context).sync("default/p")).after > 0
+
+
+async def test_a_taint_that_comes_again_counts_anew(context):
+    await pod_on(context, TAINT)
+    controller = TaintEvictionController(context)
+    changes = asyncio.Queue()
+    controller.runner.watch(context.informers.informer(r.NODES), when=lambda _old, new: changes.put_nowait(new))
+    async with StandaloneHost("informers") as host, asyncio.timeout(60):
+        host.spawn(context.informers.run(), name="informers")
+        await context.informers.wait_synced()
+        await controller.sync("default/p")
+        for taints in (None, [TAINT]):
+            node = await context.client.patch(r.NODES, "n", {"spec": {"taints": taints}})
+            while (await changes.get())["spec"] != node["spec"]:
+                pass
+        assert (await controller.sync("default/p")).after == pytest.approx(3600, abs=1e-5)

@@ -1,0 +1,63 @@
+"""The next step of a stateful set. A letter is a pod: ``o`` of the old revision, ``n`` of the new; capitals are ready."""
+
+import pytest
+
+from sextant.apimachinery.meta import rfc3339
+from sextant.controllers.history import HASH_LABEL
+from sextant.controllers.statefulset.planning import Situation, next_step, ordinal
+
+NOW = 1_800_000_000.0
+OLD, NEW = ({"metadata": {"name": name, "labels": {HASH_LABEL: name}}} for name in "on")
+
+
+def pod(number, letter):
+    ready = {"type": "Ready", "status": str(letter.isupper()), "lastTransitionTime": rfc3339(NOW)}
+    metadata = {"name": f"db-{number}", "labels": {HASH_LABEL: letter.lower()}}
+    return {"metadata": metadata, "status": {"phase": "Running", "conditions": [ready]}}
+
+
+def situation(letters, **spec):
+    stateful_set = {"metadata": {"name": "db"}, "spec": {"replicas": len(letters), **spec}}
+    return Situation(stateful_set, [pod(*one) for one in enumerate(letters)], OLD, NEW, NOW)
+
+
+def rolling(**settings):
+    return {"updateStrategy": {"rollingUpdate": settings}}
+
+
+@pytest.mark.parametrize(
+    ("spec", "revisions"),
+    [
+        ({"updateStrategy": {"type": "OnDelete"}}, [NEW, NEW]),
+        (rolling(), [NEW, NEW]),
+        (rolling(partition=1), [OLD, NEW]),
+    ],
+)
+def test_only_a_partition_brings_a_pod_back_with_the_old_template(spec, revisions):
+    assert [situation("OO", **spec).revision_for(number) for number in (0, 1)] == revisions
+
+
+@pytest.mark.parametrize(
+    ("letters", "spec", "deleted"),
+    [
+        ("OOO", {}, [2]),
+        ("OOO", {"updateStrategy": {"type": "OnDelete"}}, []),
+        ("OOO", rolling(maxUnavailable=2), [2, 1]),
+        ("OOO", rolling(maxUnavailable="10%"), [2]),
+        ("OOO", rolling(maxUnavailable="100%", partition=1), [2, 1]),
+        ("oOO", {}, []),
+        ("oOO", {"podManagementPolicy": "Parallel"}, [0]),
+        ("OOn", {"podManagementPolicy": "Parallel"}, []),
+        ("OOn", {"podManagementPolicy": "Parallel", **rolling(maxUnavailable=2)}, [1]),
+        ("NnN", {"replicas": 1}, [2]),
+        ("NNn", {"replicas": 1}, [2]),
+        ("Nnn", {"replicas": 1}, []),
+    ],
+)
+def test_which_pods_go(letters, spec, deleted):
+    at = situation(letters, **spec)
+    assert [ordinal(at.stateful_set, one) for one in next_step(at).delete] == deleted
+
+
+def test_a_parallel_set_is_looked_at_again_when_a_pod_becomes_available():
+    assert next_step(situation("NN", podManagementPolicy="Parallel", minReadySeconds=7)).wait == 7
