@@ -1,7 +1,7 @@
 """What the runtime reports of one pod, as plain values. Pure."""
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any
 
@@ -41,6 +41,8 @@ class Container:
     """How often the whole pod had begun again before this run."""
     is_superseded: bool = False
     """Whether it has begun again since."""
+    was_unhealthy: bool = False
+    """Whether the node stopped it for a failed probe: that is no success, whatever its exit code."""
 
     @property
     def is_running(self) -> bool:
@@ -92,6 +94,13 @@ class Observed:
     def runs(self) -> Iterator[Container]:
         for runs in self.containers.values():
             yield from runs
+
+    def with_unhealthy(self, ids: Collection[str]) -> "Observed":
+        containers = {
+            name: tuple(replace(run, was_unhealthy=True) if run.id in ids else run for run in runs)
+            for name, runs in self.containers.items()
+        }
+        return replace(self, containers=containers)
 
     @property
     def is_empty(self) -> bool:

@@ -59,6 +59,24 @@ def test_a_failed_init_container_is_repeated_unless_never() -> None:
     assert compute(pod("a", init=("i",), policy="Never"), failed, NO_PROBES, 0).finish
 
 
+def test_a_hanging_init_container_can_be_debugged() -> None:
+    wanted = pod("a", init=("i",))
+    wanted["spec"]["ephemeralContainers"] = [{"name": "debug"}]
+    assert names(compute(wanted, seen(run("i")), NO_PROBES, 0)) == [("debug", 0)]
+
+
+def test_a_lost_sandbox_repeats_nothing_of_a_pod_that_never_restarts() -> None:
+    observed = seen(run("i", State.EXITED), run("a"), sandbox=replace(BOX, is_ready=False))
+    plan = compute(pod("a", init=("i",), policy="Never"), observed, NO_PROBES, 0)
+    assert ([kill.name for kill in plan.kill], plan.create_sandbox, plan.start) == (["a"], False, [])
+
+
+def test_a_clean_exit_after_a_failed_probe_is_no_success() -> None:
+    observed = seen(run("a", State.EXITED)).with_unhealthy({"a-0"})
+    assert names(compute(pod("a", policy="OnFailure"), observed, NO_PROBES, 0)) == [("a", 1)]
+    assert compute(pod("a", policy="Never"), observed, NO_PROBES, 0).finish
+
+
 def test_a_sidecar_opens_the_way_when_started() -> None:
     wanted = pod("a", init=("side",), sidecars=("side",))
     waiting = Probes(awaiting_startup=frozenset({"side-0"}))

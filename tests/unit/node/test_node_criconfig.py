@@ -220,6 +220,12 @@ def test_every_match_is_tried_in_turn() -> None:
     assert users("10.0.0.7/app") == []
 
 
+def test_credentials_as_other_tools_write_them() -> None:
+    auths = {"ghcr.io": None, "*.io": {"auth": 1}, "https://ghcr.io/v2/team": {"auth": "dTpwdw"}}
+    found = every_credential("ghcr.io/team/app", [secret_of(auths)])
+    assert found == [{"username": "u", "password": "pw", "serverAddress": "ghcr.io"}]
+
+
 def test_hosts() -> None:
     wanted = pod(hostname="h", subdomain="s", hostAliases=[{"ip": "1.2.3.4", "hostnames": ["a", "b"]}])
     lines = hosts_text(wanted, ["10.0.0.5"], "cluster.local").splitlines()

@@ -7,9 +7,11 @@ from unittest.mock import AsyncMock
 import pytest
 
 from sextant.apimachinery.status import bad_request
+from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.cleanup.sweep import orphan_pods, remove_strange_logs
+from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.reporting import StatusWriter
 from sextant.node.logs.termination import MAX_FILE_BYTES, TerminationMessages, message_file
 from sextant.node.net.network import NodeNetwork, NodeNetworkConfig
@@ -144,3 +146,11 @@ async def test_a_status_that_is_refused_holds_up_no_other() -> None:
         host.spawn(writer.run(), name="statuses")
         await clock.advance(1)
     assert [call.args[1] for call in client.patch.await_args_list] == ["a", "b"]
+
+
+def test_the_group_of_an_orphan_goes_whatever_its_class_was(tmp_path: Path) -> None:
+    (tmp_path / "cgroup.controllers").write_text("cpu memory")
+    group = tmp_path / "kubepods/burstable/podlost"
+    group.mkdir(parents=True)
+    PodCgroups(CgroupTree(tmp_path)).remove({"metadata": {"uid": "lost"}, "spec": {"containers": []}})
+    assert list(group.parent.iterdir()) == []

@@ -7,8 +7,10 @@ from typing import Any, Self
 import pytest
 
 from sextant.client import resources as r
+from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt, port_number
+from sextant.node.lifecycle.hooks import run_hook
 from sextant.node.lifecycle.probes import Verdict, attentive_timeout
 from sextant.wire.grpc import GrpcServer, Health, Services, Serving
 from sextant.wire.http.server import TCPListener
@@ -170,6 +172,17 @@ async def test_post_start_holds_back_the_next_container(world: World) -> None:
     await world.until_ready("web")
 
 
+async def test_probes_wait_for_post_start(world: World) -> None:
+    commands = world.runtime.commands = Commands(live=1)
+    await world.start()
+    slow = {"postStart": {"sleep": {"seconds": 9000}}}
+    main = world.container("main", lifecycle=slow, livenessProbe=probe("live"))
+    await world.create(world.pod_of("web", main, terminationGracePeriodSeconds=9000))
+    await world.until(lambda: world.running("main"))
+    await world.pass_time(10)
+    assert not commands.count("live")
+
+
 async def test_a_failing_post_start_kills_the_container(world: World) -> None:
     commands = world.runtime.commands = Commands(hook=4)
     await world.start()
@@ -286,6 +299,35 @@ async def test_http(path: str, error: str) -> None:
         assert await attempt(action, container, "127.0.0.1", never) == error
         assert "kube-probe/1.37" in server.heads[0]
         assert "x-a: b" in server.heads[0].lower()
+
+
+async def test_endless_redirects_fail_and_an_empty_accept_is_not_sent() -> None:
+    async with HttpAnswers({"/": (302, "/")}) as server:
+        action = {"httpGet": {"port": server.port, "httpHeaders": [{"name": "Accept", "value": ""}]}}
+        with pytest.raises(OSError, match="stopped after 10 redirects"):
+            await attempt(action, {"name": "c"}, "127.0.0.1", never)
+        assert "accept:" not in server.heads[0].lower()
+
+
+async def test_a_probe_does_not_wait_for_the_end_of_a_long_body() -> None:
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 200 OK\r\ncontent-length: 99999\r\n\r\n" + bytes(10 << 10))
+        writers.append(writer)
+
+    writers: list[asyncio.StreamWriter] = []
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server, asyncio.timeout(30):
+        action = {"httpGet": {"port": server.sockets[0].getsockname()[1]}}
+        try:
+            assert await attempt(action, {"name": "c"}, "127.0.0.1", never) == ""
+        finally:
+            writers[0].close()
+
+
+async def test_a_hook_takes_any_status() -> None:
+    async with HttpAnswers({"/": (404, "")}) as server:
+        hook = {"httpGet": {"port": server.port}}
+        assert await run_hook(hook, {"name": "c"}, "id", "127.0.0.1", None, SystemClock(), 60) == ""
 
 
 async def test_the_host_that_a_probe_names() -> None:

@@ -37,8 +37,11 @@ def pod_of(volume: dict[str, Any] | None = None, *limits: str) -> dict[str, Any]
         (pod_of({"sizeLimit": "1Mi", "medium": "Memory"}), ""),
         (pod_of(None, "5Mi"), 'Container c0 exceeded its local ephemeral storage limit "5Mi". '),
         (pod_of(None, "5Mi", "20Mi"), 'Container c0 exceeded its local ephemeral storage limit "5Mi". '),
-        (pod_of({}, "7Mi"), f"Pod ephemeral local storage usage exceeds the total limit of containers {7 << 20}. "),
+        (pod_of({}, "7Mi"), "Pod ephemeral local storage usage exceeds the total limit of containers 7Mi. "),
         (pod_of({}, "9Mi"), ""),
+        (pod_of({}, "0"), ""),
+        (pod_of({}, "7Mi", "0"), "Pod ephemeral local storage usage exceeds the total limit of containers 7Mi. "),
+        ({"spec": {**pod_of({}, "1Mi")["spec"], "priority": 2_000_000_000}}, ""),
         (pod_of({"medium": "Memory"}, "7Mi"), ""),
     ],
 )
@@ -47,7 +50,7 @@ def test_what_is_too_much(tmp_path: Path, pod: dict[str, Any], found: str) -> No
     fill(tmp_path / "volumes" / "v" / "deep" / "file", 2 << 20)
     fill(tmp_path / "logs" / "c0" / "0.log", 2 << 20)
     if "exceeded its local" in found and len(pod["spec"]["containers"]) == 1:
-        found = f"Pod ephemeral local storage usage exceeds the total limit of containers {5 << 20}. "
+        found = "Pod ephemeral local storage usage exceeds the total limit of containers 5Mi. "
     assert excess(pod, tmp_path / "volumes", tmp_path / "logs", {"c0": 4 << 20}) == found
 
 

@@ -9,16 +9,17 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+from sextant.api.podresources import pod_resources
 from sextant.apimachinery.quantity import Quantity
 from sextant.foundation.jsonio import JSONMapping
 from sextant.node.cri import CONTAINER_NAME, POD_UID, CRIClient
 from sextant.node.pod.actions import FINAL_PHASES
 from sextant.node.pod.criconfig import log_directory
-from sextant.node.pod.resources import pod_amounts
 from sextant.node.pod.spec import app_containers, sidecars
 from sextant.node.volumes.manager import VolumeManager
 
 STORAGE = "ephemeral-storage"
+CRITICAL_PRIORITY = 2_000_000_000
 
 
 class LocalStorageWatch:
@@ -41,7 +42,7 @@ class LocalStorageWatch:
     async def check(self) -> None:
         """Measure the pods that have a limit; one without costs nothing."""
         limited = [pod for pod in self._pods() if _is_limited(pod)]
-        layers = await self._layers() if any(map(_storage_limits, limited)) else {}
+        layers = await self._layers() if any(map(_total_limit, limited)) else {}
         for pod in limited:
             uid = pod["metadata"]["uid"]
             volumes, logs = self._volumes.pod_dir(uid) / "volumes", log_directory(pod, self._log_root)
@@ -61,9 +62,13 @@ class LocalStorageWatch:
 
 def _is_limited(pod: JSONMapping) -> bool:
     is_over = (pod.get("status") or {}).get("phase") in FINAL_PHASES or "deletionTimestamp" in pod["metadata"]
-    return not is_over and bool(
-        _sized_volumes(pod) or _storage_limits(pod) or STORAGE in pod_amounts(pod["spec"], "limits")
-    )
+    return not is_over and bool(_sized_volumes(pod) or _total_limit(pod))
+
+
+def _total_limit(pod: JSONMapping) -> Quantity | None:
+    """The sum of the limits that are stated: unlike for memory, a container without one does not lift it."""
+    total = pod_resources(pod["spec"], "limits").get(STORAGE)
+    return None if total is None or total.is_zero else total
 
 
 def _on_disk(pod: JSONMapping) -> dict[str, JSONMapping]:
@@ -84,17 +89,19 @@ def _storage_limits(pod: JSONMapping) -> dict[str, str]:
 
 def excess(pod: JSONMapping, volumes: Path, logs: Path, layers: Mapping[str, int]) -> str:
     """Why a pod must go, "" if it may stay. ``layers`` are the bytes of its containers' writable layers."""
+    if (pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY:
+        return ""
     for name, limit in _sized_volumes(pod).items():
         allowed = Quantity.parse(limit).value()
         if 0 < allowed < disk_usage(volumes / name):
             return f'Usage of EmptyDir volume "{name}" exceeds the limit "{limit}". '
     own = {name: used + disk_usage(logs / name) for name, used in layers.items()}
-    if total := pod_amounts(pod["spec"], "limits").get(STORAGE):
+    if total := _total_limit(pod):
         in_volumes = sum(disk_usage(volumes / name) for name in _on_disk(pod))
-        if sum(own.values()) + in_volumes > total:
+        if sum(own.values()) + in_volumes > total.value():
             return f"Pod ephemeral local storage usage exceeds the total limit of containers {total}. "
     for name, limit in _storage_limits(pod).items():
-        if own.get(name, 0) > Quantity.parse(limit).value():
+        if 0 < Quantity.parse(limit).value() < own.get(name, 0):
             return f'Container {name} exceeded its local ephemeral storage limit "{limit}". '
     return ""
 

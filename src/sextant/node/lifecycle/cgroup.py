@@ -32,8 +32,12 @@ def pod_limits(pod: Mapping[str, Any]) -> Limits:
 def remove_groups(tree: CgroupTree, uids: Iterable[str]) -> None:
     """Take away the groups of pods whose containers have been stopped, whatever their class was."""
     for uid in uids:
-        for parent in ("", "/burstable", "/besteffort"):
-            tree.remove(f"/kubepods{parent}/pod{uid}")
+        for path in _possible_paths(uid):
+            tree.remove(path)
+
+
+def _possible_paths(uid: str) -> list[str]:
+    return [f"/kubepods{parent}/pod{uid}" for parent in ("", "/burstable", "/besteffort")]
 
 
 class PodCgroups:
@@ -71,7 +75,7 @@ class PodCgroups:
             logger.warning("group=%s its limits were not set: %s", path, error)
 
     def remove(self, pod: Mapping[str, Any]) -> None:
-        """Take the group away.
+        """Take the group away, in whichever class it is: of an orphaned pod that is not known.
 
         Raises:
             OSError: something of the pod still runs in it.
@@ -79,8 +83,8 @@ class PodCgroups:
         """
         if self._tree is None:
             return
-        path = cgroup_parent(pod)
-        if not self._tree.remove(path):
-            self._tree.kill(path)
+        for path in _possible_paths(pod["metadata"]["uid"]):
             if not self._tree.remove(path):
-                raise OSError(f"cgroup {path} is still in use")
+                self._tree.kill(path)
+                if not self._tree.remove(path):
+                    raise OSError(f"cgroup {path} is still in use")

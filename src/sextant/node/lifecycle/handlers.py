@@ -16,6 +16,7 @@ from sextant.wire.tls import ClientTLS
 RunCommand = Callable[[list[str]], Awaitable[str]]
 
 MAX_REDIRECTS = 10
+MAX_BODY_BYTES = 10 << 10
 GRPC_HEALTH_METHOD = "/grpc.health.v1.Health/Check"
 GRPC_SERVING = 1
 GRPC_STATES = {0: "UNKNOWN", 1: "SERVING", 2: "NOT_SERVING", 3: "SERVICE_UNKNOWN"}
@@ -80,12 +81,13 @@ async def _http_get(action: JSONMapping, container: JSONMapping, address: str) -
     scheme = (action.get("scheme") or "HTTP").lower()
     host = action.get("host") or address
     origin = f"{scheme}://{f'[{host}]' if ':' in host else host}:{port_number(action['port'], container)}"
-    headers = [(one["name"], one["value"]) for one in action.get("httpHeaders") or ()]
+    headers = [(one["name"], one.get("value") or "") for one in action.get("httpHeaders") or ()]
     named = next((value for name, value in headers if name.lower() == "host"), "")
     if not any(name.lower() == "user-agent" for name, _ in headers):
         headers.append(("user-agent", "kube-probe/1.37"))
     if not any(name.lower() == "accept" for name, _ in headers):
         headers.append(("accept", "*/*"))
+    headers = [(name, value) for name, value in headers if value or name.lower() not in {"accept", "user-agent"}]
     path = action.get("path") or "/"
     response = await _follow(origin + ("" if path.startswith("/") else "/") + path, headers, named)
     if 200 <= response.status < 400:
@@ -108,7 +110,7 @@ async def _follow(url: str, headers: list[tuple[str, str]], named: str) -> Clien
         if urlsplit(url).hostname != first or urlsplit(url).scheme not in {"http", "https"}:
             return response
         named = "" if urlsplit(target).netloc else named
-    return response
+    raise OSError(f"stopped after {MAX_REDIRECTS} redirects")
 
 
 async def _get(url: str, headers: list[tuple[str, str]], named: str) -> ClientResponse:
@@ -117,6 +119,13 @@ async def _get(url: str, headers: list[tuple[str, str]], named: str) -> ClientRe
     client = HttpClient(f"{parts.scheme}://{parts.netloc}", tls=tls, host=named)
     target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     try:
-        return await client.request("GET", quote(target, safe="/?&=%:@!$'()*+,;~-._"), headers=headers)
+        reply = await client.stream("GET", quote(target, safe="/?&=%:@!$'()*+,;~-._"), headers=headers)
+        try:
+            body = b""
+            while len(body) < MAX_BODY_BYTES and (piece := await reply.read()):
+                body += piece
+        finally:
+            await reply.close()
+        return ClientResponse(reply.status, reply.headers, body)
     finally:
         await client.close()

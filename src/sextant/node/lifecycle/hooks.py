@@ -39,7 +39,8 @@ async def run_hook(
 
     try:
         async with asyncio.timeout(seconds):
-            return await attempt(hook, container, address, command)
+            failure = await attempt(hook, container, address, command)
+            return "" if "httpGet" in hook else failure  # unlike a probe, a hook takes any status
     except TimeoutError:
         return f"not finished within {seconds:.0f} s"
     except (OSError, TransportError, CRIError, UnsupportedHandlerError) as error:

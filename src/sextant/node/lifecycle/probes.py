@@ -9,7 +9,7 @@ Upstream counterpart: kubelet's ``prober``.
 import asyncio
 import logging
 import random
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
@@ -63,17 +63,21 @@ class ProbeManager:
         self._changed = changed
         self._report = failed
         self._verdicts: dict[tuple[str, str], Verdict] = {}
+        self._probing: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._started: dict[str, asyncio.Event] = {}
         self._running: frozenset[str] = frozenset()
         self._tasks = TaskSet(lambda error: logger.error("a probe crashed", exc_info=error))
 
-    def results(self, pod: JSONMapping, observed: Observed, address: str) -> Probes:
-        """The verdicts on what runs now; starts the probes of new runs, ends those of dead ones."""
+    def results(
+        self, pod: JSONMapping, observed: Observed, address: str, in_post_start: Collection[str] = ()
+    ) -> Probes:
+        """The verdicts on what runs now; starts the probes of new runs once their hook is done, ends those of dead ones."""
         awaiting, unready, dead = set(), set(), set()
         runs = [(one, observed.latest(one["name"])) for one in (*app_containers(pod), *init_containers(pod))]
         self._running = frozenset(run.id for _, run in runs if run is not None and run.is_running)
+        self._forget_dead()
         for container, run in runs:
-            if run is None or not run.is_running:
+            if run is None or not run.is_running or run.id in in_post_start:
                 continue
             self._ensure(pod, container, run, address)
             has_started = self._passed(container, run, "startupProbe")
@@ -89,6 +93,13 @@ class ProbeManager:
         await self._tasks.cancel()
         self._verdicts.clear()
 
+    def _forget_dead(self) -> None:
+        for run_id, kind in list(self._verdicts):
+            if run_id not in self._running:
+                self._probing.pop((run_id, kind)).cancel()
+                self._started.pop(run_id, None)
+                del self._verdicts[run_id, kind]
+
     def _passed(self, container: JSONMapping, run: Container, kind: str) -> bool | None:
         if not container.get(kind):
             return True
@@ -101,7 +112,9 @@ class ProbeManager:
                 successes = probe.get("successThreshold") or 1
                 verdict = Verdict(successes, probe.get("failureThreshold") or 3, _remembered(pod, run, kind))
                 self._verdicts[run.id, kind] = verdict
-                self._tasks.spawn(self._probe(kind, container, run, address), name=f"{kind} {run.name}")
+                self._probing[run.id, kind] = self._tasks.create(
+                    self._probe(kind, container, run, address), name=f"{kind} {run.name}"
+                )
 
     async def _probe(self, kind: str, container: JSONMapping, run: Container, address: str) -> None:
         probe = container[kind]

@@ -64,6 +64,7 @@ class PodWorker:
         self.is_admitted = False
         self._troubles: dict[str, Trouble] = {}
         self._held: set[str] = set()
+        self._unhealthy: dict[str, str] = {}  # by container, the last run that was stopped for a probe
         self._is_stuck = False
         self._is_finished = False
         self._eviction = ""
@@ -207,7 +208,8 @@ class PodWorker:
         return self._is_stuck or (is_only_starts and all(start.name in self._held for start in plan.start))
 
     async def _observe(self) -> Observed:
-        observed = with_rounds(self.pod, await self._services.cri.observe(self.uid))
+        observed = await self._services.cri.observe(self.uid)
+        observed = with_rounds(self.pod, observed.with_unhealthy(self._unhealthy.values()))
         return await asyncio.to_thread(self._messages.fill, self.pod, observed)
 
     def _current(self) -> JSONObject:
@@ -224,7 +226,7 @@ class PodWorker:
     def _ask_probes(self, observed: Observed) -> Probes:
         address = next(iter(self._addresses(observed)), "")
         self._hooks.ensure(self.pod, observed, address)
-        probes = self._probes.results(self._current(), observed, address)
+        probes = self._probes.results(self._current(), observed, address, self._hooks.pending)
         return Probes(
             probes.failed_liveness,
             probes.awaiting_startup,
@@ -313,6 +315,8 @@ class PodWorker:
     async def _kill(self, kill: Kill, observed: Observed) -> None:
         container = find_container(self.pod, kill.name)
         self._services.event(self.pod, "Normal", "Killing", kill.reason, container)
+        if kill.cause:
+            self._unhealthy[kill.name] = kill.id
         stated = (container.get(kill.cause) or {}).get("terminationGracePeriodSeconds")
         run = observed.latest(kill.name)
         if run is not None:

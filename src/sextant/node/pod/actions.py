@@ -169,7 +169,7 @@ def _was_good(run: Container) -> bool:
 def _restarts(pod: JSONMapping, container: JSONMapping, run: Container) -> bool:
     if not run.is_over or run.is_superseded:
         return True
-    if _is_outdated(container, run):
+    if _is_outdated(container, run) or (run.was_unhealthy and restarts_after(pod, container, LOST_EXIT_CODE)):
         return True
     code = run.exit_code if run.state is State.EXITED else LOST_EXIT_CODE
     return restarts_after(pod, container, code)
@@ -185,6 +185,8 @@ def _new_sandbox(pod: JSONMapping, observed: Observed) -> Plan:
     attempt = observed.sandbox.attempt + 1 if observed.sandbox else 0
     plan = Plan(create_sandbox=True, sandbox_attempt=attempt)
     plan.kill = [Kill(run.id, run.name, "pod sandbox is gone") for run in observed.running()]
+    if pod["spec"].get("restartPolicy") == "Never" and any(run.is_running for run in observed.runs()):
+        return Plan(plan.kill)  # the next look tells whether anything is left to run
     inits = init_containers(pod)
     for container in inits[:1] or app_containers(pod):
         run = observed.latest(container["name"])
@@ -230,8 +232,11 @@ class _Planner:
     plan: Plan
 
     def run(self) -> None:
-        if not self._init():
-            return
+        if self._init():
+            self._apps()
+        self._ephemeral()
+
+    def _apps(self) -> None:
         for container in app_containers(self.pod):
             planned = len(self.plan.start)
             self._step(container)
@@ -239,6 +244,9 @@ class _Planner:
             is_starting = len(self.plan.start) > planned and _has_post_start(container)
             if is_starting or (run is not None and run.id in self.probes.in_post_start):
                 break
+
+    def _ephemeral(self) -> None:
+        """These wait for nothing: an init container that hangs can be debugged too."""
         for container in ephemeral_containers(self.pod):
             last = self.observed.latest(container["name"])
             if last is None or last.state is State.CREATED:

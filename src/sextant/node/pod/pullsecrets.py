@@ -2,6 +2,7 @@
 
 import base64
 import binascii
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Any
@@ -38,13 +39,13 @@ def every_credential(image: str, secrets: Iterable[JSONObject]) -> list[JSONObje
     found: list[tuple[int, JSONObject]] = []
     for server, entry in _entries(secrets):
         known, _, prefix = server.removeprefix("https://").removeprefix("http://").partition("/")
-        prefix = "" if prefix.strip("/") in {"v1", "v2"} else prefix.strip("/")
+        prefix = re.sub(r"^v[12](/|$)", "", prefix).strip("/")
         is_below = not prefix or path == prefix or path.startswith(f"{prefix}/")
         if is_below and (_matches(known, host) or (known in _HUB_NAMES and host in _HUB_NAMES)):
             try:
                 found.append((len(prefix), _auth(entry, known)))
-            except ValueError:
-                continue
+            except (ValueError, TypeError, AttributeError):
+                continue  # a malformed entry does not spoil the others
     found.sort(key=lambda one: -one[0])
     return [auth for at, (_, auth) in enumerate(found) if auth not in [before for _, before in found[:at]]]
 
@@ -72,7 +73,7 @@ def _entries(secrets: Iterable[JSONObject]) -> Iterator[tuple[str, Mapping[str, 
 def _auth(entry: Mapping[str, Any], host: str) -> JSONObject:
     user, password = entry.get("username") or "", entry.get("password") or ""
     if entry.get("auth"):
-        user, _, password = base64.b64decode(entry["auth"]).decode().partition(":")
+        user, _, password = base64.b64decode(entry["auth"] + "==").decode().partition(":")  # padding is optional
     auth = {"username": user, "password": password, "serverAddress": host}
     if entry.get("identitytoken"):
         auth["identityToken"] = entry["identitytoken"]
