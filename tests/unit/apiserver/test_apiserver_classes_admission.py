@@ -126,3 +126,42 @@ async def test_sunday_is_zero(api):
     assert (refused.status, "end of range (7) above maximum (6): 7" in refused.message) == (422, True)
     job["spec"]["schedule"] = "0 3 * * 0"
     assert (await api.post(path, job)).status == 201
+
+
+async def test_limit_ranges_are_exact_and_let_a_deleted_claim_go(api):
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "2Gi"}}}
+    await api.post(CLAIMS, {"metadata": {"name": "old"}, "spec": spec})
+    limits = [
+        {"type": "PersistentVolumeClaim", "max": {"storage": "1Gi"}},
+        {"type": "Container", "maxLimitRequestRatio": {"cpu": "3"}},
+    ]
+    await api.post("/api/v1/namespaces/default/limitranges", {"metadata": {"name": "l"}, "spec": {"limits": limits}})
+    refused = await api.post(CLAIMS, {"metadata": {"name": "new"}, "spec": spec})
+    assert refused.message.endswith(": maximum storage usage per PersistentVolumeClaim is 1Gi, but request is 2Gi")
+    await api.delete(f"{CLAIMS}/old")
+    assert (await api.patch(f"{CLAIMS}/old", {"metadata": {"finalizers": None}})).status == 200
+    resources = {"requests": {"cpu": "700m"}, "limits": {"cpu": "2100m"}}
+    assert (await api.post(PODS, pod(containers=[{"name": "c", "image": "i", "resources": resources}]))).status == 201
+
+
+async def test_an_account_confines_its_pods_to_the_secrets_that_it_lists(api):
+    metadata = {"name": "strict", "annotations": {"kubernetes.io/enforce-mountable-secrets": "true"}}
+    await api.post("/api/v1/namespaces/default/serviceaccounts", {"metadata": metadata, "secrets": [{"name": "own"}]})
+    reader = {"name": "r", "image": "i", "envFrom": [{"secretRef": {"name": "other"}}]}
+    for spec, code in (
+        ({"initContainers": [reader]}, 403),
+        ({"imagePullSecrets": [{"name": "own"}]}, 403),
+        ({"volumes": [{"name": "v", "secret": {"secretName": "other"}}]}, 403),
+        ({"volumes": [{"name": "v", "secret": {"secretName": "own"}}]}, 201),
+    ):
+        assert (await api.post(PODS, pod(serviceAccountName="strict", **spec))).status == code
+
+
+async def test_nulls_in_lists_reach_admission_as_zero_values(api):
+    container = {"name": "c", "image": "i", "args": ["a", None]}
+    spec = (await api.post(PODS, pod(containers=[container], securityContext={"supplementalGroups": [None]}))).json[
+        "spec"
+    ]
+    assert (spec["containers"][0]["args"], spec["securityContext"]["supplementalGroups"]) == (["a", ""], [0])
+    for field in ("containers", "volumes", "tolerations"):
+        assert (await api.post(PODS, pod("q", **{field: [None]}))).status == 422

@@ -162,9 +162,8 @@ def _object_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
             elif item is None:
                 if key in properties:
                     dropped.append(key)
-                elif in_place and (step.plain is str or step.leaf in (_bytes, _quantity)):
-                    # Go's zero value; a null drops out of a struct, but not out of a map
-                    value[key] = "0" if step.leaf is _quantity else ""
+                elif in_place:
+                    value[key] = _zero_value(schema.additional)
             elif step.child is not None:
                 if not item and key in properties and key not in required and _is_empty(item, step.child):
                     dropped.append(key)
@@ -178,6 +177,16 @@ def _object_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
         return problems
 
     return decode
+
+
+def _zero_value(schema: SchemaNode | None) -> Any:
+    """What Go makes of a null in a list or map. Only raw JSON and times have null as a value."""
+    if schema is None or schema.preserves_unknown or schema.format in _DATE_LAYOUTS:
+        return None
+    if schema.format == "quantity":
+        return "0"
+    zeros: JSONObject = {"object": {}, "array": [], "string": "", "boolean": False, "integer": 0, "number": 0}
+    return 0 if schema.is_int_or_string else zeros.get(schema.kind_of)
 
 
 def _is_empty(item: Any, child: SchemaNode) -> bool:
@@ -222,9 +231,12 @@ def _list_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
             return None if value is None else [("", DecodeError("", expected, go_kind(value), ""))]
         problems: Problems = []
         for position, item in enumerate(value):
-            if type(item) is plain or item is None:
+            if type(item) is plain:
                 continue
-            if step.child is not None:
+            if item is None:
+                if in_place:
+                    value[position] = _zero_value(items)
+            elif step.child is not None:
                 _descend(problems, f"[{position}]", step.child, item, "", in_place=in_place)
             elif step.leaf is not None and (problem := step.leaf(item, "")) is not None:
                 if not isinstance(problem, Rewrite):

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from sextant.api.podresources import ResourceList, container_resources, parse_list, pod_resources
-from sextant.apimachinery import status
+from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
 from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, PassivePlugin
 from sextant.apiserver.admission.live import LiveObjects
@@ -34,6 +34,8 @@ class LimitRanger(PassivePlugin):
                 raise status.forbidden(request.group_resource, request.name, text)
 
     def _is_subject(self, request: AdmissionRequest) -> bool:
+        if request.old is not None and meta.deletion_timestamp(request.old):
+            return False  # its finalizers must come off, whatever the bounds are by now
         if request.concerns("", "persistentvolumeclaims"):
             return request.operation in {CREATE, UPDATE}
         return request.concerns("", "pods", subresource="" if request.operation == CREATE else "resize")
@@ -73,7 +75,7 @@ def _violations(obj: dict[str, Any], limit_range: dict[str, Any]) -> Iterator[st
     if obj.get("kind") == "PersistentVolumeClaim":
         for item in _items(limit_range, "PersistentVolumeClaim"):
             requests = parse_list((spec.get("resources") or {}).get("requests"))
-            yield from _compare(item, requests, requests)
+            yield from _compare_claim(item, requests)
         return
     for item in _items(limit_range, "Container"):
         for container in [*(spec.get("containers") or []), *(spec.get("initContainers") or [])]:
@@ -94,13 +96,25 @@ def _compare(item: dict[str, Any], requests: ResourceList, limits: ResourceList)
         yield from _ratio(type_, name, ratio, requests, limits)
 
 
+def _compare_claim(item: dict[str, Any], requests: ResourceList) -> Iterator[str]:
+    """Of a claim only the requests count."""
+    for name, least in sorted(parse_list(item.get("min")).items()):
+        yield from _minimum(item["type"], name, least, requests, {})
+    for name, most in sorted(parse_list(item.get("max")).items()):
+        prefix = f"maximum {name} usage per {item['type']} is {most}"
+        if name not in requests:
+            yield f"{prefix}.  No request is specified"
+        elif most < requests[name]:
+            yield f"{prefix}, but request is {requests[name]}"
+
+
 def _minimum(type_: str, name: str, least: Quantity, requests: ResourceList, limits: ResourceList) -> Iterator[str]:
     prefix = f"minimum {name} usage per {type_} is {least}"
     if name not in requests:
         yield f"{prefix}.  No request is specified"
     elif requests[name] < least:
         yield f"{prefix}, but request is {requests[name]}"
-    if name in limits and limits[name] < least:
+    elif name in limits and limits[name] < least:
         yield f"{prefix}, but limit is {limits[name]}"
 
 
@@ -110,7 +124,7 @@ def _maximum(type_: str, name: str, most: Quantity, requests: ResourceList, limi
         yield f"{prefix}.  No limit is specified"
     elif most < limits[name]:
         yield f"{prefix}, but limit is {limits[name]}"
-    if name in requests and most < requests[name]:
+    elif name in requests and most < requests[name]:
         yield f"{prefix}, but request is {requests[name]}"
 
 
@@ -121,5 +135,5 @@ def _ratio(type_: str, name: str, ratio: Quantity, requests: ResourceList, limit
         yield f"{prefix}, but no request is specified or request is 0"
     elif limit is None or limit.is_zero:
         yield f"{prefix}, but no limit is specified or limit is 0"
-    elif limit.as_float() / request.as_float() > ratio.as_float():
+    elif limit.milli_value() * 1000 > ratio.milli_value() * request.milli_value():
         yield f"{prefix}, but provided ratio is {limit.as_float() / request.as_float():f}"

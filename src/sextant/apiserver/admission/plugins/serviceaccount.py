@@ -1,5 +1,6 @@
 """ServiceAccount: every pod runs as a service account, and finds that account's token where clients look for it."""
 
+from collections.abc import Iterator
 from typing import Any
 
 from sextant.apimachinery import meta, status
@@ -15,6 +16,7 @@ MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 # Longer than an hour, so that the kubelet's renewal has room; the same odd number as upstream.
 TOKEN_SECONDS = 3607
 _PODS = GroupResource("", "pods")
+_ENFORCE_ANNOTATION = "kubernetes.io/enforce-mountable-secrets"
 _VOLUME_PREFIX = "kube-api-access-"
 # A controller makes the default account just after the namespace: pods that come with it wait for that.
 _LOOKS, _SECONDS_BETWEEN_LOOKS = 10, 0.15
@@ -41,6 +43,30 @@ class ServiceAccount(PassivePlugin):
         if _wants_token(spec, account):
             _mount_token(spec, meta.uid(request.new))
 
+    async def validate(self, request: AdmissionRequest) -> None:
+        """An account may confine its pods to the secrets that it lists."""
+        is_new = request.operation == CREATE
+        if request.new is None or not request.concerns("", "pods", subresource="" if is_new else "ephemeralcontainers"):
+            return
+        spec = request.spec()
+        uses = list(
+            _secrets_of_pod(spec) if is_new else _secrets_of(spec.get("ephemeralContainers"), "ephemeral container")
+        )
+        if not uses or not (name := spec.get("serviceAccountName")):
+            return
+        account = await self._account(request, name)
+        if meta.annotations(account).get(_ENFORCE_ANNOTATION, "").lower() not in {"true", "t", "1"}:
+            return
+        listed = {
+            (kind, one.get("name")) for kind in ("secret", "imagePullSecret") for one in account.get(f"{kind}s") or ()
+        }
+        for kind, place, secret in uses:
+            if (kind, secret) not in listed:
+                text = (
+                    f'{place}="{secret}" is not allowed because service account {name} does not reference that {kind}'
+                )
+                raise status.forbidden(_PODS, request.name, text)
+
     async def _account(self, request: AdmissionRequest, name: str) -> dict[str, Any]:
         found = await self._live.find("", "serviceaccounts", request.namespace, name)
         for _ in range(_LOOKS - 1 if name == "default" else 0):
@@ -52,6 +78,30 @@ class ServiceAccount(PassivePlugin):
             text = f'error looking up service account {request.namespace}/{name}: serviceaccount "{name}" not found'
             raise status.forbidden(_PODS, request.name, text)
         return found
+
+
+def _secrets_of_pod(spec: dict[str, Any]) -> Iterator[tuple[str, str, str]]:
+    """Yield the kind, the place and the name of each use of a secret that upstream checks."""
+    for volume in spec.get("volumes") or ():
+        if source := volume.get("secret"):
+            yield "secret", "volume with secret.secretName", source.get("secretName", "")
+    yield from _secrets_of(spec.get("initContainers"), "init container")
+    yield from _secrets_of(spec.get("containers"), "container")
+    for position, one in enumerate(spec.get("imagePullSecrets") or ()):
+        yield "imagePullSecret", f"imagePullSecrets[{position}].name", one.get("name", "")
+
+
+def _secrets_of(containers: list[dict[str, Any]] | None, label: str) -> Iterator[tuple[str, str, str]]:
+    for container in containers or ():
+        sources = [
+            (f"envVar {one.get('name')}", (one.get("valueFrom") or {}).get("secretKeyRef"))
+            for one in container.get("env") or ()
+        ]
+        sources += [("envFrom", one.get("secretRef")) for one in container.get("envFrom") or ()]
+        for way, source in sources:
+            if source:
+                place = f"{label} {container.get('name')} with {way} referencing secret.secretName"
+                yield "secret", place, source.get("name", "")
 
 
 def _wants_token(spec: dict[str, Any], account: dict[str, Any]) -> bool:
