@@ -85,7 +85,7 @@ def parse_hosts(document: Mapping[str, Any], directory: Path, own: RegistryHost)
 
     """
     tables = document.get("host") or {}
-    if not isinstance(tables, dict):
+    if not isinstance(tables, dict) or not all(isinstance(table, dict) for table in tables.values()):
         raise InvalidArgumentError("host: want tables of the form [host.URL]")
     hosts = [_host(url, table, directory, own) for url, table in tables.items()]
     return [*hosts, _host(str(document.get("server") or ""), document, directory, own)]
@@ -129,7 +129,7 @@ def _pairs(value: Any, directory: Path) -> list[tuple[Path, Path]]:
         files = _texts(one, "client")
         if not 1 <= len(files) <= 2:
             raise InvalidArgumentError("client: want a file, or pairs of a certificate and its key")
-        pairs.append((directory / files[0], directory / files[-1]))
+        pairs.append((directory / files[0], directory / (files[-1] or files[0])))
     return pairs
 
 

@@ -80,7 +80,8 @@ class RegistryHttp:
         self.clock = clock
         self._silence = silence
         self._limits = ClientLimits(connect_seconds=host.dial_seconds)
-        self._own, self._others = RegistryTLS(host), RegistryTLS(RegistryHost(host.host))
+        # A company's token server and storage have certificates of the same authority as its registry.
+        self._own, self._others = RegistryTLS(host), RegistryTLS(RegistryHost(host.host, ca_files=host.ca_files))
         self._idle: dict[Origin, list[ClientConnection]] = {}
 
     async def close(self) -> None:

@@ -1,0 +1,35 @@
+"""The certificates that a ``hosts.toml`` names."""
+
+from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.lifecycle import StandaloneHost
+from sextant.images.remote.hosts import RegistryHost, parse_hosts
+from sextant.images.remote.http import RegistryHttp
+from sextant.wire.http.messages import Response
+from sextant.wire.http.server import HttpServer, TCPListener
+from sextant.wire.tls import ServerTLS
+
+
+def test_a_pair_without_a_key_has_it_in_the_certificates_file(tmp_path):
+    (host,) = parse_hosts({"client": [["both.pem", ""]]}, tmp_path, RegistryHost("localhost"))
+    assert host.client_pairs == ((tmp_path / "both.pem", tmp_path / "both.pem"),)
+
+
+async def test_the_registrys_authority_counts_for_its_token_server(tmp_path):
+    async def answer(_request):
+        return Response(204)
+
+    pki = ClusterPKI(tmp_path, SystemClock())
+    pki.ensure()
+    pair = pki.server()
+    server = HttpServer(answer, [TCPListener("127.0.0.1", 0, ServerTLS(str(pair.certificate), str(pair.key)))])
+    http = RegistryHttp(RegistryHost("localhost", ca_files=(pki.ca_file,)), SystemClock(), silence=60)
+    async with StandaloneHost("tokens") as host:
+        await server.start(host)
+        try:
+            reply = await http.send("GET", f"https://127.0.0.1:{server.addresses[0][1]}/token", [])
+            await reply.close()
+        finally:
+            await http.close()
+            await server.stop()
+    assert reply.status == 204
