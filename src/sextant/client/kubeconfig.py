@@ -104,7 +104,7 @@ class Kubeconfig:
         for section, entry in _SECTIONS.items():
             target: dict[str, JSONObject] = getattr(config, section)
             for item in document.get(section) or ():
-                target.setdefault(item["name"], _with_absolute_paths(item.get(entry) or {}, base))
+                target.setdefault(item.get("name") or "", _with_absolute_paths(item.get(entry) or {}, base))
         return config
 
     def merge(self, other: "Kubeconfig") -> None:
@@ -188,13 +188,19 @@ def load_file(path: Path) -> Kubeconfig:
 
     """
     try:
-        document = yamlio.load(path.read_text())
+        document = yamlio.load(path.read_bytes())
     except yamlio.YAMLError as exc:
         raise KubeconfigError(f'error loading config file "{path}": {exc}') from exc
     if document is None:
         return Kubeconfig()
     if not isinstance(document, dict) or document.get("kind", "Config") != "Config":
         raise KubeconfigError(f'error loading config file "{path}": not a kubeconfig (kind: Config)')
+    for section, entry in _SECTIONS.items():
+        items = document.get(section) or []
+        if not isinstance(items, list) or not all(
+            isinstance(item, dict) and isinstance(item.get(entry) or {}, dict) for item in items
+        ):
+            raise KubeconfigError(f'error loading config file "{path}": {section}: want a list of "name" and "{entry}"')
     return Kubeconfig.from_document(document, path.absolute().parent)
 
 
@@ -245,7 +251,7 @@ def merge_into(path: Path, config: Kubeconfig, *, switch: bool = True) -> None:
         dict(config.clusters), dict(config.users), dict(config.contexts), current or config.current_context
     )
     merged.merge(existing)
-    write(path, merged)
+    write(path.resolve(), merged)  # a symbolic link stays one
 
 
 def _named(entries: Mapping[str, JSONObject], what: str, name: str) -> JSONObject:
@@ -262,7 +268,7 @@ def _with_absolute_paths(entry: JSONObject, base: Path | None) -> JSONObject:
 
 def _resolve(cluster: JSONObject, user: JSONObject, namespace: str) -> ClientConfig:
     for plugin in ("exec", "auth-provider"):
-        if plugin in user:
+        if user.get(plugin) is not None:
             raise KubeconfigError(
                 f"the user's {plugin!r} plug-in is not supported: Sextant runs no program for a configuration file; "
                 "use a token or a client certificate"

@@ -177,3 +177,24 @@ def test_merging_keeps_what_belongs_to_other_programs(tmp_path):
     written = kubeconfig.load_file(path)
     assert (written.preferences, written.extensions) == ({"colors": True}, [extension])
     assert written.current_context == "sextant"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_file_from_a_windows_shell_with_an_empty_plug_in(tmp_path, encoding):
+    text = "clusters: [{name: c, cluster: {server: s}}]\r\nusers: [{name: u, user: {token: t, exec: null}}]"
+    (tmp_path / "config").write_text(text, encoding)
+    assert kubeconfig.load_file(tmp_path / "config").client_config(cluster="c", user="u").token == "t"
+
+
+@pytest.mark.parametrize("users", ["{name: u}", "[u]", "[{name: u, user: me}]"])
+def test_a_malformed_section_is_named(tmp_path, users):
+    (tmp_path / "config").write_text(f"users: {users}")
+    with pytest.raises(KubeconfigError, match="users: want a list"):
+        kubeconfig.load_file(tmp_path / "config")
+
+
+def test_merging_writes_through_a_symbolic_link(tmp_path):
+    (tmp_path / "real").write_text(FIRST)
+    (tmp_path / "link").symlink_to("real")
+    kubeconfig.merge_into(tmp_path / "link", Kubeconfig(current_context="new"))
+    assert kubeconfig.load_file(tmp_path / "real").current_context == "new"
