@@ -127,10 +127,7 @@ async def test_limit_ranges(api):
     }
     big = await api.post(PODS, sized("big", "2"))
     assert big.status == 403
-    assert big.message == (
-        'pods "big" is forbidden: [maximum cpu usage per Container is 1, but limit is 2, '
-        "maximum cpu usage per Container is 1, but request is 2]"
-    )
+    assert big.message == 'pods "big" is forbidden: maximum cpu usage per Container is 1, but limit is 2'
     assert (
         "minimum cpu usage per Container is 50m, but request is 10m"
         in (await api.post(PODS, sized("s", "10m"))).message
