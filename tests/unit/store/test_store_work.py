@@ -2,6 +2,7 @@
 
 import random
 import sys
+from collections import deque
 from contextlib import contextmanager
 
 import pytest
@@ -84,6 +85,25 @@ def test_commits_are_found_from_either_end_of_the_history():
         write(state, PutRequest(b"a"))
     for first in (0, 2, 501, 502, 1501, 1502, 2000):
         assert [commit.revision for commit in state.commits_since(first)] == list(range(max(first, 2), 1502))
+
+
+@needs_sources
+def test_a_watch_from_the_last_read_does_not_go_through_the_history():
+    """As each client opens one that waits for a lock."""
+    state, passed = mvcc.State(), []
+
+    class Noting(deque):
+        def __iter__(self):
+            return (passed.append(commit) or commit for commit in super().__iter__())
+
+        def __reversed__(self):
+            return (passed.append(commit) or commit for commit in super().__reversed__())
+
+    state._commits = Noting()
+    for _ in range(500):
+        write(state, PutRequest(b"a"))
+    assert [commit.revision for commit in state.commits_since(501)] == [501]
+    assert len(passed) == 1
 
 
 @needs_sources
