@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import pytest
 
+from sextant.store.etcd_client import EtcdOptions
 from sextant.testing.ports import free_port
 
 ETCD = os.environ.get("SEXTANT_ETCD") or shutil.which("etcd")
@@ -29,6 +30,13 @@ def etcd_version():
     """Return the version of the program, as numbers."""
     text = subprocess.run([ETCD, "--version"], capture_output=True, text=True, check=True).stdout
     return tuple(int(part) for part in text.split()[2].split("."))
+
+
+def patience(credentials=None):
+    """Options for tests that are not about time: by default a write that waits 3 s for a busy disk has an unknown outcome."""
+    return EtcdOptions(
+        dial_seconds=20, attempt_seconds=40, total_seconds=50, connect_seconds=50, credentials=credentials
+    )
 
 
 class Server:

@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from etcd_servers import ETCDCTL, etcd_server, needs_etcd, sextant_server
+from etcd_servers import ETCDCTL, etcd_server, needs_etcd, patience, sextant_server
 from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
-from sextant.store.etcd_client import Credentials, EtcdClient, EtcdOptions, Permission, PermissionType
+from sextant.store.etcd_client import Credentials, EtcdClient, Permission, PermissionType
 from sextant.store.snapshot import restore
 
 
@@ -23,7 +23,7 @@ ENV = os.environ | {"ETCDCTL_API": "3"}
 PROGRAMS = (os.environ.get("SEXTANT_ETCDUTL"), shutil.which("etcdutl"), ETCDCTL, shutil.which("etcdctl"))
 ETCDUTL = next((program for program in PROGRAMS if program and restores(program)), None)
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(120), needs_etcd]
-ROOT = EtcdOptions(credentials=Credentials("root", "secret"))
+ROOT = patience(Credentials("root", "secret"))
 
 
 async def fill(client, rng, ends_with_deletion):
@@ -68,7 +68,7 @@ async def told(address):
 
 async def backup(server, path, rng, ends_with_deletion):
     """Fill a server, save a snapshot, and return what it held."""
-    async with EtcdClient(server.address) as client:
+    async with EtcdClient(server.address, patience()) as client:
         await fill(client, rng, ends_with_deletion)
     async with EtcdClient(server.address, ROOT) as client:
         path.write_bytes(b"".join([chunk async for chunk in client.snapshot()]))

@@ -10,17 +10,16 @@ import sys
 
 import pytest
 
-from etcd_servers import sextant_server
+from etcd_servers import patience, sextant_server
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import PutRequest, RangeRequest, StoreError, TxnRequest, WatchRequest
-from sextant.store.etcd_client import EtcdClient, EtcdOptions
+from sextant.store.etcd_client import EtcdClient
 from waits import until
 
 ROUNDS = int(os.environ.get("SEXTANT_CRASH_ROUNDS", "4"))
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(60 + 10 * ROUNDS)]
 CLOCK = SystemClock()
 WRITERS = 8
-PATIENT = EtcdOptions(dial_seconds=10, attempt_seconds=20, total_seconds=40, connect_seconds=40)
 
 
 class Writer:
@@ -45,7 +44,7 @@ class Writer:
 async def one_round(server, writers, rng):
     server.start()
     await asyncio.to_thread(server.wait_until_healthy)
-    async with EtcdClient([server.address], PATIENT) as client:
+    async with EtcdClient([server.address], patience()) as client:
         await verify(client, writers)
         before = [writer.tried for writer in writers]
         running = [asyncio.ensure_future(writer.run(client)) for writer in writers]
@@ -77,7 +76,7 @@ async def test_nothing_acknowledged_is_lost(tmp_path):
             await one_round(server, writers, rng)
         server.start()
         await asyncio.to_thread(server.wait_until_healthy)
-        async with EtcdClient([server.address], PATIENT) as client:
+        async with EtcdClient([server.address], patience()) as client:
             await verify(client, writers)
             await history_is_whole(client)
     finally:

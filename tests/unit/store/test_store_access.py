@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from etcd_servers import patience
 from sextant.foundation.lifecycle import running
 from sextant.store.auth import directory
 from sextant.store.engine import (
@@ -17,7 +18,7 @@ from sextant.store.engine import (
     WatchRequest,
 )
 from sextant.store.errors import RefusedError
-from sextant.store.etcd_client import Credentials, EtcdClient, EtcdOptions
+from sextant.store.etcd_client import Credentials, EtcdClient
 from sextant.store.factory import StoreServerConfig, create_server
 from sextant.store.gateway import _PATHS
 from sextant.wire.http.client import HttpClient
@@ -48,7 +49,7 @@ async def server(tmp_path):
 
 
 def connected(server, *credentials):
-    options = EtcdOptions(credentials=Credentials(*credentials)) if credentials else None
+    options = patience(Credentials(*credentials) if credentials else None)
     return EtcdClient(["{}:{}".format(*server.addresses[0])], options)
 
 

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from etcd_servers import free_port
+from etcd_servers import free_port, patience
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.store.engine import (
@@ -305,7 +305,7 @@ async def enable_auth(client):
 
 
 def as_user(server, name, password):
-    return EtcdClient([address(server)], EtcdOptions(credentials=Credentials(name, password)))
+    return EtcdClient([address(server)], patience(Credentials(name, password)))
 
 
 async def test_tokens_permissions_and_their_renewal(client, server):

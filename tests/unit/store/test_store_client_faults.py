@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from etcd_servers import etcd_server, free_port, needs_etcd, sextant_server
+from etcd_servers import etcd_server, free_port, needs_etcd, patience, sextant_server
 from faulty_network import proxy_to
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
@@ -54,7 +54,7 @@ async def proxy(target):
 
 @pytest.fixture
 async def client(target):
-    async with EtcdClient(target, EtcdOptions(dial_seconds=10, attempt_seconds=20, total_seconds=40)) as client:
+    async with EtcdClient(target, patience()) as client:
         yield client
 
 
@@ -291,7 +291,7 @@ async def enable_auth(client):
 
 
 def as_user(target, name, password):
-    return EtcdClient(target, EtcdOptions(credentials=Credentials(name, password)))
+    return EtcdClient(target, patience(Credentials(name, password)))
 
 
 async def test_credentials_are_no_matter_until_the_cluster_asks(client, target):
@@ -354,7 +354,7 @@ def server(tmp_path):
 @ignoring_stalls
 async def test_a_watch_that_is_opened_while_nobody_is_there_waits(server):
     options = EtcdOptions(dial_seconds=0.2, attempt_seconds=0.2, total_seconds=0.3)
-    async with EtcdClient(server.address) as patient:
+    async with EtcdClient(server.address, patience()) as patient:
         await patient.put(b"a", b"1")
     async with EtcdClient(server.address, options) as client:
         await client.get(b"a")
@@ -405,7 +405,7 @@ async def test_of_many_members_the_first_that_answers_is_used(server):
     async with proxy_to(server.address) as one, proxy_to(server.address) as two, proxy_to(server.address) as three:
         proxies = (one, two, three)
         client = EtcdClient([*(proxy.address for proxy in proxies), server.address], options)
-        async with EtcdClient(server.address) as patient:
+        async with EtcdClient(server.address, patience()) as patient:
             await patient.put(b"a", b"1")
         await client.get(b"a")
         for proxy in proxies:

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from etcd_servers import etcd_server, needs_etcd
+from etcd_servers import etcd_server, needs_etcd, patience
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.store.etcd_client import EtcdClient, EventType, LeaseLostError, PutRequest, TxnRequest, mirror
@@ -26,7 +26,7 @@ async def target(request, tmp_path):
 
 @pytest.fixture
 async def client(target):
-    async with EtcdClient(target) as client:
+    async with EtcdClient(target, patience()) as client:
         yield client
 
 

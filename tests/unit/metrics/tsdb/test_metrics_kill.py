@@ -22,7 +22,8 @@ ROUNDS = int(os.environ.get("SEXTANT_METRICS_KILLS", "4"))
 def one_life(directory, seconds):
     """Store samples, be killed, and return the times of the scrapes that were stored."""
     program = [sys.executable, str(Path(__file__).with_name("ingesting.py")), str(directory)]
-    with subprocess.Popen(program, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+    # without a buffer: communicate() would miss what readline() has read ahead
+    with subprocess.Popen(program, bufsize=0, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         first = process.stdout.readline()
         assert first, process.stderr.read().decode()
         time.sleep(seconds)
