@@ -111,6 +111,7 @@ def is_mirrored(endpoints: JSONObject, service: JSONObject) -> bool:
 def make_slices(endpoints: JSONObject) -> tuple[dict[SliceKey, JSONObject], int]:
     """The slices that say what Endpoints say, and how many addresses have no room in them. Pure."""
     slices: dict[SliceKey, JSONObject] = {}
+    seen: set[tuple[SliceKey, str]] = set()
     skipped = 0
     for subset in endpoints.get("subsets") or ():
         unready = [(address, False) for address in subset.get("notReadyAddresses") or ()]
@@ -121,7 +122,8 @@ def make_slices(endpoints: JSONObject) -> tuple[dict[SliceKey, JSONObject], int]
             made = slices.setdefault(key, _empty(endpoints, family, subset.get("ports") or []))
             if len(made["endpoints"]) == MAX_PER_SUBSET:
                 skipped += 1
-            elif all([str(found)] != one["addresses"] for one in made["endpoints"]):
+            elif (key, str(found)) not in seen:
+                seen.add((key, str(found)))
                 made["endpoints"].append(_endpoint(str(found), address, is_ready=is_ready))
     return slices, skipped
 
