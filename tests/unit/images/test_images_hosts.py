@@ -1,8 +1,10 @@
-"""The certificates that a ``hosts.toml`` names."""
+"""The servers behind a registry: their certificates and error pages."""
 
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
+from sextant.images.oci.reference import parse_reference
+from sextant.images.remote.client import Credentials, Registry
 from sextant.images.remote.hosts import RegistryHost, parse_hosts
 from sextant.images.remote.http import RegistryHttp
 from sextant.wire.http.messages import Response
@@ -33,3 +35,21 @@ async def test_the_registrys_authority_counts_for_its_token_server(tmp_path):
             await http.close()
             await server.stop()
     assert reply.status == 204
+
+
+async def test_a_long_error_page_does_not_end_a_pull():
+    answers = [Response(503, [("retry-after", "0")], bytes(70_000)), Response(body=b"{}")]
+
+    async def answer(_request):
+        return answers.pop(0)
+
+    server = HttpServer(answer, [TCPListener("127.0.0.1", 0, None)])
+    async with StandaloneHost("registry") as host:
+        await server.start(host)
+        address = f"127.0.0.1:{server.addresses[0][1]}"
+        registry = Registry(address, Credentials(), SystemClock(), plain_http=True)
+        try:
+            assert (await registry.manifest(parse_reference(f"{address}/app:1"), "1"))[1] == b"{}"
+        finally:
+            await registry.close()
+            await server.stop()

@@ -146,6 +146,8 @@ class Registry:
                 return stream
             try:
                 body = await read_all(stream, 65536)
+            except ImageError:
+                body = b"an error page of more than 64 KiB"  # its status still says what to do
             finally:
                 await stream.close()
             if stream.status == 401 and challenges < _CHALLENGES:
