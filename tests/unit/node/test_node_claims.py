@@ -101,6 +101,18 @@ async def test_a_volume_of_the_nodes_own_is_made_for_any_user_of_the_pod(tmp_pat
     assert (place / "kept").exists()
 
 
+async def test_a_cluster_restored_elsewhere_mounts_its_own_copy(tmp_path: Path) -> None:
+    original, copy = (tmp_path / name / "node" / "volumes" / "pv" for name in ("original", "copy"))
+    original.mkdir(parents=True)
+    volume = persistent(local={"path": str(original)})
+    volume["metadata"]["annotations"] = {"pv.kubernetes.io/provisioned-by": "sextant.dev/local"}
+    assert await mounted(copy.parents[1], CLAIMED, bound(), volume) == original
+    copy.mkdir(parents=True)
+    assert await mounted(copy.parents[1], CLAIMED, bound(), volume) == copy
+    users_own = persistent(local={"path": str(original)})
+    assert await mounted(copy.parents[1], CLAIMED, bound(), users_own) == original
+
+
 @NEEDS_ROOT
 async def test_the_pods_group_gets_what_is_there_but_nothing_behind_links(tmp_path: Path) -> None:
     outside, place = tmp_path / "outside", tmp_path / "volume"
@@ -140,6 +152,7 @@ def test_claims_that_a_pod_only_reads() -> None:
         ({"node": "other"}, False),
         ({"provisioner": "disks.example.org"}, False),
         ({"path": "/etc"}, False),
+        ({"path": "/before/restoring/data/volumes/pv"}, True),
         ({"path": "/data/volumes/other"}, False),
     ],
 )

@@ -72,9 +72,18 @@ def persistent_directory(data_dir: Path) -> Path:
     return data_dir / "volumes"
 
 
+def is_provisioned(volume: JSONMapping, own: Path) -> bool:
+    """Whether a volume was made in a directory like ``own``. Its path is immutable, while data directories move. Pure."""
+    metadata, path = volume["metadata"], Path((volume["spec"].get("local") or {}).get("path") or "")
+    provisioner = (metadata.get("annotations") or {}).get("pv.kubernetes.io/provisioned-by")
+    return provisioner == "sextant.dev/local" and path.parts[-3:] == (own / metadata["name"]).parts[-3:]
+
+
 def local_place(volume: JSONMapping, own: Path) -> Path:
     """The directory or file of a ``local`` volume; one of the node's own, below ``own``, is made."""
     name, place = volume["metadata"]["name"], Path(volume["spec"]["local"]["path"])
+    if is_provisioned(volume, own) and (own / name).is_dir():
+        place = own / name  # a restored cluster has its own copy, and must not write to the original's
     if place == own / name:
         own.mkdir(parents=True, exist_ok=True, mode=0o700)
         if not place.is_dir():

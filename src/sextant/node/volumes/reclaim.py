@@ -12,6 +12,7 @@ from sextant.client.resources import PERSISTENTVOLUMES
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions, RestClient
 from sextant.foundation.jsonio import JSONObject
+from sextant.node.volumes.claims import is_provisioned
 
 
 class VolumeReclaimer:
@@ -56,11 +57,9 @@ class VolumeReclaimer:
 
 def is_to_go(volume: JSONObject, node: str, own: Path) -> bool:
     """Whether a volume is this node's to delete: made for a claim that is gone, not to be retained. Pure."""
-    metadata, spec = volume["metadata"], volume["spec"]
     return (
-        annotations(volume).get("pv.kubernetes.io/provisioned-by") == "sextant.dev/local"
+        is_provisioned(volume, own)
         and annotations(volume).get("volume.kubernetes.io/selected-node") == node
-        and (spec.get("local") or {}).get("path") == str(own / metadata["name"])
-        and spec.get("persistentVolumeReclaimPolicy") == "Delete"
+        and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete"
         and (volume.get("status") or {}).get("phase") == "Released"
     )
