@@ -1,6 +1,8 @@
 """The ``sextant`` command: a group that loads a verb's module only when the verb is used."""
 
 import gc
+import os
+import select
 import sys
 import traceback
 from pathlib import Path
@@ -135,11 +137,21 @@ def _end_with(error: Exception, arguments: list[str]) -> NoReturn:
     """Say what went wrong in kubectl's words; a defect of our own is named as one."""
     from sextant.cli.refusals import explain
 
+    if isinstance(error, ExceptionGroup) and error.split(BrokenPipeError)[1] is None and _has_reader_left():
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # or Python's last flush complains
+        sys.exit(exit_codes.FAILURE)
     if wants_traceback(arguments):
         traceback.print_exception(error)
     text = explain(error)
     click.echo(text or f"error: unexpected {type(error).__name__}: {error} (-v shows where)", err=True)
     sys.exit(exit_codes.FAILURE)
+
+
+def _has_reader_left() -> bool:
+    """Whether standard output is a pipe that nobody reads any more, as after ``| head``."""
+    output = select.poll()
+    output.register(1, select.POLLERR)
+    return bool(output.poll(0))
 
 
 def wants_traceback(arguments: list[str]) -> bool:

@@ -42,7 +42,7 @@ def _declarations(*, hidden: bool) -> list[Callable[[Any], Any]]:
 
 
 class ResourceCommand(click.Command):
-    """A command whose flags may be written as Go programs take them: ``--wait=false``, ``--watch=true``."""
+    """A command whose flags may be written as Go programs take them: ``--wait=false``, ``--watch=true``, ``-o=json``."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         flags = {
@@ -50,7 +50,10 @@ class ResourceCommand(click.Command):
             for name in option.opts
         }  # fmt: skip
         end = args.index("--") if "--" in args else len(args)
-        spelled = [word for arg in args[:end] for word in _spelled(arg, flags)]
+        short = {f"{name}=" for option in self.params for name in option.opts if len(name) == 2 and name not in flags}
+        spelled = [
+            word for arg in args[:end] for word in (arg.split("=", 1) if arg[:3] in short else _spelled(arg, flags))
+        ]
         return super().parse_args(ctx, spelled + args[end:])
 
 

@@ -1,6 +1,10 @@
 import io
+import os
 import sys
 import textwrap
+import threading
+from functools import partial
+from http.server import HTTPServer, SimpleHTTPRequestHandler
 
 import pytest
 
@@ -204,3 +208,39 @@ def test_json_has_escapes_that_yaml_does_not_know(kube, manifest):
     text = '{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "smile"}, "data": {"a": "\\ud83d\\ude00"}}'
     assert kube("apply", "-f", manifest(text)).out == "configmap/smile created\n"
     assert kube("get", "cm", "smile", "-o", "jsonpath={.data.a}").out == "😀"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_stream_of_json_objects(kube, tmp_path, encoding):
+    one = '{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"json"},"data":{"a":"\\ud83d\\ude00"}}\r\n'
+    (tmp_path / "x.json").write_bytes((one * 2).encode(encoding))
+    assert kube("apply", "-f", tmp_path / "x.json", "--dry-run=client", "-o", "jsonpath={.data.a}").out == "😀😀"
+
+
+def test_a_pipe_is_a_file(kube):
+    reader, writer = os.pipe()
+    os.write(writer, (CONFIG_MAP % ("piped", "x")).encode())
+    os.close(writer)
+    result = kube("apply", "-f", f"/dev/fd/{reader}", "--dry-run=client")
+    os.close(reader)
+    assert result.out == "configmap/piped created (dry run)\n"
+
+
+def test_manifests_at_a_url(kube, tmp_path, monkeypatch):
+    monkeypatch.setenv("NO_PROXY", "127.0.0.1")
+    (tmp_path / "x.yaml").write_text(CONFIG_MAP % ("fetched", "x"))
+    with HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=str(tmp_path))) as server:
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}"
+        try:
+            assert kube("apply", "-f", f"{url}/x.yaml").out == "configmap/fetched created\n"
+            assert kube("delete", "-f", f"{url}/x.yaml", "-o", "name").out == "configmap/fetched\n"
+            assert f"error: {url}/y.yaml answered with status 404" in kube("apply", "-f", f"{url}/y.yaml").err
+        finally:
+            server.shutdown()
+
+
+def test_flags_as_kubectl_spells_them(kube, manifest):
+    path = manifest("{apiVersion: v1, kind: ConfigMap, metadata: {name: spelled}}")
+    flags = ["-n=kube-public", "-o=jsonpath={.metadata.namespace}", "--validate=false", "--dry-run=server"]
+    assert kube("apply", f"-f={path}", *flags).out == "kube-public"

@@ -12,7 +12,7 @@ import orjson
 from sextant.apimachinery.status import StatusError, bad_request
 from sextant.cli import exit_codes
 from sextant.cli.refusals import report
-from sextant.cli.verbs.manifests import Manifest, read_manifests
+from sextant.cli.verbs.manifests import Manifest, fetch_manifests
 from sextant.cli.verbs.printing.formats import printer_for
 from sextant.cli.verbs.session import Session
 from sextant.cli.verbs.targets import qualified
@@ -47,7 +47,7 @@ async def apply_files(session: Session, files: tuple[str, ...], options: ApplyOp
     """Apply each object in turn; one that is refused does not keep the others from being tried."""
     code = exit_codes.OK
     show = printer_for(options.output) if options.output else None
-    for manifest in read_manifests(files, recursive=recursive):
+    for manifest in await fetch_manifests(files, recursive=recursive):
         try:
             resource, obj = await locate(session, manifest)
             result, verdict = await _apply(session, resource, obj, options)

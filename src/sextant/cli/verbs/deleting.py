@@ -8,7 +8,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.cli import exit_codes
 from sextant.cli.refusals import report
 from sextant.cli.verbs.applying import locate
-from sextant.cli.verbs.manifests import read_manifests
+from sextant.cli.verbs.manifests import fetch_manifests
 from sextant.cli.verbs.session import Session
 from sextant.cli.verbs.targets import qualified, resolve, scope, spoken
 from sextant.client.discovery import UnknownResourceError
@@ -83,7 +83,7 @@ class Deleter:
 
     async def _from_files(self, session: Session) -> list[Victim]:
         found = []
-        for manifest in read_manifests(self._request.files, recursive=self._request.recursive):
+        for manifest in await fetch_manifests(self._request.files, recursive=self._request.recursive):
             try:
                 resource, obj = await locate(session, manifest)
             except UnknownResourceError as error:

@@ -1,5 +1,7 @@
-"""Manifests from files, folders and standard input, one object at a time, in the order in which they stand."""
+"""Manifests from files, folders, URLs and standard input, one object at a time, in the order in which they stand."""
 
+import json
+import re
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -11,6 +13,8 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 
 SUFFIXES = (".json", ".yaml", ".yml")
+MAX_DOWNLOAD_BYTES = 256 << 20
+_NOT_SPACE = re.compile(r"\S")
 
 
 class ManifestError(SextantError):
@@ -36,7 +40,23 @@ def read_manifests(names: Sequence[str], *, recursive: bool = False) -> list[Man
         ManifestError: a file is missing or holds something that is no object.
 
     """
-    found = [manifest for name in names for source in _sources(name, recursive=recursive) for manifest in _read(source)]
+    return _some([manifest for name in names for manifest in _read(name, recursive=recursive)], names)
+
+
+async def fetch_manifests(names: Sequence[str], *, recursive: bool = False) -> list[Manifest]:
+    """As ``read_manifests``, but a name may be an HTTP or HTTPS URL as well."""
+    found: list[Manifest] = []
+    for name in names:
+        if name.startswith(("http://", "https://")):
+            from sextant.images.locations import fetch_file
+
+            found += _parse(name, await fetch_file(name, MAX_DOWNLOAD_BYTES))
+        else:
+            found += _read(name, recursive=recursive)
+    return _some(found, names)
+
+
+def _some(found: list[Manifest], names: Sequence[str]) -> list[Manifest]:
     if not found:
         raise ManifestError("no objects passed to apply" if names else "must specify one of -f")
     return found
@@ -44,7 +64,7 @@ def read_manifests(names: Sequence[str], *, recursive: bool = False) -> list[Man
 
 def _sources(name: str, *, recursive: bool) -> list[str]:
     path = Path(name)
-    if name == "-" or path.is_file():
+    if name == "-" or (path.exists() and not path.is_dir()):  # a pipe too, as of <(helm template ...)
         return [name]
     if not path.is_dir():
         raise ManifestError(f'the path "{name}" does not exist')
@@ -52,11 +72,17 @@ def _sources(name: str, *, recursive: bool) -> list[str]:
     return [str(one) for one in sorted(every) if one.suffix in SUFFIXES and one.is_file()]
 
 
-def _read(source: str) -> Iterator[Manifest]:
-    text = sys.stdin.buffer.read() if source == "-" else Path(source).read_bytes()
-    label = "STDIN" if source == "-" else source
+def _read(name: str, *, recursive: bool) -> Iterator[Manifest]:
+    for source in _sources(name, recursive=recursive):
+        if source == "-":
+            yield from _parse("STDIN", sys.stdin.buffer.read())
+        else:
+            yield from _parse(source, Path(source).read_bytes())
+
+
+def _parse(label: str, data: bytes) -> Iterator[Manifest]:
     try:
-        documents = yamlio.load_all(text) if (parsed := _json_object(text)) is None else [parsed]
+        documents = _json_values(data) or yamlio.load_all(data)
     except yamlio.YAMLError as error:
         raise ManifestError(f"error parsing {label}: {error}") from error
     for document in documents:
@@ -64,14 +90,17 @@ def _read(source: str) -> Iterator[Manifest]:
             yield from _objects(label, document)
 
 
-def _json_object(text: bytes) -> Any:
-    """The one JSON object of a text, None for anything else: JSON has escapes that YAML does not know."""
-    if not text.lstrip().startswith(b"{"):
-        return None
+def _json_values(data: bytes) -> list[Any]:
+    """The values of a JSON stream, as jq writes it; none for anything else. JSON has escapes that YAML does not know."""
+    values, end = [], 0
     try:
-        return jsonio.loads_strict(text)[0]
-    except jsonio.JSONError:
-        return None
+        text = data.decode(json.detect_encoding(data))
+        while following := _NOT_SPACE.search(text, end):
+            _, end = json.JSONDecoder().raw_decode(text, following.start())  # only to find its end: it takes NaN
+            values.append(jsonio.loads_strict(text[following.start() : end].encode())[0])
+    except (ValueError, RecursionError, jsonio.JSONError):
+        return []
+    return values
 
 
 def _objects(label: str, document: Any) -> Iterator[Manifest]:

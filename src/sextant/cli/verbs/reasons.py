@@ -13,7 +13,7 @@ from sextant.apimachinery.meta import key_of
 from sextant.apimachinery.status import StatusError
 from sextant.cli import exit_codes
 from sextant.cli.tables import format_table
-from sextant.cli.verbs.manifests import read_manifests
+from sextant.cli.verbs.manifests import fetch_manifests
 from sextant.cli.verbs.session import Session
 from sextant.client.resources import PODS, SCHEDULERPROFILES
 from sextant.foundation.jsonio import JSONObject
@@ -83,7 +83,7 @@ async def whatif_add_nodes(session: Session, count: int, like: str, config: Path
 
 
 async def whatif_apply(session: Session, files: Sequence[str], config: Path | None) -> int:
-    documents = [manifest.obj for manifest in read_manifests(files)]
+    documents = [manifest.obj for manifest in await fetch_manifests(files)]
     async with _picture(session, config) as picture:
         moves = await whatif.apply(picture, session.client, documents, session.namespace)
     return _tell(moves, "the manifests make no pods")
