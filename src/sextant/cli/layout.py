@@ -106,7 +106,7 @@ def _user(uid: int) -> str:
 def _owned(ctx: click.Context, param: click.Parameter, value: Path) -> Path:
     del ctx, param
     require_owner(value)
-    return value
+    return value.resolve()  # runc refuses a root behind a link, and processes are found by this one spelling
 
 
 data_dir_option = click.option(

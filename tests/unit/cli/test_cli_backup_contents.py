@@ -10,7 +10,17 @@ from sextant.cli.wiring import defaults
 
 
 @pytest.mark.parametrize(
-    "name", ["encryption.yaml", "scheduler.yaml", "runtime.toml", "metrics.yaml", "inference.yaml", "registry/blob"]
+    "name",
+    [
+        "encryption.yaml",
+        "scheduler.yaml",
+        "runtime.toml",
+        "metrics.yaml",
+        "inference.yaml",
+        "registry/blob",
+        "kubelet.yaml",
+        "certs.d/ca.crt",
+    ],
 )
 def test_keys_settings_and_images_are_saved_and_forgotten(tmp_path, name):
     layout = Layout(tmp_path / "data").create()

@@ -1,5 +1,6 @@
 """Keeping a cluster's state, ending it, and its kubeconfig among others."""
 
+import gzip
 import os
 import tarfile
 from io import BytesIO
@@ -100,3 +101,49 @@ def test_merged_clusters_keep_names_of_their_own(cli, tmp_path, monkeypatch):
     assert {one["user"] for one in config.contexts.values()} == {"admin", "admin-two"}
     assert config.users["admin"] != config.users["admin-two"]
     assert config.current_context == "sextant"
+
+
+def test_a_directory_that_holds_no_cluster_is_not_forgotten(cli, tmp_path):
+    source = tmp_path / "store" / "index.js"
+    source.parent.mkdir()
+    source.write_text("x")
+    assert cli("forget", "--yes", "--data-dir", tmp_path).err == f"there is no cluster in {tmp_path}\n"
+    assert source.exists()
+
+
+@pytest.mark.parametrize("damage", ["cut between files", "cut gzip", "wrong checksum"])
+def test_a_damaged_backup_restores_nothing(cli, layout, tmp_path, damage):
+    archive = tmp_path / "b.tar"
+    cli("backup", archive, "--data-dir", layout.root)
+    with tarfile.open(archive) as tar:
+        cut = tar.getmember("node/volumes").offset
+    packed = gzip.compress(archive.read_bytes() + bytes(1 << 20), compresslevel=0)
+    damaged = {
+        "cut between files": archive.read_bytes()[:cut],
+        "cut gzip": packed[:cut],
+        "wrong checksum": packed.replace(b"rows", b"cows"),
+    }
+    archive.write_bytes(damaged[damage])
+    result = cli("restore", archive, "--data-dir", tmp_path / "other")
+    assert (result.code, "it is damaged or incomplete" in result.err) == (1, True)
+    assert not (tmp_path / "other" / "store" / "1.log").exists()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to change owners")
+def test_a_restored_store_belongs_to_who_restores_it(cli, layout, tmp_path):
+    os.chown(layout.store / "1.log", 1000, 1000)
+    cli("backup", tmp_path / "b.tar", "--data-dir", layout.root)
+    cli("restore", tmp_path / "b.tar", "--data-dir", tmp_path / "other")
+    assert (tmp_path / "other" / "store" / "1.log").stat().st_uid == 0
+
+
+def test_a_backup_that_cannot_be_written_is_named(cli, layout, tmp_path):
+    archive = tmp_path / "absent" / "b.tar"
+    assert f"{archive} cannot be written: No such file" in cli("backup", archive, "--data-dir", layout.root).err
+
+
+def test_a_data_directory_has_one_spelling_without_links(cli, layout, tmp_path):
+    layout.kubeconfig.touch()
+    (tmp_path / "link").symlink_to(layout.root)
+    for spelling in (tmp_path / "link", layout.store / ".."):
+        assert cli("kubeconfig", "--data-dir", spelling).out == f"{layout.kubeconfig}\n"

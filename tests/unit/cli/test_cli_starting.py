@@ -14,7 +14,7 @@ import pytest
 from click.testing import CliRunner
 
 from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.cli import invocation
+from sextant.cli import invocation, serve
 from sextant.cli.cluster import ClusterSettings, SupervisorLock, load_settings, save_settings, supervisor_pid
 from sextant.cli.commands.doctor import Finding, doctor
 from sextant.cli.commands.run import run
@@ -268,3 +268,15 @@ sys.exit(wait_for_cluster(layout, load_settings(layout), 0.0, lambda: None))
     finally:
         server.kill()
         server.wait()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="without root the node is another process")
+def test_a_strict_umask_does_not_reach_the_files_of_pods(cli, tmp_path, monkeypatch):
+    identity.ensure_identity(Layout(tmp_path).create(), ClusterSettings())
+    monkeypatch.setattr(serve, "serve", lambda *_, **__: (tmp_path / "volume").mkdir())
+    before = os.umask(0o077)
+    try:
+        assert cli("run", "node", "--data-dir", tmp_path).code == 0
+    finally:
+        os.umask(before)
+    assert (tmp_path / "volume").stat().st_mode & 0o777 == 0o755

@@ -63,7 +63,7 @@ def forget(yes: bool, data_dir: Path) -> int:
     from sextant.cli.supervision import backups
 
     layout = Layout(data_dir.absolute())
-    if not layout.root.exists():
+    if not backups.is_data_directory(layout):
         click.echo(f"there is no cluster in {layout.root}", err=True)
         return exit_codes.OK
     backups.require_stopped(layout)

@@ -10,6 +10,7 @@ from sextant.cli import exit_codes
 from sextant.cli.cluster import POD_BRIDGE, load_settings, supervisor_pid
 from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.supervision.leftovers import leftovers, stop_leftovers, stop_process
+from sextant.cli.supervision.occupancy import has_running_pods, other_node
 
 STOP_SECONDS = 60.0
 
@@ -37,11 +38,12 @@ def down(data_dir: Path) -> int:
     if pid is not None:
         stop_supervisor(layout, pid)
     stop_leftovers(layout)
-    if settings.node and os.geteuid() != 0:
+    has_pods = has_running_pods(layout)  # perhaps of a start before the last one
+    if (settings.node or has_pods) and os.geteuid() != 0:
         from sextant.cli.rootless.node import stop_node
 
         stop_node(layout)
-    elif settings.node:
+    elif has_pods or (settings.node and other_node(layout) is None):
         stop_containers(layout)
     click.echo("the cluster is stopped", err=True)
     return exit_codes.OK

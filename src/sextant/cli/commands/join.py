@@ -58,6 +58,7 @@ def join(
     settings = ClusterSettings(
         node_name=node_name or socket.gethostname().lower(), advertise_address=own, joined=f"https://{place[1]}:{port}"
     )
+    requirements.require_node(settings, layout)
     requirements.require_ports(settings, layout)
     settings = asyncio.run(enrol(layout, settings, token.strip(), pins))
     save_settings(layout, settings)

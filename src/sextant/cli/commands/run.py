@@ -261,6 +261,7 @@ def node(socket: Path | None, data_dir: Path, kubeconfig: Path | None, log_forma
     agent = replace(node_config(layout, settings), cri_socket=socket or layout.cri_socket)
     own_runtime = {} if socket else {"runtime": runtime_config(layout), "image-policy": policy_mirror_config(layout)}
     configs = {**own_runtime, "node": agent}
+    os.umask(0o022)  # containers of any user read what the node makes; the directories above keep others out
     return serve([lambda: configs], {"apiserver": endpoint}, log_format=log_format, level=log_level)
 
 

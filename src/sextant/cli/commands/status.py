@@ -12,6 +12,7 @@ from sextant.cli.cluster import load_settings, supervisor_pid
 from sextant.cli.invocation import to_type
 from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.supervision.leftovers import leftovers
+from sextant.cli.supervision.occupancy import has_running_pods
 from sextant.cli.tables import format_table
 
 STALE_SECONDS = 40.0
@@ -39,6 +40,8 @@ def status(data_dir: Path, output: str | None) -> int:
     orphans = leftovers(layout)
     if pid is None and not orphans:
         click.echo(f"not ready: the cluster is stopped: start it with '{to_type('up', layout=layout)}'")
+        if has_running_pods(layout):
+            click.echo(f"its containers still run: '{to_type('down', layout=layout)}' stops them")
         return exit_codes.FAILURE
     if output == "wide" or (output is None and sys.stdout.isatty()):
         click.echo(parts_table(layout, pid) + "\n")

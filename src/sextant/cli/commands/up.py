@@ -88,8 +88,11 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: 
     requirements.require_api_files(layout)
     settings = settings_for(load_settings(layout) or ClusterSettings(), **choices)
     requirements.require_extras(settings)
+    requirements.require_node(settings, layout)
     requirements.require_ports(settings, layout)
     settings = msgspec.structs.replace(settings, displaced=tuple(requirements.without_taken_ports(settings)))
+    if settings.node:  # volumes are bound to the name: it outlasts a renamed host, and goes into backups
+        settings = msgspec.structs.replace(settings, node_name=settings.effective_node_name)
     save_settings(layout, settings)
     return (starting.start_detached if detach else starting.supervise)(layout, settings)
 

@@ -3,6 +3,7 @@
 Files that containers made without root belong to ids that only the node's namespaces have: there the work is done anew, as root.
 """
 
+import gzip
 import os
 import shutil
 import signal
@@ -17,6 +18,7 @@ from sextant.cli.cluster import supervisor_pid
 from sextant.cli.invocation import to_type
 from sextant.cli.layout import Layout
 from sextant.cli.supervision.leftovers import leftovers
+from sextant.cli.supervision.occupancy import has_running_pods
 from sextant.cli.systems import systems
 from sextant.cli.wiring.defaults import relocate_telemetry
 from sextant.foundation.errors import SextantError
@@ -28,10 +30,12 @@ _SETTINGS = (
     "encryption.yaml",
     "scheduler.yaml",
     "runtime.toml",
+    "kubelet.yaml",
+    "certs.d",
 )
 KEPT = ("pki", "store", "node/volumes", "kubeconfig", "metrics", "mesh", "registry", "run/cluster.json", *_SETTINGS)
 """What cannot be made anew, besides the systems' own configurations."""
-KNOWN = ("runtime", "node", "run", "logs", "telemetry", *KEPT)
+KNOWN = ("runtime", "node", "run", "logs", "telemetry", "image-policies.json", *KEPT)
 _MOUNTINFO = Path("/proc/self/mountinfo")
 _ORIGIN = "comment"
 """The archive's header that names the data directory it was made of; every tar passes over this one."""
@@ -45,8 +49,17 @@ class BackupError(SextantError):
     """The archive cannot be made or used, or the cluster not be forgotten."""
 
 
+def is_data_directory(layout: Layout) -> bool:
+    """Whether a cluster was there, or nothing is. Names such as ``store`` and ``logs`` prove nothing: projects have them."""
+    if layout.cluster_file.exists() or layout.keeper_lock.exists():
+        return True
+    if layout.store.is_dir() and (layout.pki / "ca.crt").exists():
+        return True
+    return layout.root.is_dir() and all(path.is_dir() for path in layout.root.rglob("*"))
+
+
 def require_stopped(layout: Layout) -> None:
-    if supervisor_pid(layout) is not None or leftovers(layout):
+    if supervisor_pid(layout) is not None or leftovers(layout) or has_running_pods(layout):
         raise BackupError(f"the cluster in {layout.root} runs: stop it with '{to_type('down', layout=layout)}' first")
 
 
@@ -67,6 +80,10 @@ def save(layout: Layout, archive: Path) -> None:
             file.flush()
             os.fsync(file.fileno())
         temporary.replace(archive)
+    except OSError as error:
+        if error.filename not in (None, str(temporary), temporary):
+            raise
+        raise BackupError(f"{archive} cannot be written: {error.strerror or error}") from error
     finally:
         temporary.unlink(missing_ok=True)
 
@@ -84,17 +101,34 @@ def restore(layout: Layout, archive: Path) -> None:
     try:
         with tarfile.open(archive) as tar:
             members = tar.getmembers()
+            _require_whole(tar)
             if "store" not in {member.name for member in members}:
                 raise BackupError(f"{archive} is no backup of a cluster: there is no store in it")
             layout.create()
             tar.extraction_filter = staticmethod(lambda member, _path: member)  # owners and modes are part of the data
             for member in members:
                 _require_inside(layout.root, member, archive)
+                if not member.name.startswith("node/volumes/"):  # the cluster's own files are its new owner's
+                    member.uid, member.gid = os.geteuid(), os.getegid()
                 tar.extract(member, layout.root, numeric_owner=True)
             if origin := tar.pax_headers.get(_ORIGIN):
                 relocate_telemetry(Layout(Path(origin)), layout)
-    except (tarfile.TarError, EOFError, zlib.error) as error:
+    except (EOFError, zlib.error, gzip.BadGzipFile) as error:
+        raise BackupError(f"{archive} is no backup of a cluster: it is damaged or incomplete: {error}") from error
+    except tarfile.TarError as error:
         raise BackupError(f"{archive} is no backup of a cluster: {error}") from error
+
+
+def _require_whole(tar: tarfile.TarFile) -> None:
+    """Read what follows the last member: tarfile takes a cut for the end, and stops before gzip's checksum."""
+    file = tar.fileobj
+    assert file is not None, "the archive is open"
+    file.seek(tar.offset)
+    end = bytes(2 * tarfile.BLOCKSIZE)
+    if file.read(len(end)) != end:
+        raise EOFError("the end-of-archive marker is missing")
+    while file.read(tarfile.RECORDSIZE):
+        pass
 
 
 def _require_inside(root: Path, member: tarfile.TarInfo, archive: Path) -> None:
@@ -116,7 +150,7 @@ def forget(layout: Layout) -> None:
             shutil.rmtree(path)
         else:
             path.unlink(missing_ok=True)
-    if not any(layout.root.iterdir()):
+    if not any(layout.root.iterdir()) and not layout.root.is_mount():
         layout.root.rmdir()
 
 

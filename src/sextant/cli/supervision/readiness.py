@@ -27,7 +27,7 @@ class NotReadyError(SextantError):
 
 
 class BrokenServerError(NotReadyError):
-    """The server takes connections and ends them without an answer."""
+    """Waiting hardly helps: the server ends connections without an answer, or the node cannot run containers."""
 
 
 class NeverReadyError(NotReadyError):
@@ -72,7 +72,8 @@ async def check_node(layout: Layout, name: str, since: float = 0.0) -> None:
     ready = conditions.get("Ready")
     if ready is None or ready["status"] != "True":
         reason = ready.get("message", "") if ready else "it has not reported yet"
-        raise NotReadyError(f"node {name} is not ready: {reason}")
+        is_lasting = "a test container did not run" in reason  # the runtime tries that once, when it starts
+        raise (BrokenServerError if is_lasting else NotReadyError)(f"node {name} is not ready: {reason}")
 
 
 async def check_cluster(layout: Layout, settings: ClusterSettings, since: float = 0.0) -> None:

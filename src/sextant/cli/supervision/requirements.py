@@ -7,9 +7,11 @@ from pkgutil import resolve_name
 
 import click
 
-from sextant.cli.cluster import LOOPBACK, ClusterSettings
+from sextant.apimachinery.validation import dns1123_subdomain
+from sextant.cli.cluster import LOOPBACK, ClusterSettings, load_settings
 from sextant.cli.invocation import to_type
 from sextant.cli.layout import Layout
+from sextant.cli.supervision.occupancy import other_node
 from sextant.cli.supervision.ports import PortInUseError, require_free
 from sextant.cli.systems import CONTROL_PLANE, NODE, chosen
 from sextant.foundation import extras
@@ -101,17 +103,35 @@ def require_extras(settings: ClusterSettings) -> None:
         raise click.ClickException(f"libraries are missing for {names}: {remedy}, or start with --without {names}")
 
 
+def require_node(settings: ClusterSettings, layout: Layout) -> None:
+    """Raise where the node could never register, or would take addresses and service rules from another one."""
+    if not settings.node:
+        return
+    if dns1123_subdomain(name := settings.effective_node_name):
+        raise click.ClickException(
+            f"a node cannot be named {name!r}: choose a DNS name of lower-case letters, digits, '-' and '.' with --node-name"
+        )
+    if other := other_node(layout):
+        raise click.ClickException(
+            f"the node of the cluster in {other.root} has this machine's pod network: "
+            f"stop it with '{to_type('down', layout=other)}', or start a cluster without containers: --no-node"
+        )
+
+
 def require_ports(settings: ClusterSettings, layout: Layout | None = None) -> None:
     """Say at once that a port is taken: a part that cannot listen would only be started again and again."""
     names = [system.name for system in chosen(settings)]
+    last = (load_settings(layout) if layout else None) or ClusterSettings()
     if CONTROL_PLANE in names:
-        _require(layout, "--port", settings.port)
+        kept = ["--kubelet-port", str(settings.kubelet_port)] if settings.kubelet_port != last.kubelet_port else []
+        _require(layout, [*kept, "--port"], settings.port)
     if NODE in names:
-        _require(layout, "--kubelet-port", settings.kubelet_port, "; or run without containers: --no-node")
+        kept = ["--port", str(settings.port)] if settings.port != last.port else []
+        _require(layout, [*kept, "--kubelet-port"], settings.kubelet_port, "; or run without containers: --no-node")
 
 
-def _require(layout: Layout | None, flag: str, port: int, otherwise: str = "") -> None:
-    another = to_type("up", flag, str(port + 1000 if port < 64000 else port - 1000), layout=layout)
+def _require(layout: Layout | None, flags: list[str], port: int, otherwise: str = "") -> None:
+    another = to_type("up", *flags, str(port + 1000 if port < 64000 else port - 1000), layout=layout)
     require_free(LOOPBACK, port, f"'{another}'{otherwise}")
 
 

@@ -24,7 +24,7 @@ from sextant.foundation.clock import SystemClock
 READY_SECONDS = 90.0
 """How long a start may go on without one more system becoming ready."""
 BROKEN_SECONDS = 5.0
-"""How long a server may take connections and end them without an answer."""
+"""How long a server may look broken."""
 HOPELESS_FAILURES = 3
 SHOWN_LINES = 10
 

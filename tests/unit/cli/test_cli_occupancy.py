@@ -1,0 +1,110 @@
+"""Two clusters on one machine, and pods that outlive their cluster's processes."""
+
+import os
+import socket
+import subprocess
+import sys
+
+import click
+import pytest
+
+from sextant.cli.cluster import POD_BRIDGE, ClusterSettings, load_settings, save_settings
+from sextant.cli.commands import down
+from sextant.cli.layout import Layout
+from sextant.cli.supervision import occupancy, requirements, starting
+from sextant.cli.supervision.ports import PortInUseError
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root's nodes share a network")
+SETTINGS = ClusterSettings(node_name="n")
+
+
+@pytest.fixture
+def layout(tmp_path):
+    found = Layout(tmp_path / "own").create()
+    save_settings(found, SETTINGS)
+    return found
+
+
+@pytest.fixture
+def first(tmp_path, monkeypatch):
+    """A cluster whose node runs, as the kernel shows it."""
+    found = Layout(tmp_path / "the first").create()
+    save_settings(found, SETTINGS)
+    row = "0000: 00000002 00000000 00010000 0001 01 4711"
+    (tmp_path / "unix").write_text(f"{row}\n{row} @abstract\n{row} {found.cri_socket}\n")
+    monkeypatch.setattr(occupancy, "UNIX_SOCKETS", tmp_path / "unix")
+    monkeypatch.setattr(socket, "if_nameindex", lambda: [(2, POD_BRIDGE)])
+    return found
+
+
+@pytest.fixture
+def torn_down(monkeypatch):
+    """The clusters whose containers and network ``down`` removes; this machine's own network is left alone."""
+    layouts: list[Layout] = []
+    monkeypatch.setattr(down, "stop_containers", layouts.append)
+    return layouts
+
+
+@pytest.fixture
+def with_pod(layout):
+    """The cluster, beside a process with the command line of a pod's monitor."""
+    sandbox = layout.runtime / "sandboxes" / "a"
+    sandbox.mkdir(parents=True)
+    program = "import sys; print(flush=True); sys.stdin.read()"
+    words = [sys.executable, "-S", "-c", program, "runtime/monitor/main.py", str(sandbox)]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as monitor:
+        assert monitor.stdout is not None
+        monitor.stdout.readline()
+        yield layout
+
+
+@needs_root
+def test_a_second_node_is_refused(layout, first):
+    with pytest.raises(click.ClickException, match="the first has this machine's pod network"):
+        requirements.require_node(SETTINGS, layout)
+    requirements.require_node(SETTINGS, first)
+    requirements.require_node(ClusterSettings(node=False), layout)
+
+
+@needs_root
+def test_down_leaves_the_network_of_another_cluster(cli, layout, first, torn_down):
+    for one in (layout, first):
+        assert cli("down", "--data-dir", one.root).code == 0
+    assert torn_down == [first]
+
+
+@needs_root
+def test_down_stops_pods_of_an_earlier_start(cli, with_pod, torn_down):
+    save_settings(with_pod, ClusterSettings(node=False))
+    cli("down", "--data-dir", with_pod.root)
+    assert torn_down == [with_pod]
+
+
+def test_volumes_in_use_are_neither_copied_nor_deleted(cli, with_pod, tmp_path):
+    assert "its containers still run" in cli("status", "--data-dir", with_pod.root).out
+    for words in (["backup", tmp_path / "b.tar"], ["forget", "--yes"]):
+        assert "runs: stop it with" in cli(*words, "--data-dir", with_pod.root).err
+
+
+def test_a_name_that_no_node_can_have_is_refused_before_the_start(layout):
+    with pytest.raises(click.ClickException, match=r"'my_laptop'.*--node-name"):
+        requirements.require_node(ClusterSettings(node_name="my_laptop"), layout)
+
+
+def test_a_node_keeps_its_name_when_the_host_is_renamed(cli, tmp_path, monkeypatch):
+    monkeypatch.setattr(requirements, "can_run_node", lambda: True)
+    monkeypatch.setattr(requirements, "require_free", lambda *_: None)
+    monkeypatch.setattr(starting, "start_detached", lambda *_: 0)
+    monkeypatch.setattr(socket, "if_nameindex", list)
+    for host in ("Old", "new"):
+        monkeypatch.setattr(socket, "gethostname", lambda host=host: host)
+        assert cli("up", "--detach", "--data-dir", tmp_path).code == 0
+    assert load_settings(Layout(tmp_path)) == ClusterSettings(node_name="old")
+
+
+def test_advice_for_one_port_keeps_the_other(layout):
+    with (
+        socket.create_server(("127.0.0.1", 0)) as taken,
+        pytest.raises(PortInUseError, match="up --kubelet-port 11250 --port "),
+    ):
+        requirements.require_ports(ClusterSettings(port=taken.getsockname()[1], kubelet_port=11250), layout)
