@@ -1,7 +1,7 @@
 """HorizontalPodAutoscalers: read the target's scale and the metrics, write the scale and the status."""
 
-from sextant.apimachinery.labels import NOTHING, Selector, SelectorError, parse_selector
-from sextant.apimachinery.meta import key_of, labels, rfc3339
+from sextant.apimachinery.labels import SelectorError, parse_selector
+from sextant.apimachinery.meta import key_of, rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.indexer import split_key
 from sextant.client.controller.runner import Result, Runner
@@ -12,6 +12,7 @@ from sextant.controllers import conditions
 from sextant.controllers.autoscaling.behavior import History, tolerance_of
 from sextant.controllers.autoscaling.replicas import MetricError, Workload
 from sextant.controllers.autoscaling.sources import MetricSources, Proposal, resource_of
+from sextant.controllers.autoscaling.targets import TargetSelectors
 from sextant.controllers.context import ControllerContext
 from sextant.foundation.jsonio import JSONObject
 
@@ -73,7 +74,7 @@ class HorizontalAutoscaler:
             context.informers.informer(PODS),
         )
         self._histories: dict[str, History] = {}
-        self._selectors: dict[str, Selector] = {}
+        self._selectors = TargetSelectors()
         name = "horizontalpodautoscaler"
         self.runner = Runner(name, self.sync, context.clock, concurrency=context.concurrency(name))
         self.runner.watch(self._autoscalers, when=lambda old, new: not old or not new or old["spec"] != new["spec"])
@@ -86,7 +87,7 @@ class HorizontalAutoscaler:
         autoscaler = self._autoscalers.store.get(key)
         if autoscaler is None:
             self._histories.pop(key, None)
-            self._selectors.pop(key, None)
+            self._selectors.remove(key)
             return None
         look = _Round(autoscaler, self._clock.now())
         try:
@@ -183,12 +184,9 @@ class HorizontalAutoscaler:
             raise _BlockedError("ScalingActive", "InvalidSelector", str(error)) from error
         if selector.empty:
             raise _BlockedError("ScalingActive", "InvalidSelector", "selector is required")
-        self._selectors[key_of(look.autoscaler)] = selector
+        self._selectors.put(key_of(look.autoscaler), selector)
         pods = self._pods.lister.list(look.namespace, selector)
-        neighbours = map(key_of, self._autoscalers.lister.list(look.namespace))
-        claiming = [
-            key for key in neighbours if any(self._selectors.get(key, NOTHING).matches(labels(pod)) for pod in pods)
-        ]
+        claiming = [key for key in self._selectors.selecting(pods) if key in self._autoscalers.store]
         if len(claiming) > 1:
             raise _BlockedError("ScalingActive", "AmbiguousSelector", ", ".join(sorted(claiming)))
         return pods

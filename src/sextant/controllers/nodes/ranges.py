@@ -19,6 +19,7 @@ from sextant.foundation.jsonio import JSONObject
 
 TUNNEL_ADDRESS = "sextant.dev/tunnel-address"
 RANGES = tuple(f"10.89.{number}.0/24" for number in range(256))
+_ALL = "ranges"
 _RETRY_SECONDS = 30.0
 
 
@@ -28,13 +29,14 @@ class RangeAllocator:
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._recorder = context.client, context.recorder
         self.runner = Runner("node-ipam", self.sync, context.clock)
-        self.runner.watch(context.informers.informer(NODES), lambda node: ["ranges"] if _is_waiting(node) else [])
+        self.runner.watch(context.informers.informer(NODES), lambda node: [_ALL] if _is_waiting(node) else [])
 
     async def run(self) -> None:
         await self.runner.run()
 
     async def sync(self, _key: str) -> Result | None:
         nodes = (await self._client.list(NODES))["items"]  # a cache may not know the range that was given last
+        self.runner.pace(_ALL, len(nodes))
         taken = {_range(node) for node in nodes}
         free = (one for one in RANGES if one not in taken)
         for node in filter(_is_waiting, nodes):

@@ -3,7 +3,7 @@
 Upstream counterparts: pkg/controller/volume/pvcprotection and pvprotection.
 """
 
-from sextant.apimachinery.meta import finalizers
+from sextant.apimachinery.meta import finalizers, key_of, uid
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from sextant.controllers.context import ControllerContext
@@ -23,6 +23,8 @@ class ClaimProtection:
         claims, pods = context.informers.informer(PERSISTENTVOLUMECLAIMS), context.informers.informer(PODS)
         self._claims, self._pods = claims.store, pods.store
         self._pods.add_index("claim", claims_of_pod)
+        self._claims.add_index("held", _namespace_if_held)
+        self._unused: dict[str, str] = {}  # UIDs by key: deleted claims that the server knew no pod for
         self.runner = Runner("pvc-protection", self.sync, context.clock)
         self.runner.watch(claims, when=lambda _old, new: new is not None and _is_held(new))
         self.runner.watch(pods, claims_of_pod, when=lambda _old, new: new is None or is_finished(new))
@@ -31,20 +33,28 @@ class ClaimProtection:
         await self.runner.run()
 
     async def sync(self, key: str) -> Result | None:
-        claim = self._claims.get(key)
-        if claim is None or not _is_held(claim) or await self._is_used(key, claim["metadata"]["namespace"]):
+        claim, unused = self._claims.get(key), self._unused.pop(key, None)
+        if claim is None or not _is_held(claim) or not all(map(is_finished, self._pods.by_index("claim", key))):
             return None
+        if unused != uid(claim):
+            await self._find_unused(claim["metadata"]["namespace"])
+            if self._unused.pop(key, None) is None:
+                return None
         kept = [name for name in finalizers(claim) if name != FINALIZER]
         freed = {**claim, "metadata": {**claim["metadata"], "finalizers": kept}}
         await self._client.update(PERSISTENTVOLUMECLAIMS, freed)
         return None
 
-    async def _is_used(self, key: str, namespace: str) -> bool:
-        """A pod that has ended uses nothing."""
-        if not all(is_finished(pod) for pod in self._pods.by_index("claim", key)):
-            return True
+    async def _find_unused(self, namespace: str) -> None:
+        """One list answers for all claims that were deleted before it. A pod that has ended uses nothing."""
+        held = self._claims.by_index("held", namespace)
         pods = (await self._client.list(PODS, namespace))["items"]
-        return any(key in claims_of_pod(pod) and not is_finished(pod) for pod in pods)
+        used = {key for pod in pods if not is_finished(pod) for key in claims_of_pod(pod)}
+        self._unused.update({key_of(claim): uid(claim) for claim in held if key_of(claim) not in used})
+
+
+def _namespace_if_held(claim: JSONObject) -> list[str]:
+    return [claim["metadata"]["namespace"]] if _is_held(claim) else []
 
 
 def _is_held(claim: JSONObject) -> bool:

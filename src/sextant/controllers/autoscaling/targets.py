@@ -1,0 +1,34 @@
+"""Which autoscalers' targets select a pod, without asking every one in its namespace."""
+
+from collections.abc import Iterable
+
+from sextant.apimachinery.labels import Selector
+from sextant.apimachinery.meta import labels
+from sextant.client.cache.indexer import Indexer, split_key
+from sextant.controllers.selectors import SelectorIndex
+from sextant.foundation.jsonio import JSONObject
+
+
+class TargetSelectors:
+    """The selector that each autoscaler's target last had, by the autoscaler's key."""
+
+    def __init__(self) -> None:
+        self._selectors: dict[str, Selector] = {}
+        self._equalities = Indexer()
+        self._index = SelectorIndex(self._equalities)
+
+    def put(self, key: str, selector: Selector) -> None:
+        namespace, name = split_key(key)
+        demanded = {one.key: one.values[0] for one in selector.requirements if one.operator in {"=", "=="}}
+        spec = {"selector": {"matchLabels": demanded}}
+        self._equalities.put({"kind": "Scale", "metadata": {"namespace": namespace, "name": name}, "spec": spec})
+        self._selectors[key] = selector
+
+    def remove(self, key: str) -> None:
+        self._equalities.remove(key)
+        self._selectors.pop(key, None)
+
+    def selecting(self, pods: Iterable[JSONObject]) -> set[str]:
+        return {
+            key for pod in pods for key in self._index.keys_selecting(pod) if self._selectors[key].matches(labels(pod))
+        }
