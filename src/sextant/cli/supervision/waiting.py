@@ -60,7 +60,8 @@ class _Watch:
         self._supervisor_code = supervisor_code
         self._progress = progress
         self._clock = SystemClock()
-        self._broken_since = 0.0
+        # by the number of restarts so far, as a process that ends drops its connections too
+        self._broken_since: dict[int, float] = {}
         self._told: set[str] = set()
         self._restarts: dict[str, int] = {}
         self._were_ready: set[str] = set()
@@ -87,8 +88,8 @@ class _Watch:
         try:
             await check_cluster(self._layout, self._settings, since)
         except BrokenServerError as error:
-            self._broken_since = self._broken_since or self._clock.monotonic()
-            if self._clock.monotonic() - self._broken_since > BROKEN_SECONDS:
+            now, restarts = self._clock.monotonic(), sum(one.restarts for one in load_states(self._layout.parts_file))
+            if now - self._broken_since.setdefault(restarts, now) > BROKEN_SECONDS:
                 raise NeverReadyError(str(error)) from error
             raise
         ready = self._ready()

@@ -1,0 +1,26 @@
+"""When the wait for a starting cluster gives up."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from sextant.cli.cluster import ClusterSettings
+from sextant.cli.layout import Layout
+from sextant.cli.supervision import waiting
+from sextant.cli.supervision.parts import PartState, save_states
+from sextant.cli.supervision.readiness import BrokenServerError, NeverReadyError
+
+
+async def test_connections_that_earlier_processes_dropped_do_not_count_against_the_next(tmp_path, monkeypatch):
+    async def hang_up(*_arguments):
+        raise BrokenServerError("connection reset")
+
+    layout, now = Layout(tmp_path).create(), 0.0
+    monkeypatch.setattr(waiting, "check_cluster", hang_up)
+    monkeypatch.setattr(waiting, "SystemClock", lambda: SimpleNamespace(monotonic=lambda: now))
+    watch = waiting._Watch(layout, ClusterSettings(), lambda: None, waiting.Progress())
+    for restarts, verdict in ((0, BrokenServerError), (1, BrokenServerError), (1, NeverReadyError)):
+        now += waiting.BROKEN_SECONDS + 1
+        save_states(layout.parts_file, [PartState("control-plane", restarts=restarts)])
+        with pytest.raises(verdict):
+            await watch.check(0.0)
