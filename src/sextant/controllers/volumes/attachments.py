@@ -28,7 +28,7 @@ class VolumeAttacher:
         self._claims.add_index("volume", _volume_of_claim)
         self._volumes.add_index("driver", _driver_of_volume)
         self._attachments.add_index("volume", _volume_of_attachment)
-        self.runner = Runner("attach-detach", self.sync, context.clock)
+        self.runner = Runner("attach-detach", self._sync_volume, context.clock)
         self.runner.watch(pods, self._volumes_of_pod)
         self.runner.watch(claims, _volume_of_claim)
         self.runner.watch(volumes)
@@ -38,7 +38,13 @@ class VolumeAttacher:
     async def run(self) -> None:
         await self.runner.run()
 
-    async def sync(self, key: str) -> Result | None:
+    async def sync(self, _key: str) -> Result | None:
+        """Attach and detach every volume."""
+        for volume in self._volumes.list():
+            await self._sync_volume(meta.name(volume))
+        return None
+
+    async def _sync_volume(self, key: str) -> Result | None:
         """Attach and detach the volume named ``key``."""
         volume = self._volumes.get(key)
         if volume is None or "csi" not in volume["spec"]:
