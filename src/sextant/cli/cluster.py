@@ -9,8 +9,10 @@ from pathlib import Path
 
 import msgspec
 
+from sextant.cli.invocation import to_type
 from sextant.cli.layout import Layout
-from sextant.foundation.files import write_atomic
+from sextant.foundation.errors import SextantError
+from sextant.foundation.files import LockHeldError, write_atomic
 
 DEFAULT_PORT = 6443
 LOOPBACK = "127.0.0.1"
@@ -19,6 +21,7 @@ POD_BRIDGE = "sextant0"
 POD_CIDR = "10.88.0.0/16"
 # This machine's address on the pod bridge: pods reach the API server and cluster DNS there.
 GATEWAY = "10.88.0.1"
+_LOCK_SECONDS, _LOCK_PAUSE_SECONDS = 10, 0.01
 
 
 class ClusterSettings(msgspec.Struct, frozen=True):
@@ -87,6 +90,13 @@ def load_settings(layout: Layout) -> ClusterSettings | None:
     return msgspec.json.decode(layout.cluster_file.read_bytes(), type=ClusterSettings)
 
 
+def require_restore_finished(layout: Layout) -> None:
+    """Half a cluster would start as if it were whole, or as a new one."""
+    if layout.restore_journal.exists():
+        again, forget = to_type("restore", "ARCHIVE", layout=layout), to_type("forget", layout=layout)
+        raise SextantError(f"a restore into {layout.root} has not finished: run '{again}' again, or '{forget}'")
+
+
 def supervisor_pid(layout: Layout) -> int | None:
     """The process that supervises the cluster, or None if nobody does."""
     return lock_holder(layout.supervisor_lock)
@@ -123,13 +133,27 @@ class SupervisorLock:
     """Held by the one supervisor of a data directory for as long as it lives."""
 
     def __init__(self, path: Path) -> None:
+        self._path = path
         self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
 
     def acquire(self) -> bool:
+        """Take the lock; False where another supervisor has it.
+
+        Raises:
+            LockHeldError: somebody keeps a shared lock for longer than asking takes.
+
+        """
+        waited = 0.0
         while not _try_lock(self._fd, fcntl.LOCK_EX):
             if _is_held(self._fd):
                 return False
-            select.select([], [], [], 0.01)  # somebody only asks who holds it
+            if waited >= _LOCK_SECONDS:
+                raise LockHeldError(
+                    f"another process has held a shared lock on {self._path} for {_LOCK_SECONDS} s: "
+                    "find it with 'lslocks', end it and try again"
+                )
+            select.select([], [], [], _LOCK_PAUSE_SECONDS)  # somebody only asks who holds it
+            waited += _LOCK_PAUSE_SECONDS
         os.ftruncate(self._fd, 0)
         os.pwrite(self._fd, str(os.getpid()).encode(), 0)
         return True

@@ -59,6 +59,11 @@ class Layout:
         return self.run / "cluster.json"
 
     @property
+    def restore_journal(self) -> Path:
+        """There from before a restore's first file until its last is on disk."""
+        return self.root / "restoring.json"
+
+    @property
     def supervisor_lock(self) -> Path:
         return self.run / "supervisor.lock"
 

@@ -1,12 +1,18 @@
 """A backup has all that a restored cluster needs."""
 
+import errno
+import os
 import random
+import shutil
+import struct
+import subprocess
 
 import pytest
 
 from sextant.cli.layout import Layout
 from sextant.cli.supervision import backups
 from sextant.cli.wiring import defaults
+from sextant.runtime.system import mounts
 
 
 @pytest.mark.parametrize(
@@ -71,6 +77,72 @@ def test_nothing_is_forgotten_through_a_mount(tmp_path, monkeypatch, name):
     (tmp_path / "link").symlink_to(layout.root)
     point = str(layout.node.resolve() / "pods").replace(" ", r"\040")
     (tmp_path / "mounts").write_text(f"1 1 0:1 / {point} rw - ext4 /dev/a rw\n")
-    monkeypatch.setattr(backups, "_MOUNTINFO", tmp_path / "mounts")
+    monkeypatch.setattr(mounts, "_MOUNTINFO", tmp_path / "mounts")
     with pytest.raises(backups.BackupError, match="my data/node/pods is still mounted"):
         backups.forget(Layout(tmp_path / name))
+
+
+def attributes(layout):
+    return {
+        path.name: {name: os.getxattr(path, name) for name in os.listxattr(path) if name != "security.selinux"}
+        for path in layout.node.rglob("*")
+    }
+
+
+@pytest.fixture
+def attributed(tmp_path):
+    """A volume with attributes that a wrong order loses or spreads: a hard link's chown, a directory's default ACL."""
+    layout = Layout(tmp_path / "old").create()
+    file = layout.node / "volumes" / "pvc-1" / "ping"
+    file.parent.mkdir(parents=True)
+    file.write_text("program")
+    file.with_name("plain").touch()
+    file.with_name("pong").hardlink_to(file)
+    entries = [(1, 7, -1), (2, 5, os.geteuid()), (4, 5, -1), (16, 5, -1), (32, 0, -1)]
+    acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
+    try:
+        for name, value in {"user.bytes": bytes(range(256)), "user.a=b%3D": "é".encode(), "user.empty": b""}.items():
+            os.setxattr(file, name, value)
+        os.setxattr(file, "system.posix_acl_access", acl)
+        os.setxattr(file.parent, "system.posix_acl_default", acl)
+        if os.geteuid() == 0:
+            os.setxattr(file, "security.capability", struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0))
+    except OSError as error:
+        pytest.skip(f"extended attributes cannot be set here: {error}")
+    return layout
+
+
+def test_extended_attributes_come_back(attributed, tmp_path):
+    backups.save(attributed, tmp_path / "b.tar")
+    backups.restore(new := Layout(tmp_path / "new"), tmp_path / "b.tar")
+    assert attributes(new) == attributes(attributed)
+
+
+def test_extended_attributes_are_written_and_read_as_by_gnu_tar(attributed, tmp_path):
+    if not shutil.which("tar") or "GNU tar" not in subprocess.getoutput("tar --version"):
+        pytest.skip("needs GNU tar")
+    tar, archive = ["tar", "--xattrs", "--xattrs-include=*"], tmp_path / "b.tar"
+    theirs, ours = Layout(tmp_path / "theirs").create(), Layout(tmp_path / "ours")
+    backups.save(attributed, archive)
+    subprocess.run([*tar, "-xpf", archive], cwd=theirs.root, check=True)
+    assert attributes(theirs)["ping"] == attributes(attributed)["ping"]
+    subprocess.run([*tar, "-cf", archive, "store", "node/volumes"], cwd=attributed.root, check=True)
+    backups.restore(ours, archive)
+    assert attributes(ours) == attributes(attributed)
+
+
+def test_a_refused_attribute_is_a_warning(attributed, tmp_path, monkeypatch, capsys):
+    def refuse(*_arguments, **_options):
+        raise OSError(errno.ENOTSUP, "not here")
+
+    backups.save(attributed, tmp_path / "b.tar")
+    monkeypatch.setattr(os, "setxattr", refuse)
+    backups.restore(new := Layout(tmp_path / "new"), tmp_path / "b.tar")
+    warning = f"warning: {new.node}/volumes/pvc-1/ping: the attribute 'user.bytes' is not restored: not here"
+    assert warning in capsys.readouterr().err
+
+
+def test_an_attribute_whose_name_is_no_text_does_not_stop_a_backup(attributed, tmp_path, capsys):
+    os.setxattr(attributed.node / "volumes/pvc-1/plain", b"user.\xff", b"1")
+    backups.save(attributed, tmp_path / "b.tar")
+    assert r"plain: the attribute 'user.\udcff' is not saved" in capsys.readouterr().err

@@ -1,5 +1,6 @@
 """Keeping a cluster's state, ending it, and its kubeconfig among others."""
 
+import errno
 import gzip
 import os
 import tarfile
@@ -11,6 +12,7 @@ from sextant.cli.cluster import ClusterSettings, SupervisorLock, load_settings, 
 from sextant.cli.layout import Layout
 from sextant.cli.wiring.identity import ensure_identity
 from sextant.client.kubeconfig import load_file
+from sextant.runtime.system import mounts
 
 
 @pytest.fixture
@@ -147,3 +149,50 @@ def test_a_data_directory_has_one_spelling_without_links(cli, layout, tmp_path):
     (tmp_path / "link").symlink_to(layout.root)
     for spelling in (tmp_path / "link", layout.store / ".."):
         assert cli("kubeconfig", "--data-dir", spelling).out == f"{layout.kubeconfig}\n"
+
+
+@pytest.fixture
+def half(cli, layout, tmp_path, monkeypatch):
+    """A restore of b.tar that got as far as the volume, beside a volume that was there before."""
+    found, write = Layout(tmp_path / "half"), tarfile.TarFile.makefile
+    (found.node / "volumes" / "earlier").mkdir(parents=True)
+
+    def until_full(tar, member, path):
+        if member.name.endswith("/table"):
+            raise OSError(errno.ENOSPC, "No space left on device")
+        write(tar, member, path)
+
+    cli("backup", tmp_path / "b.tar", "--data-dir", layout.root)
+    with monkeypatch.context() as patch:
+        patch.setattr(tarfile.TarFile, "makefile", until_full)
+        assert cli("restore", tmp_path / "b.tar", "--data-dir", found.root).code == 1
+    return found
+
+
+@pytest.mark.parametrize("command", ["up --supervise", "run apiserver", "backup c.tar"])
+def test_half_a_restore_is_neither_started_nor_saved(cli, half, tmp_path, monkeypatch, command):
+    monkeypatch.chdir(tmp_path)
+    for start in ("supervision.starting.supervise", "serve.serve"):
+        monkeypatch.setattr(f"sextant.cli.{start}", lambda *_arguments, **_options: 0)
+    result = cli(*command.split(), "--data-dir", half.root)
+    assert (result.code, f"a restore into {half.root} has not finished" in result.err) == (1, True)
+
+
+def test_a_second_restore_removes_what_the_first_wrote_and_nothing_else(cli, layout, half, tmp_path):
+    (layout.store / "1.log").rename(layout.store / "2.log")
+    (layout.node / "volumes/pvc-1").rename(layout.node / "volumes/pvc-2")
+    cli("backup", tmp_path / "b.tar", "--data-dir", layout.root)
+    assert cli("restore", tmp_path / "b.tar", "--data-dir", half.root).code == 0
+    assert [path.name for path in half.store.iterdir()] == ["2.log"]
+    assert {path.name for path in (half.node / "volumes").iterdir()} == {"earlier", "pvc-2"}
+    assert cli("backup", tmp_path / "c.tar", "--data-dir", half.root).code == 0
+
+
+def test_a_second_restore_empties_no_disk_that_was_mounted_since(cli, half, tmp_path, monkeypatch):
+    monkeypatch.setattr(mounts, "mount_points", lambda: [half.node / "volumes/pvc-1"])
+    assert "pvc-1 is mounted" in cli("restore", tmp_path / "b.tar", "--data-dir", half.root).err
+
+
+def test_half_a_restore_can_be_forgotten(cli, half):
+    assert cli("forget", "--yes", "--data-dir", half.root).code == 0
+    assert not half.root.exists()

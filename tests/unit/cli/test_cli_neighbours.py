@@ -4,6 +4,9 @@ import fcntl
 import os
 import subprocess
 import threading
+from types import SimpleNamespace
+
+import pytest
 
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.cli.cluster import ClusterSettings, SupervisorLock, supervisor_pid
@@ -13,6 +16,7 @@ from sextant.cli.merging import merge_cluster
 from sextant.cli.wiring import identity
 from sextant.client.kubeconfig import load_file, write
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError
 
 
 def test_who_asks_for_the_supervisor_is_not_taken_for_it(tmp_path):
@@ -25,6 +29,15 @@ def test_who_asks_for_the_supervisor_is_not_taken_for_it(tmp_path):
         assert SupervisorLock(layout.supervisor_lock).acquire()
     assert supervisor_pid(layout) == os.getpid()
     assert not SupervisorLock(layout.supervisor_lock).acquire()
+
+
+def test_a_shared_lock_that_stays_is_not_waited_for_forever(tmp_path, monkeypatch):
+    pauses = iter(range(10_000))
+    monkeypatch.setattr("sextant.cli.cluster.select", SimpleNamespace(select=lambda *_: next(pauses)))
+    with (tmp_path / "lock").open("w") as other:
+        fcntl.flock(other, fcntl.LOCK_SH)
+        with pytest.raises(SextantError, match=r"has held a shared lock on .*/lock for 10 s"):
+            SupervisorLock(tmp_path / "lock").acquire()
 
 
 def test_who_has_the_number_of_an_ended_supervisor_lives_on(tmp_path):

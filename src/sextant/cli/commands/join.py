@@ -7,7 +7,14 @@ from pathlib import Path
 
 import click
 
-from sextant.cli.cluster import DEFAULT_PORT, ClusterSettings, load_settings, save_settings, supervisor_pid
+from sextant.cli.cluster import (
+    DEFAULT_PORT,
+    ClusterSettings,
+    load_settings,
+    require_restore_finished,
+    save_settings,
+    supervisor_pid,
+)
 from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.nodeaddress import checked_address
 
@@ -51,6 +58,7 @@ def join(
     if os.geteuid() != 0 or not requirements.can_run_node():
         raise click.ClickException("joining needs root and a machine that can run containers: see 'sextant doctor'")
     layout = Layout(data_dir.absolute()).create()
+    require_restore_finished(layout)
     last = load_settings(layout)
     if supervisor_pid(layout) is not None or any(layout.store.iterdir()) or (last is not None and not last.joined):
         raise click.ClickException(f"{layout.root} holds a cluster or a running node: choose another --data-dir")

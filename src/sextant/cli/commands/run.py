@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from sextant.cli.cluster import ClusterSettings, load_settings
+from sextant.cli.cluster import ClusterSettings, load_settings, require_restore_finished
 from sextant.cli.durations import Duration
 from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.runoptions import address_option, kubeconfig_option, log_format_option, log_level_option, socket_path
@@ -268,6 +268,7 @@ def node(socket: Path | None, data_dir: Path, kubeconfig: Path | None, log_forma
 def _cluster(data_dir: Path, listen: str | None = None, names: tuple[str, ...] = ()) -> tuple[Layout, ClusterSettings]:
     """The cluster's settings as ``up`` left them, with what this command was told instead."""
     layout = Layout(data_dir.absolute()).create()
+    require_restore_finished(layout)
     settings = load_settings(layout) or ClusterSettings()
     if listen:
         host, port = _host_port(listen)

@@ -7,7 +7,14 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
-from sextant.cli.cluster import DEFAULT_PORT, ClusterSettings, load_settings, save_settings, supervisor_pid
+from sextant.cli.cluster import (
+    DEFAULT_PORT,
+    ClusterSettings,
+    load_settings,
+    require_restore_finished,
+    save_settings,
+    supervisor_pid,
+)
 from sextant.cli.invocation import to_type
 from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.nodeaddress import checked_address
@@ -74,6 +81,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: 
     from sextant.cli.supervision.leftovers import stop_leftovers
 
     layout = Layout(data_dir.absolute()).create()
+    require_restore_finished(layout)
     if supervise:
         return starting.supervise(layout, load_settings(layout) or ClusterSettings())
     if install:

@@ -10,18 +10,24 @@ import signal
 import subprocess
 import tarfile
 import zlib
+from functools import partial
 from pathlib import Path
+from typing import Literal
 
 import click
+import msgspec
 
-from sextant.cli.cluster import supervisor_pid
+from sextant.cli.cluster import require_restore_finished, supervisor_pid
 from sextant.cli.invocation import to_type
 from sextant.cli.layout import Layout
+from sextant.cli.supervision import xattrs
 from sextant.cli.supervision.leftovers import leftovers
 from sextant.cli.supervision.occupancy import has_running_pods
 from sextant.cli.systems import systems
 from sextant.cli.wiring.defaults import relocate_telemetry
 from sextant.foundation.errors import SextantError
+from sextant.foundation.files import LockFile, fsync_dir, write_atomic
+from sextant.runtime.system import mounts
 
 _SETTINGS = (
     "admission.yaml",
@@ -33,10 +39,10 @@ _SETTINGS = (
     "kubelet.yaml",
     "certs.d",
 )
-KEPT = ("pki", "store", "node/volumes", "kubeconfig", "metrics", "mesh", "registry", "run/cluster.json", *_SETTINGS)
+_VOLUMES = "node/volumes"
+KEPT = ("pki", "store", _VOLUMES, "kubeconfig", "metrics", "mesh", "registry", "run/cluster.json", *_SETTINGS)
 """What cannot be made anew, besides the systems' own configurations."""
 KNOWN = ("runtime", "node", "run", "logs", "telemetry", "image-policies.json", *KEPT)
-_MOUNTINFO = Path("/proc/self/mountinfo")
 _ORIGIN = "comment"
 """The archive's header that names the data directory it was made of; every tar passes over this one."""
 
@@ -49,9 +55,16 @@ class BackupError(SextantError):
     """The archive cannot be made or used, or the cluster not be forgotten."""
 
 
+class _Journal(msgspec.Struct):
+    """What a restore makes or replaces, so that the next can delete that and nothing else."""
+
+    version: Literal[1]
+    paths: list[bytes]
+
+
 def is_data_directory(layout: Layout) -> bool:
     """Whether a cluster was there, or nothing is. Names such as ``store`` and ``logs`` prove nothing: projects have them."""
-    if layout.cluster_file.exists() or layout.keeper_lock.exists():
+    if layout.cluster_file.exists() or layout.keeper_lock.exists() or layout.restore_journal.exists():
         return True
     if layout.store.is_dir() and (layout.pki / "ca.crt").exists():
         return True
@@ -65,6 +78,7 @@ def require_stopped(layout: Layout) -> None:
 
 def save(layout: Layout, archive: Path) -> None:
     """Write what ``KEPT`` names to an archive that only its owner can read, and that appears when it is whole."""
+    require_restore_finished(layout)
     if not layout.store.exists():
         raise BackupError(f"there is no cluster in {layout.root}")
     temporary = archive.with_name(f".{archive.name}.part")
@@ -76,7 +90,8 @@ def save(layout: Layout, archive: Path) -> None:
             ) as tar:
                 for name in (*KEPT, *_configurations()):
                     if (layout.root / name).exists():
-                        tar.add((layout.root / name).resolve(), name)  # it may be a link to a larger disk
+                        source = (layout.root / name).resolve()  # it may be a link to a larger disk
+                        tar.add(source, name, filter=partial(_with_xattrs, source) if name == _VOLUMES else None)
             file.flush()
             os.fsync(file.fileno())
         temporary.replace(archive)
@@ -88,35 +103,100 @@ def save(layout: Layout, archive: Path) -> None:
         temporary.unlink(missing_ok=True)
 
 
+def _with_xattrs(volumes: Path, member: tarfile.TarInfo) -> tarfile.TarInfo:
+    if not member.islnk():  # the file's first name has them
+        member.pax_headers = xattrs.records_of(volumes / Path(member.name).relative_to(_VOLUMES))
+    return member
+
+
 def restore(layout: Layout, archive: Path) -> None:
-    """Put an archive's content back where no cluster is.
+    """Put an archive's content back where no cluster is; nothing starts there until all of it is on disk.
 
     Raises:
         BackupError: there is one, or the archive is none of a cluster.
 
     """
-    if layout.store.exists() and any(layout.store.iterdir()):
-        forget = to_type("forget", layout=layout)
-        raise BackupError(f"there is a cluster in {layout.root}: choose another --data-dir, or '{forget}' first")
+    _require_vacant(layout)
     try:
         with tarfile.open(archive) as tar:
             members = tar.getmembers()
             _require_whole(tar)
             if "store" not in {member.name for member in members}:
                 raise BackupError(f"{archive} is no backup of a cluster: there is no store in it")
-            layout.create()
-            tar.extraction_filter = staticmethod(lambda member, _path: member)  # owners and modes are part of the data
-            for member in members:
-                _require_inside(layout.root, member, archive)
-                if not member.name.startswith("node/volumes/"):  # the cluster's own files are its new owner's
-                    member.uid, member.gid = os.geteuid(), os.getegid()
-                tar.extract(member, layout.root, numeric_owner=True)
-            if origin := tar.pax_headers.get(_ORIGIN):
-                relocate_telemetry(Layout(Path(origin)), layout)
+            with LockFile(layout.create().run / "restore.lock"):
+                _require_vacant(layout)  # reading the archive may have taken minutes
+                _undo_unfinished(layout)
+                _write_journal(layout, members, archive)
+                _extract(layout, tar, archive)
+                if origin := tar.pax_headers.get(_ORIGIN):
+                    relocate_telemetry(Layout(Path(origin)), layout)
+                _make_durable(layout, members)
+                layout.restore_journal.unlink()
+                fsync_dir(layout.root)
     except (EOFError, zlib.error, gzip.BadGzipFile) as error:
         raise BackupError(f"{archive} is no backup of a cluster: it is damaged or incomplete: {error}") from error
     except tarfile.TarError as error:
         raise BackupError(f"{archive} is no backup of a cluster: {error}") from error
+
+
+def _require_vacant(layout: Layout) -> None:
+    if layout.store.exists() and any(layout.store.iterdir()) and not layout.restore_journal.exists():
+        forget = to_type("forget", layout=layout)
+        raise BackupError(f"there is a cluster in {layout.root}: choose another --data-dir, or '{forget}' first")
+
+
+def _undo_unfinished(layout: Layout) -> None:
+    if not layout.restore_journal.exists():
+        return
+    forget = to_type("forget", layout=layout)
+    try:
+        journal = msgspec.json.decode(layout.restore_journal.read_bytes(), type=_Journal)
+    except msgspec.DecodeError as error:
+        raise BackupError(f"{layout.restore_journal} cannot be read: {error}: '{forget}' first") from error
+    root, points = layout.root.resolve(), mounts.mount_points()
+    for name in map(os.fsdecode, journal.paths):
+        _require_inside(root, tarfile.TarInfo(name), layout.restore_journal)
+        if inside := [point for point in points if point.is_relative_to(root / name)]:
+            raise BackupError(f"{inside[0]} is mounted over an unfinished restore: unmount it and '{forget}' first")
+        _delete(root / name)
+
+
+def _write_journal(layout: Layout, members: list[tarfile.TarInfo], archive: Path) -> None:
+    """A new directory stands for all below it; one that is there already is not the restore's."""
+    paths = set()
+    for member in members:
+        _require_inside(layout.root, member, archive)
+        name = Path(member.name)
+        if new := next((path for path in (*reversed(name.parents), name) if not (layout.root / path).is_dir()), None):
+            paths.add(os.fsencode(new))
+    write_atomic(layout.restore_journal, msgspec.json.encode(_Journal(1, sorted(paths))))
+
+
+def _extract(layout: Layout, tar: tarfile.TarFile, archive: Path) -> None:
+    tar.extraction_filter = staticmethod(lambda member, _path: member)  # owners and modes are part of the data
+    for member in tar:
+        _require_inside(layout.root, member, archive)
+        if not member.name.startswith(f"{_VOLUMES}/"):  # the cluster's own files are its new owner's
+            member.uid, member.gid = os.geteuid(), os.getegid()
+        tar.extract(member, layout.root, numeric_owner=True)
+    for member in tar:  # last: a chown drops capabilities, and new files inherit their directory's default ACL
+        if Path(member.name).is_relative_to(_VOLUMES):
+            _require_inside(layout.root, member, archive)
+            xattrs.apply(layout.root / member.name, member.pax_headers)
+
+
+def _make_durable(layout: Layout, members: list[tarfile.TarInfo]) -> None:
+    written = [layout.root / member.name for member in members if member.isfile() or member.isdir()]
+    for path in (*written, layout.node, layout.run, layout.root):
+        try:
+            descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+        except PermissionError:  # its mode shuts its owner out
+            os.sync()
+            return
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
 
 
 def _require_whole(tar: tarfile.TarFile) -> None:
@@ -142,22 +222,20 @@ def _require_inside(root: Path, member: tarfile.TarInfo, archive: Path) -> None:
 def forget(layout: Layout) -> None:
     """Delete everything that is a cluster's; the directory itself stays if there is anything else in it."""
     node = layout.root.resolve() / "node"
-    if inside := [path for path in _mount_points() if path.is_relative_to(node)]:
+    if inside := [path for path in mounts.mount_points() if path.is_relative_to(node)]:
         raise BackupError(f"{inside[0]} is still mounted: '{to_type('down', layout=layout)}' first")
     for name in (*KNOWN, *_configurations()):
-        path = layout.root / name
-        if path.is_dir() and not path.is_symlink():
-            shutil.rmtree(path)
-        else:
-            path.unlink(missing_ok=True)
+        _delete(layout.root / name)
+    layout.restore_journal.unlink(missing_ok=True)
     if not any(layout.root.iterdir()) and not layout.root.is_mount():
         layout.root.rmdir()
 
 
-def _mount_points() -> list[Path]:
-    """The kernel names them without links, and writes a space as an octal escape."""
-    fields = (line.split(b" ")[4] for line in _MOUNTINFO.read_bytes().splitlines())
-    return [Path(os.fsdecode(field.decode("unicode_escape").encode("latin-1"))) for field in fields]
+def _delete(path: Path) -> None:
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)
 
 
 def done_as_root(layout: Layout, *words: str) -> bool:

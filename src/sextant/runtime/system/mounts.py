@@ -24,6 +24,7 @@ _MS_SLAVE = 1 << 19
 _OPEN_TREE, _MOVE_MOUNT, _MOUNT_SETATTR = 428, 429, 442
 _AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE = -100, 0x1000, 0x8000
 _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH, _MOUNT_ATTR_IDMAP = 1, 4, 0x100000
+_MOUNTINFO = Path("/proc/self/mountinfo")
 
 T = TypeVar("T")
 
@@ -78,8 +79,17 @@ def is_shared(path: Path) -> bool:
         number = Path(f"/proc/self/fdinfo/{descriptor}").read_bytes().partition(b"mnt_id:")[2].split()[0]
     finally:
         os.close(descriptor)
-    lines = Path("/proc/self/mountinfo").read_bytes().splitlines()
-    return any(line.startswith(number + b" ") and b" shared:" in line.partition(b" - ")[0] for line in lines)
+    return any(tag.startswith(b"shared:") for fields in _mounts() if fields[0] == number for tag in fields[6:])
+
+
+def mount_points() -> list[Path]:
+    """The kernel names them without links, and writes a space as an octal escape."""
+    return [Path(os.fsdecode(fields[4].decode("unicode_escape").encode("latin-1"))) for fields in _mounts()]
+
+
+def _mounts() -> list[list[bytes]]:
+    """Of each mount: its number, parent, device, root, mount point and options, then its tags."""
+    return [line.partition(b" - ")[0].split(b" ") for line in _MOUNTINFO.read_bytes().split(b"\n") if line]
 
 
 def mount_overlay(directory: Path, lowers: Sequence[str], upper: str, work: str, target: Path) -> None:

@@ -1,0 +1,44 @@
+"""Extended attributes (capabilities, ACLs, ``user.*``) as the pax records of GNU tar's ``--xattrs``."""
+
+import errno
+import os
+from collections.abc import Mapping
+from pathlib import Path
+
+import click
+
+_PREFIX = "SCHILY.xattr."
+
+
+def records_of(path: Path) -> dict[str, str]:
+    """Return the records of a file's attributes, and warn of each that cannot have one."""
+    try:
+        names = os.listxattr(path, follow_symlinks=False)
+    except OSError as error:
+        if error.errno != errno.ENOTSUP:
+            raise
+        return {}
+    records = {}
+    for name in names:
+        try:
+            keyword = _PREFIX + os.fsencode(name).decode().replace("%", "%25").replace("=", "%3D")
+            # tarfile writes escaped bytes as they are, in every locale
+            records[keyword] = os.getxattr(path, name, follow_symlinks=False).decode("ascii", "surrogateescape")
+        except (OSError, UnicodeDecodeError) as error:
+            click.echo(f"warning: {path}: the attribute {name!r} is not saved: {error}", err=True)
+    return records
+
+
+def apply(path: Path, records: Mapping[str, str]) -> None:
+    """Give a file the attributes among ``records``, and warn of each that is refused."""
+    for keyword, value in records.items():
+        if keyword.startswith(_PREFIX):
+            name = keyword.removeprefix(_PREFIX).replace("%3D", "=").replace("%25", "%")
+            try:
+                os.setxattr(path, _as_stored(name), _as_stored(value), follow_symlinks=False)
+            except OSError as error:
+                click.echo(f"warning: {path}: the attribute {name!r} is not restored: {error.strerror}", err=True)
+
+
+def _as_stored(text: str) -> bytes:
+    return text.encode("utf-8", "surrogateescape")
