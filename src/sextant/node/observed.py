@@ -43,6 +43,8 @@ class Container:
     """Whether it has begun again since."""
     was_unhealthy: bool = False
     """Whether the node stopped it for a failed probe: that is no success, whatever its exit code."""
+    was_outdated: bool = False
+    """Whether the node stopped it for a changed spec: another run follows, whatever the restart policy."""
 
     @property
     def is_running(self) -> bool:
@@ -96,8 +98,14 @@ class Observed:
             yield from runs
 
     def with_unhealthy(self, ids: Collection[str]) -> "Observed":
+        return self._with(ids, was_unhealthy=True)
+
+    def with_outdated(self, ids: Collection[str]) -> "Observed":
+        return self._with(ids, was_outdated=True)
+
+    def _with(self, ids: Collection[str], **marks: Any) -> "Observed":
         containers = {
-            name: tuple(replace(run, was_unhealthy=True) if run.id in ids else run for run in runs)
+            name: tuple(replace(run, **marks) if run.id in ids else run for run in runs)
             for name, runs in self.containers.items()
         }
         return replace(self, containers=containers)

@@ -414,3 +414,47 @@ async def test_fifty_pods_and_a_quick_restart(world: World) -> None:
     assert time.thread_time() - before < 5
     await world.pass_time(10)
     assert world.runtime.calls.count("CreateContainer") == created == 50
+
+
+@pytest.mark.parametrize("policy", ["Never", "OnFailure"])
+async def test_a_changed_image_does_not_run_a_finished_container_again(world: World, policy: str) -> None:
+    await world.start()
+    await world.create(world.pod_of("job", world.container("done"), world.container("busy"), restartPolicy=policy))
+    await world.until_ready("job")
+    world.runtime.exit(world.running("done"), 0)
+    patch = [{"op": "replace", "path": f"/spec/containers/{index}/image", "value": "busybox:2"} for index in (0, 1)]
+    await world.client.patch(r.PODS, "job", patch, "default", content_type="application/json-patch+json")
+    await world.until(lambda: len(world.runtime.named("busy")) == 2 and world.running("busy"))
+    assert len(world.runtime.named("done")) == 1
+    world.runtime.exit(world.running("busy"), 0)
+    await world.until_phase("job", "Succeeded")
+
+
+@pytest.mark.parametrize("is_agent_new", [False, True])
+async def test_only_readiness_is_probed_while_a_pod_terminates(world: World, is_agent_new: bool) -> None:
+    asked, code = set(), 0
+
+    async def answer(_name: str, command: list[str]) -> tuple[str, int]:
+        asked.add(command[0])
+        return "", code
+
+    async def is_unready() -> bool:
+        return world.condition(await world.status("web"), "Ready") == "False"
+
+    world.runtime.commands, world.runtime.stop_seconds = answer, {"main": 10_000.0}
+    kinds = ("startupProbe", "livenessProbe", "readinessProbe")
+    probes = {kind: {"exec": {"command": [kind]}, "periodSeconds": 1} for kind in kinds}
+    await world.start()
+    await world.create(world.pod_of("web", world.container("main", **probes), terminationGracePeriodSeconds=10_000))
+    await world.until_ready("web")
+    await world.delete("web")
+    await world.until(lambda: "StopContainer" in world.runtime.calls)
+    if is_agent_new:
+        await world.kill()
+        await world.start()
+    code = 1
+    await world.until(is_unready)
+    asked.clear()
+    code = 0
+    assert (await world.until_ready("web"))["phase"] == "Running"
+    assert asked == {"readinessProbe"}

@@ -66,6 +66,7 @@ class ProbeManager:
         self._probing: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._started: dict[str, asyncio.Event] = {}
         self._running: frozenset[str] = frozenset()
+        self._is_terminating = False
         self._tasks = TaskSet(lambda error: logger.error("a probe crashed", exc_info=error))
 
     def results(
@@ -88,6 +89,13 @@ class ProbeManager:
             if has_started is False or self._passed(container, run, "livenessProbe") is False:
                 dead.add(run.id)
         return Probes(frozenset(dead), frozenset(awaiting), frozenset(unready))
+
+    def keep_only_readiness(self) -> None:
+        """The pod terminates: nothing will be restarted, but it takes traffic only while it is ready."""
+        self._is_terminating = True
+        for (_, kind), task in self._probing.items():
+            if kind != "readinessProbe":
+                task.cancel()
 
     async def stop(self) -> None:
         await self._tasks.cancel()
@@ -120,7 +128,7 @@ class ProbeManager:
         probe = container[kind]
         period = probe.get("periodSeconds") or 10
         verdict = self._verdicts[run.id, kind]
-        if kind == "startupProbe" and verdict.passed:
+        if (kind == "startupProbe" and verdict.passed) or (self._is_terminating and kind != "readinessProbe"):
             return
         delay = run.started_at + (probe.get("initialDelaySeconds") or 0) - self._clock.now()
         await self._clock.sleep(max(delay, 0))

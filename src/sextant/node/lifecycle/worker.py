@@ -8,6 +8,7 @@ Upstream counterpart: kubelet's ``pod_workers`` and ``kuberuntime``.
 
 import asyncio
 import logging
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -65,6 +66,8 @@ class PodWorker:
         self._troubles: dict[str, Trouble] = {}
         self._held: set[str] = set()
         self._unhealthy: dict[str, str] = {}  # by container, the last run that was stopped for a probe
+        self._outdated: dict[str, str] = {}  # and for a changed spec
+        self._reported_probes = Probes()
         self._is_stuck = False
         self._is_finished = False
         self._eviction = ""
@@ -142,15 +145,13 @@ class PodWorker:
                 await self._wait()
                 if not self._ending.is_set():
                     await self._sync_safely()
-            await self._stop_helpers()
+            self._probes.keep_only_readiness()
+            await self._hooks.stop()
             await self._terminate_until_done()
             self.done.set()
         finally:
-            await self._stop_helpers()
-
-    async def _stop_helpers(self) -> None:
-        await self._probes.stop()
-        await self._hooks.stop()
+            await self._probes.stop()
+            await self._hooks.stop()
 
     async def _wait(self) -> None:
         """Sleep until woken, or until the time set by the last sync."""
@@ -209,7 +210,8 @@ class PodWorker:
 
     async def _observe(self) -> Observed:
         observed = await self._services.cri.observe(self.uid)
-        observed = with_rounds(self.pod, observed.with_unhealthy(self._unhealthy.values()))
+        observed = observed.with_unhealthy(self._unhealthy.values()).with_outdated(self._outdated.values())
+        observed = with_rounds(self.pod, observed)
         return await asyncio.to_thread(self._messages.fill, self.pod, observed)
 
     def _current(self) -> JSONObject:
@@ -255,7 +257,7 @@ class PodWorker:
         self._held, self._is_stuck = set(), False
         if plan.finish:
             if not self._is_finished or any(observed.running()):
-                self._is_finished = await finished_before(self._ender.end(observed), self._ending)
+                self._is_finished = await finished_before(self._end(observed, plan), self._ending)
             return
         for kill in plan.kill:
             await self._kill(kill, observed)
@@ -317,6 +319,8 @@ class PodWorker:
         self._services.event(self.pod, "Normal", "Killing", kill.reason, container)
         if kill.cause:
             self._unhealthy[kill.name] = kill.id
+        if kill.is_outdated:
+            self._outdated[kill.name] = kill.id
         stated = (container.get(kill.cause) or {}).get("terminationGracePeriodSeconds")
         run = observed.latest(kill.name)
         if run is not None:
@@ -368,6 +372,7 @@ class PodWorker:
             () if is_ending or plan.finish else self._resizer.conditions(self.pod),
         )
         status = pod_status(pod, view, services.clock.now())
+        self._reported_probes = probes
         self._timer.reported(status["phase"])
         services.statuses.set(self.pod, status)
 
@@ -385,6 +390,27 @@ class PodWorker:
         self._services.event(self.pod, "Warning", reason, message)
 
     # ------------------------------------------------------------------------------------------------------ terminating
+    async def _end(self, observed: Observed, plan: Plan) -> None:
+        """Stop what runs, and meanwhile report changes of readiness: an endpoint's ``serving`` follows them."""
+        if self.is_removed or not any(observed.running()):
+            await self._ender.end(observed)
+            return
+        reporter = asyncio.ensure_future(self._report_readiness(observed, plan))
+        try:
+            await self._ender.end(observed)
+        finally:
+            reporter.cancel()
+
+    async def _report_readiness(self, observed: Observed, plan: Plan) -> None:
+        address = next(iter(self._addresses(observed)), "")
+        in_post_start = self._reported_probes.in_post_start
+        while not self.is_removed:
+            probes = self._probes.results(self._current(), observed, address, in_post_start)
+            if probes.not_ready != self._reported_probes.not_ready:
+                self._report(observed, plan, replace(probes, in_post_start=in_post_start))
+            await self._wake.wait()
+            self._wake.clear()
+
     async def _terminate_until_done(self) -> None:
         while True:
             try:
@@ -398,12 +424,13 @@ class PodWorker:
     async def _terminate(self) -> None:
         """The whole way out; every step may be repeated."""
         services = self._services
-        observed = await services.cri.observe(self.uid)
+        observed = await self._observe()
         for run in observed.running():
             container = {"name": run.name}
             services.event(self.pod, "Normal", "Killing", f"Stopping container {run.name}", container)
-        while not await finished_before(self._ender.end(observed), self._ender.hurried):
-            observed = await services.cri.observe(self.uid)
+        while not await finished_before(self._end(observed, Plan()), self._ender.hurried):
+            observed = await self._observe()
+        await self._probes.stop()
         observed = await self._observe()
         if not self.is_removed:
             is_over = (self._current().get("status") or {}).get("phase") in FINAL_PHASES

@@ -53,12 +53,13 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class Kill:
-    """``cause`` names a probe whose own grace period counts."""
+    """``cause`` names a probe whose own grace period counts. ``is_outdated``: the run makes way for one of a changed spec."""
 
     id: str
     name: str
     reason: str
     cause: str = ""
+    is_outdated: bool = False
 
 
 @dataclass(slots=True)
@@ -169,14 +170,14 @@ def _was_good(run: Container) -> bool:
 def _restarts(pod: JSONMapping, container: JSONMapping, run: Container) -> bool:
     if not run.is_over or run.is_superseded:
         return True
-    if _is_outdated(container, run) or (run.was_unhealthy and restarts_after(pod, container, LOST_EXIT_CODE)):
+    if run.was_outdated or (run.was_unhealthy and restarts_after(pod, container, LOST_EXIT_CODE)):
         return True
     code = run.exit_code if run.state is State.EXITED else LOST_EXIT_CODE
     return restarts_after(pod, container, code)
 
 
 def _is_outdated(container: JSONMapping, run: Container) -> bool:
-    """Whether the pod says by now that another image shall run: then the restart policy does not matter."""
+    """Whether the pod says by now that another image shall run."""
     return bool(run.spec_hash) and run.spec_hash != container_hash(container)
 
 
@@ -297,7 +298,8 @@ class _Planner:
 
     def _check(self, container: JSONMapping, run: Container) -> None:
         if _is_outdated(container, run):
-            self.plan.kill.append(Kill(run.id, run.name, f"Container {run.name} definition changed, will be restarted"))
+            text = f"Container {run.name} definition changed, will be restarted"
+            self.plan.kill.append(Kill(run.id, run.name, text, is_outdated=True))
         elif run.id in self.probes.failed_post_start:
             self.plan.kill.append(Kill(run.id, run.name, "FailedPostStartHook"))
         elif run.id in self.probes.failed_liveness:
