@@ -156,7 +156,8 @@ class NodeAgent:
         if config.network.is_enabled:
             await self._policies.start(host)
         if config.tunnel_address:
-            self._guard(Tunnel(config.tunnel_address, config.pod_cidr, self._informers.informer(NODES)).run, "tunnel")
+            tunnel = Tunnel(config.tunnel_address, config.pod_cidr, self._informers.informer(NODES), host.clock)
+            self._guard(tunnel.run, "tunnel")
 
     async def _serve(self, host: Host) -> None:
         if self._config.tls is not None:

@@ -16,6 +16,7 @@ from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.flows import forget_flows, local_addresses
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.nftables import TableWatch
 from sextant.foundation.programs import ProgramError, output_of
 from sextant.foundation.tasks import guard
 from sextant.node.dns.resolvconf import read_resolv_conf
@@ -126,11 +127,13 @@ class NodeNetwork:
 
     async def _follow(self) -> None:
         assert self._host is not None
+        watch = TableWatch(f"ip {TABLE}", self._host.clock)
         while True:
             if self._problem:
                 await self._host.clock.sleep(RETRY_SECONDS)
+            elif await watch.lost_before(self._changed):
+                self._table = None
             else:
-                await self._changed.wait()
                 await self._host.clock.sleep(SETTLE_SECONDS)
             self._changed.clear()
             await self._try()
@@ -149,9 +152,10 @@ class NodeNetwork:
         text = transaction(self._table, wanted)
         if text:
             await self._run_nft(text, wanted)
+        was_missing = self._table is None  # flows that began without rules lead nowhere
         self._table = wanted
         flows = ServedFlows(ports)
-        if flows != self._flows:
+        if was_missing or flows != self._flows:
             await self._forget_flows(flows)
         self._flows = flows
 
@@ -171,6 +175,9 @@ class NodeNetwork:
             return None
 
     async def _run_nft(self, text: str, wanted: Table) -> None:
+        if self._table is not None:
+            # fails where the table is gone: mere additions would make one without hooks
+            text = f"add chain ip {TABLE} prerouting\n{text}"
         try:
             await output_of("nft", "-f", "-", stdin=text.encode())
         except ProgramError as error:

@@ -17,9 +17,10 @@ from sextant.client.rest import RestClient
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.nftables import TableWatch
 from sextant.foundation.programs import ProgramError, output_of
 from sextant.foundation.tasks import guard
-from sextant.node.net.policyrules import REMOVAL, Cluster, member_of, ruleset
+from sextant.node.net.policyrules import REMOVAL, TABLE, Cluster, member_of, ruleset
 
 SETTLE_SECONDS = 0.1
 LIST_SECONDS = 30.0
@@ -73,10 +74,12 @@ class PolicyEnforcer:
 
     async def _follow(self) -> None:
         await self._policies.wait_synced()
+        watch = TableWatch(TABLE, self._informers.client.clock, lambda: self._written != REMOVAL)
         while True:
             self._changed.clear()
             await self._apply()
-            await self._changed.wait()
+            if await watch.lost_before(self._changed):
+                self._written = ""
             await self._informers.client.clock.sleep(SETTLE_SECONDS)
 
     async def _apply(self) -> None:

@@ -13,7 +13,9 @@ import orjson
 
 from sextant.apimachinery import meta
 from sextant.client.cache.informer import EventHandler, SharedInformer
+from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.nftables import TableWatch
 from sextant.foundation.programs import find_program, output_of
 
 ADDRESS_ANNOTATION = "sextant.dev/tunnel-address"
@@ -40,10 +42,11 @@ def peers_of(nodes: Iterable[JSONObject], own: IPv4Network) -> dict[IPv4Network,
 class Tunnel:
     """Of the machine at ``address`` whose pods have ``pod_cidr``. It stays while the agent restarts."""
 
-    def __init__(self, address: str, pod_cidr: str, nodes: SharedInformer) -> None:
+    def __init__(self, address: str, pod_cidr: str, nodes: SharedInformer, clock: Clock | None = None) -> None:
         self._address = address
         self._own = IPv4Network(pod_cidr)
         self._nodes = nodes
+        self._watch = TableWatch("ip sextant_tunnel", clock or SystemClock())
         self._changed = asyncio.Event()
         nodes.add_handler(EventHandler(self._note, self._note, self._note))
 
@@ -60,7 +63,8 @@ class Tunnel:
                 await self._make_link()
                 await self._route(peers)
                 written = peers
-            await self._changed.wait()
+            if await self._watch.lost_before(self._changed):
+                written = None
 
     async def _admit(self, machines: Iterable[IPv4Address]) -> None:
         known = ", ".join({self._address, *map(str, machines)})

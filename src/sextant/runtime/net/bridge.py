@@ -13,6 +13,7 @@ from typing import Any
 from sextant.foundation.clock import Clock
 from sextant.foundation.files import write_atomic
 from sextant.foundation.flows import Flow, forget_flows, local_addresses
+from sextant.foundation.nftables import CHECK_SECONDS, is_lost
 from sextant.foundation.programs import run_program
 from sextant.runtime.errors import InvalidArgumentError, UnavailableError
 from sextant.runtime.net.hostfirewall import let_through, take_back
@@ -22,7 +23,6 @@ from sextant.runtime.net.netns import open_socket
 
 logger = logging.getLogger("sextant.runtime.net")
 _POD_INTERFACE = "eth0"
-_FIREWALL_SECONDS = 60.0
 _PROTOCOLS = ("tcp", "udp", "sctp")
 
 
@@ -45,6 +45,7 @@ class BridgeNetwork:
         self._directory = directory
         self._told = directory / "pod-cidr"
         self._writing = asyncio.Lock()
+        self._has_table = False
         self.pool = self._pool(self._told.read_text() if self._told.exists() else config.pod_cidr)
         self.table = f"sextant-pods-{config.name}"
         self.problem = "not started"
@@ -75,9 +76,10 @@ class BridgeNetwork:
         return set(self.pool.owners().values())
 
     async def keep_open(self, clock: Clock) -> None:
-        """Docker may be installed or started after this process."""
+        """Docker may be installed or started after this process, and a firewall may be reloaded."""
         while True:
-            await clock.sleep(_FIREWALL_SECONDS)
+            await clock.sleep(CHECK_SECONDS)
+            await self._restore_rules()
             if not self.problem:
                 await self.pass_firewall()
 
@@ -125,6 +127,14 @@ class BridgeNetwork:
         async with self._writing:  # or an older rule set could be the last to arrive
             await self._write_rules()
 
+    async def _restore_rules(self) -> None:
+        async with self._writing:
+            if self._has_table and await is_lost(f"ip {self.table}", self.config.nft):
+                try:
+                    await self._write_rules()
+                except OSError as problem:
+                    logger.warning("pods cannot reach other networks: %s", problem)
+
     async def _write_rules(self) -> None:
         network, bridge = self.pool.network, self.config.name
         ports = "\n".join(rule for rules in self._host_ports.values() for rule in rules)
@@ -165,6 +175,8 @@ table ip {self.table} {{
             self.masquerade_problem = f"{self.config.nft} is not installed"
         if self.masquerade_problem:
             logger.warning("pods cannot reach other networks: %s", self.masquerade_problem)
+        else:
+            self._has_table = True
 
     async def attach(
         self, pod: str, netns: Path, ports: list[dict[str, Any]], config: dict[str, Any] | None = None
@@ -243,6 +255,8 @@ table ip {self.table} {{
 
     async def remove(self) -> None:
         """Take the bridge and the rules away."""
+        async with self._writing:
+            self._has_table = False
         await take_back(self.config.name)
         with RouteSocket() as route:
             index = route.index(self.config.name)

@@ -1,0 +1,108 @@
+"""The node's tables come back after ``nft flush ruleset``. No program is run, and time is virtual."""
+
+import asyncio
+import contextlib
+import re
+from collections.abc import AsyncIterator, Coroutine
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock, MagicMock, Mock
+
+import pytest
+
+from sextant.foundation import programs
+from sextant.foundation.clock import VirtualClock
+from sextant.node.net import network, policies, policyrules, tunnel
+from sextant.runtime.net import bridge
+
+
+class Machine:
+    """Knows which tables there are, and what ``nft`` was given."""
+
+    def __init__(self) -> None:
+        self.clock = VirtualClock()
+        self.tables: set[str] = set()
+        self.written: list[str] = []
+        self.tasks: list[asyncio.Task[None]] = []
+
+    def spawn(self, work: Coroutine[Any, Any, None], name: str = "") -> None:
+        self.tasks.append(asyncio.create_task(work, name=name))
+
+    async def run(self, *argv: str, stdin: bytes | None = None, **_: Any) -> programs.Outcome:
+        if argv == ("nft", "list", "tables"):
+            return programs.Outcome(0, "\n".join(self.tables).encode(), b"")
+        if stdin is None:
+            return programs.Outcome(1, b"", b"No such file or directory")
+        self.written.append(stdin.decode())
+        self.tables.update(re.findall(r"(table \S+ \S+) \{", stdin.decode()))
+        return programs.Outcome(0, b"", b"")
+
+    async def assert_restored(self) -> None:
+        await self.clock.advance(90)
+        (rules,) = self.written  # a table that is there is left alone
+        self.tables.clear()
+        await self.clock.advance(30)
+        assert self.written == [rules, rules]
+
+
+@pytest.fixture
+async def machine(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Machine]:
+    machine = Machine()
+    for module in (programs, bridge):
+        monkeypatch.setattr(module, "run_program", machine.run)
+    yield machine
+    for task in machine.tasks:
+        task.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await task
+
+
+def informer(*objects: Any) -> Any:
+    return Mock(wait_synced=AsyncMock(), lister=Mock(list=lambda: list(objects)))
+
+
+@pytest.mark.parametrize("is_busy", [False, True])
+async def test_services(machine: Machine, is_busy: bool) -> None:
+    async def change_nothing_that_matters() -> None:
+        while is_busy:
+            services._updated({}, {})
+            await machine.clock.sleep(1)
+
+    services: Any = network.NodeNetwork(network.NodeNetworkConfig(), informer(), informer(), "n")
+    services._listen, services._forget_flows = AsyncMock(), AsyncMock()
+    await services.start(machine)
+    services._forget_flows.reset_mock()
+    machine.spawn(change_nothing_that_matters())
+    await machine.assert_restored()
+    services._forget_flows.assert_awaited_once()
+
+
+async def test_policies(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(policies, "_filter_bridged", Mock())
+    monkeypatch.setattr(policies, "ruleset", lambda *_: f"table {policyrules.TABLE} {{}}")
+    enforcer: Any = policies.PolicyEnforcer(Mock(clock=machine.clock), "n", "pods0")
+    enforcer._policies, enforcer._cluster = informer({}), AsyncMock()
+    machine.spawn(enforcer._follow())
+    await machine.assert_restored()
+
+
+async def test_the_tunnel(machine: Machine) -> None:
+    way: Any = tunnel.Tunnel("192.0.2.1", "10.88.0.0/24", informer(), machine.clock)
+    way._make_link = way._route = AsyncMock()
+    machine.spawn(way.run())
+    await machine.assert_restored()
+
+
+async def test_masquerade_and_host_ports(machine: Machine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setattr(bridge, "RouteSocket", MagicMock())
+    monkeypatch.setattr(bridge, "take_back", AsyncMock())
+    pods: Any = bridge.BridgeNetwork(bridge.BridgeConfig(), tmp_path)
+    pods._set_sysctl, pods.pass_firewall = Mock(), AsyncMock()
+    pods.restore("pod", "10.88.0.2", [{"hostPort": 80, "containerPort": 8080}])
+    await pods.start()
+    machine.spawn(pods.keep_open(machine.clock))
+    await machine.assert_restored()
+    await pods.remove()
+    machine.tables.clear()
+    await machine.clock.advance(90)
+    assert not machine.tables, "what was removed on purpose stays away"
