@@ -418,10 +418,14 @@ async def test_fifty_pods_and_a_quick_restart(world: World) -> None:
 
 @pytest.mark.parametrize("policy", ["Never", "OnFailure"])
 async def test_a_changed_image_does_not_run_a_finished_container_again(world: World, policy: str) -> None:
+    async def has_finished() -> bool:
+        return any("terminated" in one["state"] for one in (await world.status("job"))["containerStatuses"])
+
     await world.start()
     await world.create(world.pod_of("job", world.container("done"), world.container("busy"), restartPolicy=policy))
     await world.until_ready("job")
     world.runtime.exit(world.running("done"), 0)
+    await world.until(has_finished)
     patch = [{"op": "replace", "path": f"/spec/containers/{index}/image", "value": "busybox:2"} for index in (0, 1)]
     await world.client.patch(r.PODS, "job", patch, "default", content_type="application/json-patch+json")
     await world.until(lambda: len(world.runtime.named("busy")) == 2 and world.running("busy"))
