@@ -29,6 +29,10 @@ from sextant.node.services.nft import TABLE, Table, removal, table_from_listing,
 from sextant.node.services.stale import ServedFlows
 
 SETTLE_SECONDS = 0.05
+# Names and rules of all services are computed at once. Where that takes long, changes are gathered for a multiple of that time,
+# up to kube-proxy's ``minSyncPeriod``.
+SETTLE_FACTOR = 4
+MAX_SETTLE_SECONDS = 1.0
 RETRY_SECONDS = 10.0
 
 logger = logging.getLogger("sextant.node.network")
@@ -68,6 +72,7 @@ class NodeNetwork:
         self._table: Table | None = None
         self._flows = ServedFlows(())
         self._serial = 0
+        self._settle = SETTLE_SECONDS
         self._zone = Zone(config.domain, 0)
         self._dns = DNSServer(config.gateway, DNS_PORT, lambda: self._zone, _resolvers)
         self._api = PortForwarder(config.gateway, config.api_port, "127.0.0.1", config.api_port)
@@ -134,7 +139,7 @@ class NodeNetwork:
             elif await watch.lost_before(self._changed):
                 self._table = None
             else:
-                await self._host.clock.sleep(SETTLE_SECONDS)
+                await self._host.clock.sleep(self._settle)
             self._changed.clear()
             await self._try()
 
@@ -143,10 +148,14 @@ class NodeNetwork:
         return build_zone(self._config.domain, self._serial, self._services.lister.list(), self._slices.lister.list())
 
     async def _apply(self) -> None:
+        assert self._host is not None
+        began = self._host.clock.monotonic()
         self._zone = self._new_zone()
         ports = service_ports(self._services.lister.list(), self._slices.lister.list(), self._node_name)
         ports = [self._answered_here(port) for port in ports]
         wanted = table_of(ports, service_cidr=self._config.service_cidr, node_name=self._node_name)
+        took = self._host.clock.monotonic() - began
+        self._settle = min(max(SETTLE_SECONDS, took * SETTLE_FACTOR), MAX_SETTLE_SECONDS)
         if self._table is None:
             self._table = await self._left_table()
         text = transaction(self._table, wanted)

@@ -1,4 +1,4 @@
-"""The node's tables come back after ``nft flush ruleset``. No program is run, and time is virtual."""
+"""When the node writes its tables: after ``nft flush ruleset``, and in batches. No program is run; time is virtual."""
 
 import asyncio
 import contextlib
@@ -106,3 +106,21 @@ async def test_masquerade_and_host_ports(machine: Machine, monkeypatch: pytest.M
     machine.tables.clear()
     await machine.clock.advance(90)
     assert not machine.tables, "what was removed on purpose stays away"
+
+
+@pytest.mark.parametrize(("cost", "pause"), [(0.001, 0.05), (0.1, 0.4), (2.0, 1.0)])
+async def test_changes_are_gathered_longer_where_they_cost_more(machine: Machine, cost: float, pause: float) -> None:
+    def work() -> None:
+        machine.clock._elapsed += cost
+
+    services: Any = network.NodeNetwork(network.NodeNetworkConfig(), informer(), informer(), "n")
+    services._listen = services._forget_flows = AsyncMock()
+    services._new_zone = Mock(side_effect=work)
+    await services.start(machine)
+    services._new_zone = Mock()
+    for _ in range(9):
+        services._updated({}, {})
+        await machine.clock.advance(pause / 10)
+    services._new_zone.assert_not_called()
+    await machine.clock.advance(pause / 5)
+    services._new_zone.assert_called_once()
