@@ -176,3 +176,27 @@ def test_why_there_is_no_local_volume(wanted, node, expected):
     found = problem_of(wanted, node)
     assert expected in found
     assert bool(found) is bool(expected)
+
+
+@pytest.mark.parametrize(
+    ("named", "message"),
+    [
+        (volume("v", "1Mi"), 'Cannot bind to requested volume "v": requested PV is too small'),
+        (volume("v", storageClassName="x"), 'Cannot bind to requested volume "v": storageClassName does not match'),
+        (volume("v", reserved="other"), 'volume "v" already bound to a different claim.'),
+    ],
+)
+async def test_a_claim_waits_until_the_volume_that_it_names_fits(world, named, message):
+    async def is_told():
+        return message in [event["note"] for event in await world.items(r.EVENTS, "default")]
+
+    async def is_bound():
+        return await phase(world, r.PERSISTENTVOLUMECLAIMS, "c", "default") == "Bound"
+
+    await world.client.create(r.PERSISTENTVOLUMES, named)
+    await world.client.create(r.PERSISTENTVOLUMECLAIMS, claim(volumeName="v", storageClassName=""))
+    await world.until(is_told)
+    assert not await is_bound()
+    fitting = {"capacity": {"storage": "1Gi"}, "storageClassName": None, "claimRef": None}
+    await world.client.patch(r.PERSISTENTVOLUMES, "v", {"spec": fitting})
+    await world.until(is_bound)

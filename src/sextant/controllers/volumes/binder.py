@@ -15,7 +15,7 @@ from sextant.client.resources import (
 )
 from sextant.client.response_status import is_not_found
 from sextant.controllers.context import ControllerContext
-from sextant.controllers.volumes.matching import best_volume, is_reserved_for
+from sextant.controllers.volumes.matching import best_volume, is_reserved_for, mismatch
 from sextant.foundation.jsonio import JSONObject
 
 COMPLETED = "pv.kubernetes.io/bind-completed"
@@ -100,24 +100,30 @@ class VolumeBinder:
 
     # ------------------------------------------------------------------------------------------------------------- claims
     async def _sync_claim(self, claim: JSONObject) -> None:
-        chosen = claim["spec"].get("volumeName")
-        if chosen:
-            volume = self._volumes.get(chosen)
-        else:
-            node = self._node_of(claim)
-            offers = [key_of(claim), *_by_awaited(claim)]
-            volume = best_volume(
-                claim, (one for offer in offers for one in self._volumes.by_index("offer", offer)), node
-            )
-            is_reserved = volume is not None and is_reserved_for(volume, claim)
-            if node is None and not is_reserved and self._waits_for_pod(claim):
-                text = "waiting for first consumer to be created before binding"
-                self._recorder.normal(claim, "WaitForFirstConsumer", text)
-                return
-        if volume is None:
-            await self._ask_provisioner(claim)
-        elif not volume["spec"].get("claimRef") or is_reserved_for(volume, claim):
+        if chosen := claim["spec"].get("volumeName"):
+            if named := self._volumes.get(chosen):
+                await self._bind_named(claim, named)
+            return
+        node = self._node_of(claim)
+        is_waiting = node is None and self._waits_for_pod(claim)
+        offers = [key_of(claim)] if is_waiting else [key_of(claim), *_by_awaited(claim)]
+        offered = (one for offer in offers for one in self._volumes.by_index("offer", offer))
+        if volume := best_volume(claim, offered, node):
             await self._bind(claim, volume)
+        elif is_waiting:
+            text = "waiting for first consumer to be created before binding"
+            self._recorder.normal(claim, "WaitForFirstConsumer", text)
+        else:
+            await self._ask_provisioner(claim)
+
+    async def _bind_named(self, claim: JSONObject, volume: JSONObject) -> None:
+        name, is_free = volume["metadata"]["name"], not volume["spec"].get("claimRef")
+        if is_free and (reason := mismatch(volume, claim)):
+            self._recorder.warning(claim, "VolumeMismatch", f'Cannot bind to requested volume "{name}": {reason}')
+        elif is_free or is_reserved_for(volume, claim):
+            await self._bind(claim, volume)
+        else:
+            self._recorder.warning(claim, "FailedBinding", f'volume "{name}" already bound to a different claim.')
 
     def _class(self, claim: JSONObject) -> JSONObject | None:
         return self._classes.get(claim["spec"].get("storageClassName") or "")

@@ -29,17 +29,29 @@ def best_volume(claim: JSONObject, volumes: Iterable[JSONObject], node: JSONObje
 
 
 def fits(volume: JSONObject, claim: JSONObject, node: JSONObject | None) -> bool:
-    has, wants = volume["spec"], claim["spec"]
-    selector = wants.get("selector")
+    selector = claim["spec"].get("selector")
     return (
-        not volume["metadata"].get("deletionTimestamp")
-        and (has.get("storageClassName") or "") == (wants.get("storageClassName") or "")
-        and has.get("volumeMode", "Filesystem") == wants.get("volumeMode", "Filesystem")
-        and set(wants.get("accessModes") or ()) <= set(has.get("accessModes") or ())
-        and _size(has["capacity"]) >= _size(wants["resources"]["requests"])
+        mismatch(volume, claim) is None
         and (selector is None or selector_from_label_selector(selector).matches(labels(volume)))
         and (node is None or is_reachable(volume, node))
     )
+
+
+def mismatch(volume: JSONObject, claim: JSONObject) -> str | None:
+    """Say in Kubernetes' words why a free volume cannot serve a claim, even one that names it."""
+    has, wants = volume["spec"], claim["spec"]
+    if volume["metadata"].get("deletionTimestamp"):
+        return f'the volume is marked for deletion "{volume["metadata"]["name"]}"'
+    if _size(has["capacity"]) < _size(wants["resources"]["requests"]):
+        return "requested PV is too small"
+    for field in ("storageClassName", "volumeAttributesClassName"):
+        if (has.get(field) or "") != (wants.get(field) or ""):
+            return f"{field} does not match"
+    if has.get("volumeMode", "Filesystem") != wants.get("volumeMode", "Filesystem"):
+        return "incompatible volumeMode"
+    if not set(wants.get("accessModes") or ()) <= set(has.get("accessModes") or ()):
+        return "incompatible accessMode"
+    return None
 
 
 def is_reachable(volume: JSONObject, node: JSONObject) -> bool:
