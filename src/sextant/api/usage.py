@@ -42,7 +42,7 @@ def counted_kind(name: str) -> tuple[str, str] | None:
         return "", name
     if name.startswith("services."):
         return "", "services"
-    if name.endswith("storage") and not name.endswith("ephemeral-storage"):
+    if name.endswith(("storage", "/persistentvolumeclaims")) and not name.endswith("ephemeral-storage"):
         return "", "persistentvolumeclaims"
     if name.removeprefix("requests.").removeprefix("limits.") in _COMPUTE or name.startswith(("requests.", "limits.")):
         return "", "pods"

@@ -5,14 +5,15 @@ Upstream counterpart: ``pkg/controller/history``.
 
 import orjson
 
-from sextant.apimachinery.meta import annotations, labels
+from sextant.apimachinery.meta import annotations, controller_of, labels
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.indexer import Indexer
 from sextant.client.resources import CONTROLLERREVISIONS, ResourceType
 from sextant.client.response_status import is_already_exists, is_not_found
 from sextant.client.rest import RestClient
 from sextant.controllers.deployment.revisions import template_hash
-from sextant.controllers.ownership import CONTROLLER_INDEX, by_controller, controller_reference
+from sextant.controllers.ownership import CONTROLLER_INDEX, Claimer, by_controller, candidates, controller_reference
+from sextant.controllers.selectors import selector_of
 from sextant.foundation.jsonio import JSONObject
 
 Revisions = list[JSONObject]
@@ -38,7 +39,7 @@ def template_of(revision: JSONObject) -> JSONObject:
 
 def matching(revisions: Revisions, data: JSONObject) -> JSONObject | None:
     """Find the newest revision that keeps exactly this."""
-    return next((one for one in reversed(in_order(revisions)) if one["data"] == data), None)
+    return next((one for one in reversed(in_order(revisions)) if one.get("data") == data), None)
 
 
 def in_order(revisions: Revisions) -> Revisions:
@@ -64,6 +65,7 @@ class History:
         self._client = client
         self._owners = owners
         self._store = store
+        self._claimer = Claimer(client, owners, CONTROLLERREVISIONS)
         store.add_index(CONTROLLER_INDEX, by_controller)
 
     def of(self, owner: JSONObject) -> Revisions:
@@ -71,7 +73,7 @@ class History:
 
     async def current(self, owner: JSONObject) -> JSONObject:
         """Return the revision of the owner's present template, which becomes the newest; made if there is none."""
-        known = self.of(owner)
+        known = self.of(owner) + await self._adopt(owner)
         data = snapshot(owner)
         newest = max((one["revision"] for one in known), default=0)
         found = matching(known, data)
@@ -89,6 +91,12 @@ class History:
             except StatusError as exc:
                 if not is_not_found(exc):
                     raise
+
+    async def _adopt(self, owner: JSONObject) -> Revisions:
+        """Take over the revisions that a predecessor left, so that ``rollout undo`` still finds them."""
+        selector = selector_of(owner)
+        orphans = [one for one in candidates(self._store, owner, selector) if controller_of(one) is None]
+        return await self._claimer.claim(owner, selector, orphans)
 
     async def _create(self, owner: JSONObject, data: JSONObject, number: int) -> JSONObject:
         metadata = owner["metadata"]

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, TypeVar
 
-from sextant.apimachinery.meta import controller_of, labels
+from sextant.apimachinery.meta import controller_of, key_of, labels
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.informer import Deleted, EventHandler, last_state
 from sextant.client.controller.runner import Runner, controller_key
@@ -40,6 +40,9 @@ class PodControl:
         self._recorder = context.recorder
         # By the owner's UID: a successor of the same name inherits none.
         self._expectations = Expectations(context.clock)
+        # Owners by the UIDs of the pods that they are deleting: a pod may lose its reference before it goes.
+        self._deleters: dict[str, JSONObject] = {}
+        self._runner = runner
         self._claimer = Claimer(context.client, kind, PODS)
         owners, pod_informer = context.informers.informer(kind), context.informers.informer(PODS)
         self._pods = pod_informer.store
@@ -54,10 +57,16 @@ class PodControl:
 
     async def claim(self, owner: JSONObject, counts: Callable[[JSONObject], bool] = lambda _pod: True) -> Owned:
         """Adopt and release by the owner's selector, among the pods that ``counts`` accepts."""
+        return await self.claim_among(owner, filter(counts, self.candidates(owner)))
+
+    def candidates(self, owner: JSONObject) -> list[JSONObject]:
+        """Return the pods that the owner has or may adopt."""
+        return candidates(self._pods, owner, selector_of(owner))
+
+    async def claim_among(self, owner: JSONObject, found: Iterable[JSONObject]) -> Owned:
+        """Adopt and release among ``found``, which must have been read from the cache since the last ``await``."""
         is_current = self._expectations.satisfied(_uid(owner))
-        selector = selector_of(owner)
-        found = [pod for pod in candidates(self._pods, owner, selector) if counts(pod)]
-        return Owned(await self._claimer.claim(owner, selector, found), is_current)
+        return Owned(await self._claimer.claim(owner, selector_of(owner), found), is_current)
 
     async def create(self, owner: JSONObject, places: Sequence[T], make: Callable[[T], JSONObject]) -> None:
         """Create ``make(place)`` for each place, in growing batches; the first failure ends that and is raised."""
@@ -74,6 +83,7 @@ class PodControl:
         if not doomed:
             return
         self._expectations.expect_deletions(_uid(owner), map(_uid, doomed))
+        self._deleters.update(dict.fromkeys(map(_uid, doomed), owner))
         for failure in await asyncio.gather(*(self._delete(owner, pod) for pod in doomed), return_exceptions=True):
             if failure is not None:
                 raise failure
@@ -94,13 +104,13 @@ class PodControl:
         try:
             await self._client.delete(PODS, name, namespace, options=DeleteOptions(uid=_uid(pod)))
         except StatusError as exc:
-            self._expectations.deletion_observed(_uid(owner), _uid(pod))
+            self._strike_off(pod)
             if is_not_found(exc):
                 return
             self._recorder.warning(owner, "FailedDelete", f"Error deleting: {exc}")
             raise
         except BaseException:
-            self._expectations.deletion_observed(_uid(owner), _uid(pod))
+            self._strike_off(pod)
             raise
         self._recorder.normal(owner, "SuccessfulDelete", f"Deleted pod: {name}")
 
@@ -123,9 +133,14 @@ class PodControl:
             self._pod_deleted(new)
 
     def _pod_deleted(self, deleted: Deleted) -> None:
-        pod = last_state(deleted)
-        if reference := controller_of(pod):
-            self._expectations.deletion_observed(reference["uid"], _uid(pod))
+        if owner := self._strike_off(last_state(deleted)):
+            self._runner.enqueue(key_of(owner))
+
+    def _strike_off(self, pod: JSONObject) -> JSONObject | None:
+        """Stop waiting for a pod's deletion, and return the owner that waited."""
+        if owner := self._deleters.pop(_uid(pod), None):
+            self._expectations.deletion_observed(_uid(owner), _uid(pod))
+        return owner
 
 
 def pod_of(owner: JSONObject, kind: ResourceType) -> JSONObject:

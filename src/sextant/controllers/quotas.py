@@ -5,19 +5,23 @@ Upstream counterpart: ``pkg/controller/resourcequota``.
 """
 
 from collections.abc import Iterable
+from functools import partial
 
 from sextant.api.podresources import ResourceList, parse_list
 from sextant.api.usage import counted_kind, in_scope, usage_of
-from sextant.apimachinery.meta import key_of
+from sextant.apimachinery.meta import key_of, uid
 from sextant.apimachinery.quantity import Quantity
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS, RESOURCEQUOTAS, SERVICES
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.pods import is_finished
+from sextant.controllers.tally import Tally
 from sextant.foundation.jsonio import JSONObject
 
 Kind = tuple[str, str]
+# Per kind and key of an object: billionths, by a resource's name and the format that they are written in.
+_Usage = Tally[tuple[Kind, str], tuple[str, str]]
 
 # How often kinds are counted whose changes are not watched.
 RECOUNT_SECONDS = 30.0
@@ -34,49 +38,59 @@ class ResourceQuotaController:
         watched["", "persistentvolumeclaims"] = context.informers.informer(PERSISTENTVOLUMECLAIMS)
         watched["", "resourcequotas"] = quotas = context.informers.informer(RESOURCEQUOTAS)
         self._quotas = quotas.store
-        self._listers = {kind: informer.lister for kind, informer in watched.items()}
+        self._stores = {kind: informer.store for kind, informer in watched.items()}
+        self._usage: dict[str, _Usage] = {}
         self.runner = Runner("resourcequota", self.sync, context.clock)
-        for informer in watched.values():
-            if informer is not quotas:
-                self.runner.watch(informer, self._quotas_beside, when=is_other_usage)
+        for kind, informer in watched.items():
+            self.runner.watch(informer, partial(self._mark_stale, kind), when=is_other_usage)
         # Whatever anybody writes into a status is put right at once.
         self.runner.watch(quotas)
 
     async def run(self) -> None:
         await self.runner.run()
 
-    def _quotas_beside(self, obj: JSONObject) -> Iterable[str]:
-        return [key_of(quota) for quota in self._quotas.by_index("namespace", obj["metadata"]["namespace"])]
+    def _mark_stale(self, kind: Kind, obj: JSONObject) -> Iterable[str]:
+        """Note that an object is to be counted again, and return the quotas beside it."""
+        keys = [key_of(quota) for quota in self._quotas.by_index("namespace", obj["metadata"]["namespace"])]
+        for key in keys:
+            if usage := self._usage.get(key):
+                usage.stale.add((kind, key_of(obj)))
+        return keys
 
     async def sync(self, key: str) -> Result | None:
         quota = self._quotas.get(key)
         if quota is None or quota["metadata"].get("deletionTimestamp"):
+            self._usage.pop(key, None)
             return None
         hard = parse_list(quota["spec"].get("hard"))
         used = dict.fromkeys(hard, _ZERO)
         kinds = {kind for name in hard if (kind := counted_kind(name)) is not None}
-        for kind in sorted(kinds):
-            for name, amount in (await self._used(kind, quota)).items():
+        for (name, written_as), nanos in sorted(self._recount(quota).total.items()):
+            used[name] += Quantity(nanos, written_as)
+        unwatched = sorted(kinds - set(self._stores))
+        for kind in unwatched:
+            for name, amount in (await self._counted(kind, quota["metadata"]["namespace"])).items():
                 if name in used:
                     used[name] += amount
         status = {"hard": _texts(hard), "used": _texts(used)}
         if status != (quota.get("status") or {}):
             await self._client.update_status(RESOURCEQUOTAS, {**quota, "status": status})
-        return Result(after=RECOUNT_SECONDS) if kinds - set(self._listers) else None
+        return Result(after=RECOUNT_SECONDS) if unwatched else None
 
-    async def _used(self, kind: Kind, quota: JSONObject) -> ResourceList:
-        namespace = quota["metadata"]["namespace"]
-        if kind not in self._listers:
-            return await self._counted(kind, namespace)
-        total: ResourceList = {}
-        found = self._listers[kind].list(namespace)
-        self.runner.pace(key_of(quota), len(found))
-        for obj in found:
-            if kind == ("", "pods") and not in_scope(quota["spec"], obj):
-                continue
-            for name, amount in usage_of(*kind, obj).items():
-                total[name] = total.get(name, _ZERO) + amount
-        return total
+    def _recount(self, quota: JSONObject) -> _Usage:
+        """Count the watched objects that have changed; for a new or changed quota, all of its namespace."""
+        usage, basis = self._usage.get(key_of(quota)), (uid(quota), quota["spec"])
+        if usage is None or usage.basis != basis:
+            namespace = quota["metadata"]["namespace"]
+            parts = [
+                (kind, key_of(obj))
+                for kind, store in self._stores.items()
+                for obj in store.by_index("namespace", namespace)
+            ]
+            usage = self._usage[key_of(quota)] = Tally(basis, parts)
+        for kind, key in list(usage.stale):
+            usage.put((kind, key), _charges(quota["spec"], kind, self._stores[kind].get(key)))
+        return usage
 
     async def _counted(self, kind: Kind, namespace: str) -> ResourceList:
         """Ask the server for the number alone."""
@@ -89,6 +103,13 @@ class ResourceQuotaController:
         page = await self._client.list(found.type, namespace, limit=1)
         number = Quantity.of(len(page.get("items") or ()) + (page["metadata"].get("remainingItemCount") or 0))
         return {f"count/{name}": number, plural: number}
+
+
+def _charges(spec: JSONObject, kind: Kind, obj: JSONObject | None) -> dict[tuple[str, str], int]:
+    if obj is None or (kind == ("", "pods") and not in_scope(spec, obj)):
+        return {}
+    hard = spec.get("hard") or {}
+    return {(name, amount.format): amount.nanos for name, amount in usage_of(*kind, obj).items() if name in hard}
 
 
 def is_other_usage(old: JSONObject | None, new: JSONObject | None) -> bool:

@@ -4,12 +4,16 @@ import asyncio
 
 import pytest
 
+from sextant.apimachinery.status import StatusError
 from sextant.client import resources as r
 from sextant.client.cache.factory import InformerFactory
+from sextant.client.controller.runner import Runner
 from sextant.client.events import EventRecorder
 from sextant.controllers.context import ControllerContext, ControllersConfig
 from sextant.controllers.endpoints.slices import EndpointSliceController
 from sextant.controllers.nodes.eviction import TaintEvictionController
+from sextant.controllers.nodes.ranges import RANGES, TUNNEL_ADDRESS, RangeAllocator
+from sextant.controllers.podcontrol import PodControl
 from sextant.controllers.podgc import OUT_OF_SERVICE, PodGarbageCollector
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.testing.cluster import Cluster, ClusterOptions
@@ -79,3 +83,28 @@ async def test_a_taint_that_comes_again_counts_anew(context):
             while (await changes.get())["spec"] != node["spec"]:
                 pass
         assert (await controller.sync("default/p")).after == pytest.approx(3600, abs=1e-5)
+
+
+async def test_a_cache_that_lags_gives_no_range_twice(context):
+    allocator, tunnel = RangeAllocator(context), {"annotations": {TUNNEL_ADDRESS: "192.0.2.9"}}
+    await cached(context, r.NODES, {"metadata": {"name": "a", **tunnel}})
+    await allocator.sync("")
+    await cached(context, r.NODES, {"metadata": {"name": "b", **tunnel}})
+    with pytest.raises(StatusError, match="has been modified"):
+        await allocator.sync("")
+    context.informers.informer(r.NODES).store.put(await context.client.get(r.NODES, "a"))
+    await allocator.sync("")
+    assert tuple(node["spec"]["podCIDR"] for node in (await context.client.list(r.NODES))["items"]) == RANGES[:2]
+
+
+async def test_an_owner_hears_of_the_end_of_a_pod_that_it_lost_meanwhile(context):
+    await pod_on(context, TAINT)
+    runner = Runner("owners", None, context.clock)
+    control = PodControl(context, r.REPLICASETS, runner)
+    owner = {"kind": "ReplicaSet", "metadata": {"namespace": "default", "name": "o", "uid": "u"}, "spec": {}}
+    async with StandaloneHost("informers") as host, asyncio.timeout(60):
+        host.spawn(context.informers.run(), name="informers")
+        await context.informers.wait_synced()
+        await control.delete(owner, [await context.client.get(r.PODS, "p", "default")])
+        assert await runner.queue.get() == "default/o"
+        assert (await control.claim(owner)).is_current

@@ -1,19 +1,24 @@
-"""The shell of the daemon set controller."""
+"""The shell of the daemon set controller. It looks only at the nodes where something changed, except in a rolling update."""
 
 from collections.abc import Iterable
 
-from sextant.apimachinery.meta import key_of, labels
+from sextant.apimachinery.meta import controller_of, labels, uid
 from sextant.client.controller.runner import Result, Runner, controller_key
-from sextant.client.resources import CONTROLLERREVISIONS, DAEMONSETS, NODES
+from sextant.client.resources import CONTROLLERREVISIONS, DAEMONSETS, NODES, PODS
 from sextant.controllers import pods
 from sextant.controllers.context import ControllerContext
-from sextant.controllers.daemonset.placement import pin, placement
-from sextant.controllers.daemonset.planning import next_status, plan
+from sextant.controllers.daemonset.placement import pin, target_node
+from sextant.controllers.daemonset.planning import OUTDATED, Pods, count_node, plan, revisions_in_use, status_of
 from sextant.controllers.history import HASH_LABEL, History, hash_of
+from sextant.controllers.ownership import plan_claims
 from sextant.controllers.podcontrol import PodControl, pod_of
+from sextant.controllers.selectors import SelectorIndex, selector_of
+from sextant.controllers.tally import Tally
 from sextant.foundation.jsonio import JSONObject
 
 BURST = 250
+_TARGET_INDEX = "daemon-target"
+_set_of = controller_key(DAEMONSETS.kind)
 
 
 class DaemonSetController:
@@ -24,12 +29,16 @@ class DaemonSetController:
         self._clock = context.clock
         informers = context.informers
         sets, nodes = informers.informer(DAEMONSETS), informers.informer(NODES)
-        revisions = informers.informer(CONTROLLERREVISIONS)
-        self._sets, self._nodes = sets.store, nodes.store
+        revisions, pod_informer = informers.informer(CONTROLLERREVISIONS), informers.informer(PODS)
+        self._sets, self._nodes, self._pods = sets.store, nodes.store, pod_informer.store
+        self._pods.add_index(_TARGET_INDEX, _by_target)
+        self._selectors = SelectorIndex(sets.store)
+        self._tallies: dict[str, Tally[str, str]] = {}  # per set, by the names of nodes
         self._history = History(context.client, DAEMONSETS, revisions.store)
         self.runner = Runner("daemonset", self.sync, context.clock, concurrency=context.concurrency("daemonset", 2))
         self._control = PodControl(context, DAEMONSETS, self.runner)
-        self.runner.watch(revisions, controller_key(DAEMONSETS.kind))
+        self.runner.watch(revisions, _set_of)
+        self.runner.watch(pod_informer, self._sets_for_pod)
         self.runner.watch(nodes, self._sets_for_node, when=_node_changed)
 
     async def run(self) -> None:
@@ -38,25 +47,80 @@ class DaemonSetController:
     async def sync(self, key: str) -> Result | None:
         daemon_set = self._sets.get(key)
         if daemon_set is None or daemon_set["metadata"].get("deletionTimestamp"):
+            self._tallies.pop(key, None)
             return None
-        owned, is_current = await self._control.claim(daemon_set)
-        revision = await self._history.current(daemon_set)
-        digest = hash_of(revision)
-        nodes, now = self._nodes.list(), self._clock.now()
-        self.runner.pace(key, len(nodes))
-        if is_current:
-            step = plan(daemon_set, nodes, owned, digest, now)
-            await self._control.delete(daemon_set, step.delete[:BURST])
-            await self._control.create(daemon_set, step.create[:BURST], lambda node: _pod_for(daemon_set, node, digest))
-        status = next_status(daemon_set, nodes, owned, digest, now)
+        digest = hash_of(await self._history.current(daemon_set))
+        tally, now = self._tally(key, daemon_set, digest), self._clock.now()
+        names = set(tally.stale)
+        try:
+            owned = self._recount(tally, daemon_set, digest, now)
+            if tally.total[OUTDATED]:  # how many pods may make way depends on all of them
+                names |= tally.parts()
+            self.runner.pace(key, len(names))
+            names = await self._settle(daemon_set, names, digest, now)
+        finally:
+            tally.stale |= names
+        min_ready = daemon_set["spec"].get("minReadySeconds") or 0
+        # No event tells when a pod has been ready for long enough.
+        tally.stale.update(target_node(pod) for pod in owned if pods.seconds_to_available([pod], min_ready, now))
+        status = status_of(daemon_set, tally.total)
         if status != {name: value for name, value in (daemon_set.get("status") or {}).items() if name != "conditions"}:
             await self._client.update_status(DAEMONSETS, {**daemon_set, "status": status})
-        await self._history.clean_up(daemon_set, {digest, *(labels(pod).get(HASH_LABEL, "") for pod in owned)})
-        min_ready = daemon_set["spec"].get("minReadySeconds") or 0
+        await self._history.clean_up(daemon_set, {digest, *revisions_in_use(tally.total)})
         return Result(after=pods.seconds_to_available(owned, min_ready, now))
 
+    def _tally(self, key: str, daemon_set: JSONObject, digest: str) -> Tally[str, str]:
+        """For a new or changed set all nodes are stale, also those that only its pods name."""
+        basis = (uid(daemon_set), daemon_set["spec"], digest)
+        if key not in self._tallies or self._tallies[key].basis != basis:
+            targets = map(target_node, self._control.candidates(daemon_set))
+            self._tallies[key] = Tally(basis, [*self._nodes.keys(), *targets])
+        return self._tallies[key]
+
+    def _recount(self, tally: Tally[str, str], daemon_set: JSONObject, digest: str, now: float) -> Pods:
+        """Count the stale nodes, and return the set's pods on them."""
+        selector = selector_of(daemon_set)
+        owned: Pods = []
+        for name in list(tally.stale):
+            claims = plan_claims(daemon_set, selector, self._candidates_on(name, daemon_set))
+            there = claims.owned + claims.adopt
+            tally.put(name, count_node(daemon_set, self._nodes.get(name), there, digest, now))
+            owned += there
+        return owned
+
+    async def _settle(self, daemon_set: JSONObject, names: set[str], digest: str, now: float) -> set[str]:
+        """Make and end pods on these nodes, and return those that need another look."""
+        nodes = [node for name in sorted(names) if (node := self._nodes.get(name))]
+        found = [pod for name in names for pod in self._candidates_on(name, daemon_set)]
+        owned, is_current = await self._control.claim_among(daemon_set, found)
+        step = plan(daemon_set, nodes, owned, digest, now)
+        if is_current:
+            await self._control.delete(daemon_set, step.delete[:BURST])
+            await self._control.create(daemon_set, step.create[:BURST], lambda node: _pod_for(daemon_set, node, digest))
+        return {*step.create, *map(target_node, step.delete)}
+
+    def _candidates_on(self, node: str, daemon_set: JSONObject) -> Pods:
+        return self._pods.by_index(_TARGET_INDEX, f"{daemon_set['metadata']['namespace']}/{node}")
+
     def _sets_for_node(self, node: JSONObject) -> Iterable[str]:
-        return [key_of(daemon_set) for daemon_set in self._sets.list() if any(placement(daemon_set, node))]
+        return self._mark_stale(self._sets.keys(), node["metadata"]["name"])
+
+    def _sets_for_pod(self, pod: JSONObject) -> Iterable[str]:
+        keys = _set_of(pod) if controller_of(pod) else self._selectors.keys_selecting(pod)
+        return self._mark_stale(list(keys), target_node(pod))
+
+    def _mark_stale(self, keys: list[str], node: str) -> list[str]:
+        for key in keys:
+            if tally := self._tallies.get(key):
+                tally.stale.add(node)
+        return keys
+
+
+def _by_target(pod: JSONObject) -> Iterable[str]:
+    """Index function: the namespace and node of a pod that is a daemon, or an orphan that may become one."""
+    if controller_of(pod) and not _set_of(pod):
+        return ()
+    return (f"{pod['metadata']['namespace']}/{target_node(pod)}",)
 
 
 def _pod_for(daemon_set: JSONObject, node: str, digest: str) -> JSONObject:

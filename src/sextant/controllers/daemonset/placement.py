@@ -89,6 +89,6 @@ def target_node(pod: JSONObject) -> str:
     ) or {}
     for term in affinity.get("nodeSelectorTerms") or ():
         for field in term.get("matchFields") or ():
-            if field["key"] == "metadata.name" and field["operator"] == "In" and len(field["values"]) == 1:
+            if (field.get("key"), field.get("operator"), len(field.get("values") or ())) == ("metadata.name", "In", 1):
                 return str(field["values"][0])
     return ""

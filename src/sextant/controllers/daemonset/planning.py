@@ -1,5 +1,6 @@
 """What a daemon set needs now: pods to make and to end, and its counts. Pure."""
 
+from collections import Counter
 from dataclasses import dataclass, field
 
 from sextant.apimachinery.meta import labels
@@ -10,6 +11,10 @@ from sextant.controllers.history import HASH_LABEL
 from sextant.foundation.jsonio import JSONObject
 
 Pods = list[JSONObject]
+
+# What ``count_node`` counts besides the fields of the status.
+OUTDATED = "outdated"
+_REVISION = "revision "
 
 
 @dataclass(slots=True)
@@ -120,27 +125,41 @@ class _Update:
 
 def next_status(daemon_set: JSONObject, nodes: list[JSONObject], owned: Pods, digest: str, now: float) -> JSONObject:
     """Count for the status."""
-    placed = by_target(owned)
-    min_ready = daemon_set["spec"].get("minReadySeconds") or 0
-    counts = dict.fromkeys(("desiredNumberScheduled", "currentNumberScheduled", "numberMisscheduled", "numberReady"), 0)
-    updated = available = 0
+    placed, total = by_target(owned), Counter[str]()
     for node in nodes:
-        there = placed.get(node["metadata"]["name"], [])
-        if not placement(daemon_set, node)[0]:
-            counts["numberMisscheduled"] += bool(there)
-            continue
-        counts["desiredNumberScheduled"] += 1
-        counts["currentNumberScheduled"] += bool(there)
-        counts["numberReady"] += any(pods.is_ready(pod) for pod in there)
-        available += any(pods.is_available(pod, min_ready, now) for pod in there)
-        updated += any(labels(pod).get(HASH_LABEL) == digest for pod in there)
-    optional = {
-        "updatedNumberScheduled": updated,
-        "numberAvailable": available,
-        "numberUnavailable": counts["desiredNumberScheduled"] - available,
-    }
+        total += count_node(daemon_set, node, placed.get(node["metadata"]["name"], []), digest, now)
+    return status_of(daemon_set, total)
+
+
+def count_node(daemon_set: JSONObject, node: JSONObject | None, there: Pods, digest: str, now: float) -> Counter[str]:
+    """Return one node's share of the status, its pods by revision, and whether a rolling update has work there."""
+    counts = Counter(_REVISION + labels(pod).get(HASH_LABEL, "") for pod in there)
+    if node is None:
+        return counts
+    if not placement(daemon_set, node)[0]:
+        return counts + Counter(numberMisscheduled=bool(there))
+    min_ready = daemon_set["spec"].get("minReadySeconds") or 0
+    old = [pod for pod in there if labels(pod).get(HASH_LABEL) != digest]
+    counts[OUTDATED] = _rolling_update(daemon_set) is not None and any(map(pods.is_active, old))
+    return counts + Counter(
+        desiredNumberScheduled=1,
+        currentNumberScheduled=bool(there),
+        updatedNumberScheduled=len(old) < len(there),
+        numberReady=any(map(pods.is_ready, there)),
+        numberAvailable=any(pods.is_available(pod, min_ready, now) for pod in there),
+    )
+
+
+def status_of(daemon_set: JSONObject, total: Counter[str]) -> JSONObject:
+    required = ("desiredNumberScheduled", "currentNumberScheduled", "numberMisscheduled", "numberReady")
+    optional = {name: total[name] for name in ("updatedNumberScheduled", "numberAvailable")}
+    optional["numberUnavailable"] = total["desiredNumberScheduled"] - total["numberAvailable"]
     return {
-        **counts,
-        **{key: value for key, value in optional.items() if value},
+        **{name: total[name] for name in required},
+        **{name: value for name, value in optional.items() if value},
         "observedGeneration": daemon_set["metadata"].get("generation", 0),
     }
+
+
+def revisions_in_use(total: Counter[str]) -> set[str]:
+    return {name.removeprefix(_REVISION) for name in total if name.startswith(_REVISION)}

@@ -20,6 +20,8 @@ from sextant.foundation.jsonio import JSONObject
 TUNNEL_ADDRESS = "sextant.dev/tunnel-address"
 RANGES = tuple(f"10.89.{number}.0/24" for number in range(256))
 _ALL = "ranges"
+_RANGE_INDEX, _WAITING = "range", "waiting"
+_NODE_INDEX = "requesting-node"
 _RETRY_SECONDS = 30.0
 
 
@@ -29,22 +31,32 @@ class RangeAllocator:
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._recorder = context.client, context.recorder
         self.runner = Runner("node-ipam", self.sync, context.clock)
-        self.runner.watch(context.informers.informer(NODES), lambda node: [_ALL] if _is_waiting(node) else [])
+        nodes = context.informers.informer(NODES)
+        self._nodes = nodes.store
+        self._nodes.add_index(_RANGE_INDEX, _by_range)
+        # By UID. An offer stands until the cache shows what became of it: a write that failed may have been stored.
+        self._offered: dict[str, str] = {}
+        self.runner.watch(nodes, lambda node: [_ALL] if _is_waiting(node) else [])
 
     async def run(self) -> None:
         await self.runner.run()
 
     async def sync(self, _key: str) -> Result | None:
-        nodes = (await self._client.list(NODES))["items"]  # a cache may not know the range that was given last
-        self.runner.pace(_ALL, len(nodes))
-        taken = {_range(node) for node in nodes}
-        free = (one for one in RANGES if one not in taken)
-        for node in filter(_is_waiting, nodes):
-            if (chosen := next(free, None)) is None:
+        waiting = {meta.uid(node): node for node in self._nodes.by_index(_RANGE_INDEX, _WAITING)}
+        self._offered = {uid: one for uid, one in self._offered.items() if uid in waiting and self._is_free(one)}
+        for uid, node in waiting.items():
+            free = (one for one in RANGES if self._is_free(one) and one not in self._offered.values())
+            if (chosen := self._offered.get(uid) or next(free, None)) is None:
                 self._recorder.warning(node, "CIDRNotAvailable", f"all {len(RANGES)} pod ranges are in use")
                 return Result(after=_RETRY_SECONDS)
-            await self._client.patch(NODES, meta.name(node), {"spec": {"podCIDR": chosen, "podCIDRs": [chosen]}})
+            self._offered[uid] = chosen
+            as_seen = {"resourceVersion": node["metadata"]["resourceVersion"]}
+            patch = {"metadata": as_seen, "spec": {"podCIDR": chosen, "podCIDRs": [chosen]}}
+            await self._client.patch(NODES, meta.name(node), patch)
         return None
+
+    def _is_free(self, pod_range: str) -> bool:
+        return not self._nodes.count(_RANGE_INDEX, pod_range)
 
 
 class GatewayApprover:
@@ -54,16 +66,26 @@ class GatewayApprover:
         self._client, self._clock = context.client, context.clock
         self._requests = context.informers.informer(CERTIFICATESIGNINGREQUESTS)
         self.runner = Runner("gateway-approver", self.sync, context.clock)
+        self._requests.store.add_index(_NODE_INDEX, _by_requesting_node)
+        nodes = context.informers.informer(NODES)
+        self._nodes = nodes.store
+        self._nodes.add_index(_RANGE_INDEX, _by_range)
         self.runner.watch(self._requests)
+        self.runner.watch(nodes, self._requests_of)
 
     async def run(self) -> None:
         await self.runner.run()
 
+    def _requests_of(self, node: JSONObject) -> list[str]:
+        """A request may reach the cache before its node's range does."""
+        return [meta.name(request) for request in self._requests.store.by_index(_NODE_INDEX, meta.name(node))]
+
     async def sync(self, key: str) -> Result | None:
         request = self._requests.store.get(key)
-        if request is None or request["spec"]["signerName"] != "kubernetes.io/kubelet-serving" or request.get("status"):
+        if request is None or not (names := _by_requesting_node(request)):
             return None
-        if is_own_gateway(request["spec"], (await self._client.list(NODES))["items"]):
+        own = _range(self._nodes.get(names[0]) or {})
+        if is_own_gateway(request["spec"], self._nodes.by_index(_RANGE_INDEX, own)):
             text = "Auto approving a node's serving certificate for its own gateway."
             status = {"conditions": [conditions.make("Approved", "True", "AutoApproved", text, self._clock.now())]}
             await self._client.update(CERTIFICATESIGNINGREQUESTS, {**request, "status": status}, subresource="approval")
@@ -79,6 +101,19 @@ def is_own_gateway(spec: JSONObject, nodes: list[JSONObject]) -> bool:
     own = ranges.pop(user, "")
     names = list(wanted.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
     return own in RANGES and own not in ranges.values() and names == [x509.IPAddress(IPv4Network(own)[1])]
+
+
+def _by_requesting_node(request: JSONObject) -> list[str]:
+    """Index function: the node that waits for a serving certificate."""
+    if request["spec"]["signerName"] != "kubernetes.io/kubelet-serving" or request.get("status"):
+        return []
+    return [request["spec"].get("username", "").removeprefix("system:node:")]
+
+
+def _by_range(node: JSONObject) -> list[str]:
+    if _is_waiting(node):
+        return [_WAITING]
+    return [_range(node)] if _range(node) else []
 
 
 def _range(node: JSONObject) -> str:

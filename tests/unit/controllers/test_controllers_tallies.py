@@ -1,0 +1,120 @@
+"""Daemon sets and quotas count only what changed, and arrive where a count of everything would."""
+
+import os
+import random
+
+import pytest
+
+from sextant.api.usage import counted_kind
+from sextant.apimachinery.meta import controller_of, labels, name
+from sextant.apimachinery.status import StatusError
+from sextant.client import resources as r
+from sextant.controllers import quotas
+from sextant.controllers.daemonset import planning
+
+SEEDS = range(int(os.environ.get("SEXTANT_ROUNDS", "2")))
+NAMESPACE = "default"
+
+
+def template(image="i", memory="1Mi"):
+    container = {"name": "c", "image": image, "resources": {"requests": {"memory": memory}}}
+    spec = {"containers": [container], "nodeSelector": {"wanted": "yes"}, "tolerations": [{"operator": "Exists"}]}
+    return {"metadata": {"labels": {"app": "d"}}, "spec": spec}
+
+
+async def add_set(world, kind=r.DAEMONSETS, **spec):
+    spec = {"selector": {"matchLabels": {"app": "d"}}, "template": template(), **spec}
+    return await world.client.create(kind, {"metadata": {"name": "d"}, "spec": spec}, NAMESPACE)
+
+
+async def add_node(world, node):
+    await world.client.create(r.NODES, {"metadata": {"name": node, "labels": {"wanted": "yes"}}})
+
+
+async def begin(world, nodes, **spec):
+    quota = {"metadata": {"name": "q"}, "spec": {"hard": {"pods": "999", "memory": "1Gi"}}}
+    await world.client.create(r.RESOURCEQUOTAS, quota, NAMESPACE)
+    for number in range(nodes):
+        await add_node(world, f"n{number}")
+    await add_set(world, **spec)
+    await world.until(lambda: is_settled(world))
+
+
+async def is_settled(world):
+    """Each wanted node has one pod of the present template, and both statuses say so."""
+    wanted = sorted(name(node) for node in await world.items(r.NODES) if labels(node)["wanted"] == "yes")
+    daemon_set, pods = await world.get(r.DAEMONSETS, "d", NAMESPACE), await world.items(r.PODS, NAMESPACE)
+    image = daemon_set["spec"]["template"]["spec"]["containers"][0]["image"]
+    daemons = [pod["spec"] for pod in pods if controller_of(pod) or labels(pod)["app"] == "d"]
+    fields = ("desiredNumberScheduled", "currentNumberScheduled", "updatedNumberScheduled", "numberAvailable")
+    used = (await world.get(r.RESOURCEQUOTAS, "q", NAMESPACE))["status"].get("used")
+    return (
+        sorted(spec.get("nodeName", "") for spec in daemons) == wanted
+        and all(spec["containers"][0]["image"] == image for spec in daemons)
+        and all(daemon_set["status"].get(field, 0) == len(wanted) for field in fields)
+        and not daemon_set["status"]["numberMisscheduled"]
+        and used == {"pods": str(len(pods)), "memory": f"{len(pods)}Mi" if pods else "0"}
+    )
+
+
+async def change_something(world, chance, number):
+    client, nodes, pods = world.client, await world.items(r.NODES), await world.items(r.PODS, NAMESPACE)
+    node, pod = (name(chance.choice(some)) if some else "none" for some in (nodes, pods))
+    changes = [
+        lambda: add_node(world, f"new{number}"),
+        lambda: client.delete(r.NODES, node),
+        lambda: client.patch(r.NODES, node, {"metadata": {"labels": {"wanted": chance.choice(["yes", "no"])}}}),
+        lambda: client.delete(r.PODS, pod, NAMESPACE),
+        lambda: client.patch(r.PODS, pod, {"metadata": {"labels": {"app": chance.choice("dx")}}}, NAMESPACE),
+        lambda: client.patch(r.PODS, pod, {"metadata": {"ownerReferences": None}}, NAMESPACE),
+        lambda: client.patch(r.DAEMONSETS, "d", {"spec": {"template": template(chance.choice("ij"))}}, NAMESPACE),
+    ]
+    try:
+        await chance.choice(changes)()
+    except StatusError as error:
+        if error.code != 404:
+            raise
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+async def test_any_changes_end_in_one_daemon_a_node_and_true_counts(world, seed):
+    chance, surge = random.Random(seed), seed % 2
+    await begin(world, 5, updateStrategy={"rollingUpdate": {"maxSurge": surge, "maxUnavailable": 1 - surge}})
+    for number in range(30):
+        await change_something(world, chance, number)
+        if number % 5 == 4:
+            await world.until(lambda: is_settled(world))
+
+
+async def test_a_further_node_costs_no_look_at_the_others(world, monkeypatch):
+    await begin(world, 20, minReadySeconds=2)
+    nodes, pods, placement, usage_of = set(), set(), planning.placement, quotas.usage_of
+    monkeypatch.setattr(planning, "placement", lambda one, node: nodes.add(name(node)) or placement(one, node))
+    monkeypatch.setattr(quotas, "usage_of", lambda *what: pods.add(name(what[-1])) or usage_of(*what))
+    await add_node(world, "further")
+    await world.until(lambda: is_settled(world))
+    assert "further" in nodes
+    assert len(nodes) < 10
+    assert 0 < len(pods) < 10
+
+
+@pytest.mark.parametrize("kind", [r.DAEMONSETS, r.STATEFULSETS], ids=str)
+async def test_a_successor_takes_over_the_revisions(world, kind):
+    async def history_is(owner, *numbers):
+        found = await world.items(r.CONTROLLERREVISIONS, NAMESPACE)
+        owners = {(controller_of(one) or {}).get("uid") for one in found}
+        return owners == {owner["metadata"]["uid"]} and sorted(one["revision"] for one in found) == [*numbers]
+
+    await add_node(world, "node-1")
+    left = {
+        "metadata": {"name": "d-old", "labels": {"app": "d"}},
+        "revision": 7,
+        "data": {"spec": {"template": template("old")}},
+    }
+    await world.client.create(r.CONTROLLERREVISIONS, left, NAMESPACE)
+    successor = await add_set(world, kind)
+    await world.until(lambda: history_is(successor, 7, 8))
+
+
+def test_a_quota_counts_the_claims_of_a_class():
+    assert counted_kind("gold.storageclass.storage.k8s.io/persistentvolumeclaims") == ("", "persistentvolumeclaims")
