@@ -1,6 +1,7 @@
 """The whole control plane under many objects: processor time for each, the slowest answer meanwhile, memory afterwards.
 
 5,000 nodes without kubelets, 20,000 pods of 1,000 ReplicaSets with their Services, and 400 definitions of 200 KB.
+A DaemonSet adds a pod for each node, and a quota counts all pods.
 SEXTANT_SCALE=0.1 takes a tenth of each. Work that grows with the cluster shows as a last quarter dearer than the first.
 """
 
@@ -51,7 +52,7 @@ def cluster() -> Iterator[Result]:
             assert pid
             plane = Plane(pid, connect(load_file(layout.kubeconfig).client_config()))
             yield Result("scale.memory.before", plane.megabytes(), "MB", "resident")
-            loop.run(plane.client.create(r.NAMESPACES, {"metadata": {"name": NAMESPACE}}))
+            loop.run(plane.add_namespace())
             for name, objects, work in plane.steps():
                 yield loop.run(plane.measure(name, objects, work))
             loop.run(plane.client.close())
@@ -83,7 +84,7 @@ class Plane:
             for quarter in range(4):
                 numbers = range(count * quarter // 4, count * (quarter + 1) // 4)
                 yield f"{name}.quarter-{quarter + 1}", len(numbers) * objects_each, partial(each, numbers, add)
-        yield "pods.delete", SETS * REPLICAS, self.remove_namespace
+        yield "pods.delete", SETS * REPLICAS + NODES, self.remove_namespace
         yield "nodes.delete", NODES, partial(self.remove, r.NODES)
         yield "definitions.delete", DEFINITIONS, partial(self.remove, r.CUSTOMRESOURCEDEFINITIONS)
 
@@ -101,6 +102,11 @@ class Plane:
         how = f"slowest GET {slowest:.2f} s ({busiest:.2f} s of CPU), then {self.megabytes():.0f} MB"
         return Result(f"scale.{name}", spent / objects * 1000, "CPU ms each", how, cpu_seconds_ours=spent)
 
+    async def add_namespace(self) -> None:
+        await self.client.create(r.NAMESPACES, {"metadata": {"name": NAMESPACE}})
+        for kind, spec in ((r.RESOURCEQUOTAS, {"hard": {"pods": "1M"}}), (r.DAEMONSETS, workload({"app": "agent"}))):
+            await self.client.create(kind, {"metadata": {"name": "all"}, "spec": spec}, NAMESPACE)
+
     async def add_definition(self, number: int) -> None:
         kind = r.CUSTOMRESOURCEDEFINITIONS
         made = await self.client.create(kind, definition(number))
@@ -112,14 +118,16 @@ class Plane:
         room = {"cpu": "8", "memory": "32Gi", "pods": "110"}
         status = {"capacity": room, "allocatable": room, "conditions": [{"type": "Ready", "status": "True"}]}
         await self.client.create(r.NODES, {"metadata": {"name": f"node-{number}"}, "status": status})
+        while number % 50 == 49 and await self.daemons() < number:
+            await CLOCK.sleep(0.5)
+
+    async def daemons(self) -> int:
+        return int((await self.client.get(r.DAEMONSETS, "all", NAMESPACE))["status"]["currentNumberScheduled"])
 
     async def add_application(self, number: int) -> None:
         name = f"app-{number}"
         metadata, labels = {"name": name, "namespace": NAMESPACE}, {"app": name}
-        # No kubelet speaks for these nodes, so they are soon tainted as unreachable.
-        pod = {"containers": [{"name": "app", "image": "app:1"}], "tolerations": [{"operator": "Exists"}]}
-        template = {"metadata": {"labels": labels}, "spec": pod}
-        spec = {"replicas": REPLICAS, "selector": {"matchLabels": labels}, "template": template}
+        spec = {"replicas": REPLICAS, **workload(labels)}
         await self.client.create(
             r.SERVICES, {"metadata": metadata, "spec": {"selector": labels, "ports": [{"port": 80}]}}
         )
@@ -154,6 +162,12 @@ async def each(items: Iterable[T], work: Callable[[T], Awaitable[None]]) -> None
             await work(item)
 
     await asyncio.gather(*(take() for _ in range(CLIENTS)))
+
+
+def workload(labels: dict[str, str]) -> JSONObject:
+    # No kubelet speaks for these nodes, so they are soon tainted as unreachable.
+    pod = {"containers": [{"name": "app", "image": "app:1"}], "tolerations": [{"operator": "Exists"}]}
+    return {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}
 
 
 def definition(number: int) -> JSONObject:
