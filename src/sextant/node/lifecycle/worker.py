@@ -17,6 +17,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.foundation import tracing
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.tasks import TaskSet
 from sextant.node.cri import CRIError
 from sextant.node.lifecycle.containers import ContainerStarter, StartError
 from sextant.node.lifecycle.ending import PodEnder, finished_before
@@ -395,7 +396,8 @@ class PodWorker:
         if self.is_removed or not any(observed.running()):
             await self._ender.end(observed)
             return
-        reporter = asyncio.ensure_future(self._report_readiness(observed, plan))
+        tasks = TaskSet(lambda error: logger.error("pod %s: readiness is not reported", self.label, exc_info=error))
+        reporter = tasks.create(self._report_readiness(observed, plan), name="readiness")
         try:
             await self._ender.end(observed)
         finally:
