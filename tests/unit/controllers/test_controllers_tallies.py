@@ -116,5 +116,22 @@ async def test_a_successor_takes_over_the_revisions(world, kind):
     await world.until(lambda: history_is(successor, 7, 8))
 
 
+def test_the_status_from_a_count_of_all_nodes():
+    def pod(node, revision):
+        return {"metadata": {"labels": {"controller-revision-hash": revision}}, "spec": {"nodeName": node}}
+
+    daemon_set = {"metadata": {"generation": 4}, "spec": {"template": template()}}
+    nodes = [{"metadata": {"name": one, "labels": {"wanted": "no" if one == "d" else "yes"}}} for one in "abcd"]
+    assert planning.next_status(daemon_set, nodes, [pod("a", "new"), pod("b", "old"), pod("d", "new")], "new", 0) == {
+        "desiredNumberScheduled": 3,
+        "currentNumberScheduled": 2,
+        "updatedNumberScheduled": 1,
+        "numberMisscheduled": 1,
+        "numberReady": 0,
+        "numberUnavailable": 3,
+        "observedGeneration": 4,
+    }
+
+
 def test_a_quota_counts_the_claims_of_a_class():
     assert counted_kind("gold.storageclass.storage.k8s.io/persistentvolumeclaims") == ("", "persistentvolumeclaims")

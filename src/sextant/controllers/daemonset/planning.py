@@ -124,7 +124,7 @@ class _Update:
 
 
 def next_status(daemon_set: JSONObject, nodes: list[JSONObject], owned: Pods, digest: str, now: float) -> JSONObject:
-    """Count for the status."""
+    """Count all nodes at once, for callers that keep no tally."""
     placed, total = by_target(owned), Counter[str]()
     for node in nodes:
         total += count_node(daemon_set, node, placed.get(node["metadata"]["name"], []), digest, now)

@@ -21,7 +21,8 @@ from sextant.foundation.programs import find_program, output_of
 ADDRESS_ANNOTATION = "sextant.dev/tunnel-address"
 LINK = "sextant-vx"
 PORT = 8472
-REMOVAL = "table ip sextant_tunnel\ndelete table ip sextant_tunnel\n"
+_TABLE = "ip sextant_tunnel"
+REMOVAL = f"table {_TABLE}\ndelete table {_TABLE}\n"
 _HEADER_BYTES = 50
 _CLUSTER_PREFIX = 15
 """All pod ranges lie in one network of this size: a node cannot draw other traffic to itself."""
@@ -46,7 +47,7 @@ class Tunnel:
         self._address = address
         self._own = IPv4Network(pod_cidr)
         self._nodes = nodes
-        self._watch = TableWatch("ip sextant_tunnel", clock or SystemClock())
+        self._watch = TableWatch(_TABLE, clock or SystemClock())
         self._changed = asyncio.Event()
         nodes.add_handler(EventHandler(self._note, self._note, self._note))
 
@@ -69,7 +70,7 @@ class Tunnel:
     async def _admit(self, machines: Iterable[IPv4Address]) -> None:
         known = ", ".join({self._address, *map(str, machines)})
         # what a pod sends would leave with this machine's address, and be believed
-        text = f"""{REMOVAL}table ip sextant_tunnel {{
+        text = f"""{REMOVAL}table {_TABLE} {{
  chain input {{ type filter hook input priority 0; udp dport {PORT} ip saddr != {{ {known} }} drop; }}
  chain forward {{ type filter hook forward priority 0; udp dport {PORT} ip daddr {{ {known} }} drop; }}
 }}
