@@ -11,12 +11,12 @@ import uvloop
 
 from bench import Result, Scenario
 from bench._models import FRAME, inspection_model
+from sextant.addons.inference.catalogue import Catalogue
+from sextant.addons.inference.frames import FrameQueue
+from sextant.addons.inference.model import Model, open_session
+from sextant.addons.inference.workers import Runners
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.jsonio import JSONObject
-from sextant.inference.catalogue import Catalogue
-from sextant.inference.frames import FrameQueue
-from sextant.inference.model import Model, open_session
-from sextant.inference.runners import Runners
 
 FRAMES = 3000
 RATE = 300

@@ -17,8 +17,8 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promtool.tsdb_blocks import create_blocks_from_storage
 from sextant.metrics.tsdb import Options, Storage
-from sextant.scrape.batch import Batch
-from sextant.scrape.labels import labels_of
+from sextant.prometheus.model.batch import Batch
+from sextant.prometheus.model.labels import labels_of
 
 SCALE = float(os.environ.get("SEXTANT_BENCH_SCALE", "1"))
 DAY = 86_400

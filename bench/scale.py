@@ -18,13 +18,13 @@ from typing import TypeVar
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
 from sextant.apimachinery.status import StatusError
-from sextant.cli.layout import Layout
-from sextant.cli.supervision.parts import load_states
 from sextant.client import resources as r
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions, RestClient, Selection
+from sextant.cluster.layout import Layout
+from sextant.cluster.supervision.process_status import load_states
 from sextant.foundation.jsonio import JSONObject
 from sextant.testing.ports import free_port
 

@@ -28,7 +28,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler.columns import Columns
 from sextant.scheduler.plugins import default_filters, default_scores
 from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.ranking import Ranker
+from sextant.scheduler.score_cache import Ranker
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.scheduling.documents import pod_document, register_node
 from sextant.testing.scheduling.invariants import violations

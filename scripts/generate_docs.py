@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 
 from sextant.cli.main import EPILOG, GROUPS, cli
-from sextant.cli.systems import SYSTEMS
+from sextant.cluster.systems import SYSTEMS
 
 ROOT = Path(__file__).resolve().parents[1]
 

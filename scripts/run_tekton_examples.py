@@ -13,6 +13,7 @@ import sys
 from collections import Counter
 from pathlib import Path
 
+from sextant.addons.pipelines.model.runs import condition_of, has_succeeded, is_done
 from sextant.client.discovery import Discovery
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_client_config
@@ -21,7 +22,6 @@ from sextant.client.rest import RestClient, WriteOptions
 from sextant.foundation import yamlio
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
-from sextant.pipelines.model.runs import condition_of, has_succeeded, is_done
 
 ONLINE = re.compile(
     r"resolver: (git|http|hub|bundles)|git-init|git-clone|/crane|library/docker|apk (add|update)|apt(-get)? |curl |wget |git clone"

@@ -6,7 +6,6 @@ Property tests give the same examples every time, unless asked to explore.
 import gc
 import os
 import re
-import sys
 from functools import cache
 from pathlib import Path
 
@@ -14,13 +13,12 @@ import pytest
 from hypothesis import HealthCheck, settings
 from xdist.scheduler.loadscope import LoadScopeScheduling
 
-sys.path.insert(0, str(Path(__file__).parent))
-from browsers import page
-from clusters import api_cluster, kubectl, node_cluster, pods
-from releases import release
-from stalls import steady_time
+from tests.support.browsers import page
+from tests.support.clusters import api_cluster, kubectl, node_cluster, pods
+from tests.support.releases import latest_release, release
+from tests.support.stalls import steady_time
 
-__all__ = ["api_cluster", "kubectl", "node_cluster", "page", "pods", "release", "steady_time"]
+__all__ = ["api_cluster", "kubectl", "latest_release", "node_cluster", "page", "pods", "release", "steady_time"]
 
 SLOW_MACHINES = [HealthCheck.too_slow]
 

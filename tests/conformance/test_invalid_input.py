@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from clusters import Cluster, Kubectl, needs_kubectl
 from sextant.foundation import yamlio
+from tests.support.clusters import Cluster, Kubectl, needs_kubectl
 
 pytestmark = [*needs_kubectl, pytest.mark.xdist_group("api-cluster")]
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from clusters import Kubectl, needs_kubectl, until
+from tests.support.clusters import Kubectl, needs_kubectl, until
 
 pytestmark = [*needs_kubectl, pytest.mark.xdist_group("api-cluster")]
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from clusters import Kubectl, needs_kubectl
+from tests.support.clusters import Kubectl, needs_kubectl
 
 pytestmark = [*needs_kubectl, pytest.mark.xdist_group("api-cluster")]
 

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from clusters import Kubectl, Lines, needs_kubectl, until
+from tests.support.clusters import Kubectl, Lines, needs_kubectl, until
 
 pytestmark = [*needs_kubectl, pytest.mark.xdist_group("api-cluster")]
 

@@ -9,7 +9,7 @@ import pytest
 from kubernetes import client, config, dynamic, watch
 from kubernetes.client.exceptions import ApiException
 
-from clusters import Cluster, namespace_name, until
+from tests.support.clusters import Cluster, namespace_name, until
 
 pytestmark = [
     pytest.mark.xdist_group("api-cluster"),

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from demos import ROOT, Demo, demos, matches, missing_for
 from sextant.testing.ports import free_port
+from tests.support.demos import ROOT, Demo, demos, matches, missing_for
 
 
 class DemoShell:

@@ -2,7 +2,7 @@
 
 import re
 
-from demos import demos
+from tests.support.demos import demos
 
 
 def test_no_page_takes_an_address_inside_the_cluster_for_curl():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from demos import demos, missing_for, normal
+from tests.support.demos import demos, missing_for, normal
 
 
 @pytest.mark.slow

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from sextant.cli import exit_codes
-from sextant.cli.commands.store import refusals
+from sextant.cli.commands.store import errors
+from sextant.foundation import exit_codes
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -77,7 +77,7 @@ def test_exit_codes_are_all_explained():
     codes = {value for name, value in vars(exit_codes).items() if name.isupper()}
     assert {int(code) for code in listed} == codes
     listed = re.findall(r"^- `(\d+)`:", (ROOT / "docs/reference/exit-codes.md").read_text(), re.MULTILINE)
-    codes = {value for name, value in vars(refusals).items() if name.isupper()}
+    codes = {value for name, value in vars(errors).items() if name.isupper()}
     assert {int(code) for code in listed} == codes | {exit_codes.FAILURE}
 
 

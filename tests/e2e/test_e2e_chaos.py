@@ -16,10 +16,19 @@ from pathlib import Path
 
 import pytest
 
-from clusters import CHECKOUT, IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
-from sextant.cli.cluster import ClusterSettings, save_settings
-from sextant.cli.layout import Layout
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.runtime.tasks.monitor_link import running_monitors
+from tests.support.clusters import (
+    CHECKOUT,
+    IMAGE,
+    Cluster,
+    Kubectl,
+    needs_kubectl,
+    needs_node,
+    network_namespace,
+    until,
+)
 
 KILLS = int(os.environ.get("SEXTANT_KILLS", "3"))
 

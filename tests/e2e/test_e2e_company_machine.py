@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from clusters import CHECKOUT, IMAGE, Cluster, Kubectl, Lines, needs_kubectl, needs_node, until
+from tests.support.clusters import CHECKOUT, IMAGE, Cluster, Kubectl, Lines, needs_kubectl, needs_node, until
 
 PYTHON = "/usr/bin/python3"
 MACHINE = """

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from clusters import IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, own_namespace, until
-from registries import peer
 from sextant.node.plugins.protocols import CSI
 from sextant.node.volumes.csi import KUBELET_ROOT
 from sextant.wire.grpc import GrpcChannel
 from sextant.wire.grpc.stubs import Stub
+from tests.support.clusters import IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, own_namespace, until
+from tests.support.registries import peer
 
 pytestmark = [
     *needs_node,

@@ -18,9 +18,18 @@ from pathlib import Path
 
 import pytest
 
-from clusters import CHECKOUT, IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
-from sextant.cli.cluster import supervisor_pid
-from sextant.cli.layout import Layout
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import supervisor_pid
+from tests.support.clusters import (
+    CHECKOUT,
+    IMAGE,
+    Cluster,
+    Kubectl,
+    needs_kubectl,
+    needs_node,
+    network_namespace,
+    until,
+)
 
 ROUNDS = int(os.environ.get("SEXTANT_ROUNDS", "0"))
 REDIS = os.environ.get("SEXTANT_REDIS_SERVER") or shutil.which("redis-server") or ""

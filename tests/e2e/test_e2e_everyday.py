@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from clusters import Cluster, needs_node, until
 from sextant.foundation import yamlio
+from tests.support.clusters import Cluster, needs_node, until
 
 SEXTANT = [sys.executable, "-m", "sextant"]
 MACHINE = (

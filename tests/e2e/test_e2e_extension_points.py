@@ -5,8 +5,8 @@ import urllib.request
 
 import pytest
 
-from clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, until
 from sextant.testing.ports import free_port
+from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, until
 
 pytestmark = [*needs_kubectl, pytest.mark.slow, pytest.mark.timeout(180)]
 

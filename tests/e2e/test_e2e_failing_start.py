@@ -2,8 +2,8 @@
 
 import pytest
 
-from clusters import Cluster
 from sextant.testing.ports import free_port
+from tests.support.clusters import Cluster
 
 CONFIGURATION = """
 apiVersion: kubescheduler.config.k8s.io/v1

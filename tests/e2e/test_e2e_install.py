@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from demos import ROOT
 from sextant.testing.ports import free_port
+from tests.support.demos import ROOT
 
 # an environment may be made without pip
 PIP_PYTHON = sys.executable if importlib.util.find_spec("pip") else str(Path(sys.base_prefix) / "bin" / "python3")

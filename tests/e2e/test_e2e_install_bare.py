@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from clusters import until
-from demos import ROOT, demos, matches
+from tests.support.clusters import until
+from tests.support.demos import ROOT, demos, matches
 
 PACKAGES = "python3,python3-pip,make,curl,ca-certificates"
 PROGRAMS = ("debootstrap", "slirp4netns", "unshare", "chroot")

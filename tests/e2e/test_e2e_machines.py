@@ -13,11 +13,20 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from clusters import CHECKOUT, IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
-from sextant.cli.layout import Layout
-from sextant.cli.wiring.identity import node_kubeconfig
 from sextant.client.kubeconfig import load_file, single_user, write
+from sextant.cluster.layout import Layout
+from sextant.cluster.wiring.identity import node_kubeconfig
 from sextant.foundation.clock import SystemClock
+from tests.support.clusters import (
+    CHECKOUT,
+    IMAGE,
+    Cluster,
+    Kubectl,
+    needs_kubectl,
+    needs_node,
+    network_namespace,
+    until,
+)
 
 pytestmark = [*needs_node, *needs_kubectl, pytest.mark.timeout(900)]
 

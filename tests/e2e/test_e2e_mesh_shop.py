@@ -12,10 +12,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
-from meshes import TokenIssuer, needs_envoy, obj, settings
 from sextant.foundation.clock import SystemClock
 from sextant.mesh.ca.authority import Authority
+from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
+from tests.support.meshes import TokenIssuer, needs_envoy, obj, settings
 
 pytestmark = [
     *needs_node,

@@ -6,10 +6,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from clusters import IMAGE, Kubectl, Lines, needs_kubectl, needs_node, until
-from registries import BY_KEY, KEY, policy
-from sextant.pipelines.model.params import values_of
-from sextant.pipelines.model.runs import condition_of, is_done
+from sextant.addons.pipelines.model.params import values_of
+from sextant.addons.pipelines.model.runs import condition_of, is_done
+from tests.support.clusters import IMAGE, Kubectl, Lines, needs_kubectl, needs_node, until
+from tests.support.registries import BY_KEY, KEY, policy
 
 pytestmark = [*needs_node, *needs_kubectl, pytest.mark.xdist_group("node-cluster"), pytest.mark.timeout(600)]
 SEXTANT = [sys.executable, "-m", "sextant"]

@@ -16,9 +16,9 @@ from pathlib import Path
 
 import pytest
 
-from clusters import CHECKOUT, IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, until, why_no_node
-from sextant.cli.cluster import lock_holder
-from sextant.cli.layout import Layout
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import lock_holder
+from tests.support.clusters import CHECKOUT, IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, until, why_no_node
 
 USER = "daemon"
 BECOME = ["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups"]

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from clusters import CHECKOUT, Cluster, needs_node, network_namespace
+from tests.support.clusters import CHECKOUT, Cluster, needs_node, network_namespace
 
 pytestmark = [
     *needs_node,

@@ -5,10 +5,10 @@ import struct
 
 import pytest
 
-from clusters import needs_kubectl, needs_node, until
 from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from sextant.images.oci.platform import Platform
-from wasmmodules import ENDLESS, call, data
+from tests.support.clusters import needs_kubectl, needs_node, until
+from tests.support.wasmmodules import ENDLESS, call, data
 
 pytestmark = [*needs_kubectl, *needs_node, pytest.mark.xdist_group("node-cluster"), pytest.mark.timeout(180)]
 

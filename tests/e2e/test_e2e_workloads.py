@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from clusters import IMAGE, Kubectl, Lines, needs_kubectl, needs_node, until
+from tests.support.clusters import IMAGE, Kubectl, Lines, needs_kubectl, needs_node, until
 
 pytestmark = [*needs_kubectl, *needs_node, pytest.mark.xdist_group("node-cluster")]
 

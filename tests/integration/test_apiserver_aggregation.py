@@ -8,14 +8,14 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from apiservers import bare_cluster, eventually, https_server
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.pki.certificates import new_key
 from sextant.client import resources
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
-from sextant.controllers.joining import detached_signature
+from sextant.controllers.bootstrap_tokens import detached_signature
 from sextant.wire.http.messages import Response, WebSocketResponse
+from tests.support.apiservers import bare_cluster, eventually, https_server
 
 SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 ROOT = "/apis/sea.example/v1"

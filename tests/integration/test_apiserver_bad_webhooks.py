@@ -5,10 +5,10 @@ import asyncio
 import orjson
 import pytest
 
-from apiservers import bare_cluster, https_server
 from sextant.client.resources import CONFIGMAPS, SECRETS
 from sextant.wire.http.messages import Response
-from stalls import ignoring_stalls
+from tests.support.apiservers import bare_cluster, https_server
+from tests.support.stalls import ignoring_stalls
 
 CONFIGURATIONS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
 OBJECT = {"metadata": {"generateName": "o"}}

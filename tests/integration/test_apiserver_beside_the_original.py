@@ -14,12 +14,12 @@ from pathlib import Path
 import orjson
 import pytest
 
-from apiservers import bare_cluster, eventually
 from sextant.apimachinery.schema import compile_schema
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.foundation import yamlio
 from sextant.testing.kube_apiserver import SEXTANT, Commands, started
+from tests.support.apiservers import bare_cluster, eventually
 
 APISERVER = os.environ.get("SEXTANT_KUBE_APISERVER") or shutil.which("kube-apiserver")
 DEFINITIONS = os.environ.get("SEXTANT_DEFINITIONS")

@@ -7,12 +7,12 @@ import os
 
 import pytest
 
-from apiservers import CLOCK
 from sextant.apimachinery.cel import Budget, compile_expression
 from sextant.apimachinery.cel.evaluation import PER_CALL
 from sextant.apimachinery.cel.types import DYN
 from sextant.apimachinery.status import StatusError
 from sextant.testing.kube_apiserver import SEXTANT, Commands, started
+from tests.support.apiservers import CLOCK
 
 APISERVER = os.environ.get("SEXTANT_KUBE_APISERVER")
 LABELS = {f"key-{number:016}": "value" for number in range(20)}

@@ -2,9 +2,9 @@
 
 import pytest
 
-from apiservers import bare_cluster, eventually
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, RESOURCEQUOTAS, ResourceType
+from tests.support.apiservers import bare_cluster, eventually
 
 THINGS = ResourceType("example.com", "v1", "things", "Thing", namespaced=True)
 VERSION = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}

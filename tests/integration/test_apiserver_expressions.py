@@ -7,15 +7,15 @@ import threading
 import orjson
 import pytest
 
-from apiservers import CLOCK, bare_cluster, eventually, https_server
 from sextant.apimachinery.cel import Budget, CostLimitError, EvaluationError, compile_expression
 from sextant.apimachinery.field import Path
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.crd.rulechecks import check_definition
 from sextant.apiserver.crd.serving import CompiledVersion
-from sextant.apiserver.objects.pacing import paced
+from sextant.apiserver.objects.cel_timeslices import paced
 from sextant.client.resources import CONFIGMAPS, CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
 from sextant.wire.http.messages import Response
+from tests.support.apiservers import CLOCK, bare_cluster, eventually, https_server
 
 TEXT, SHORT = {"type": "string"}, {"type": "string", "maxLength": 2}
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"

@@ -9,7 +9,6 @@ import orjson
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from apiservers import CLOCK, https_server
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.audit.log import AuditConfig, AuditLog
 from sextant.apiserver.authn import jws
@@ -31,6 +30,7 @@ from sextant.store.local import local_engine
 from sextant.testing.kube_apiserver import SEXTANT, admin_kubeconfig, flags_for, started
 from sextant.testing.ports import free_port
 from sextant.wire.http.messages import Response
+from tests.support.apiservers import CLOCK, https_server
 
 
 @asynccontextmanager

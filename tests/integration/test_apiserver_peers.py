@@ -12,12 +12,12 @@ import shutil
 
 import pytest
 
-from go_programs import built
 from sextant.apimachinery.meta import rfc3339
 from sextant.client import resources as r
 from sextant.foundation.clock import SystemClock
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.ports import free_port
+from tests.support.go_programs import built
 
 HELM = os.environ.get("SEXTANT_HELM") or shutil.which("helm")
 CONTROLLERS = os.environ.get("SEXTANT_KUBE_CONTROLLER_MANAGER") or shutil.which("kube-controller-manager")

@@ -7,8 +7,8 @@ import asyncio
 
 import pytest
 
-from go_programs import built
 from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.go_programs import built
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 

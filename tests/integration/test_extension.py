@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from apiservers import bare_cluster, eventually
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import SERVICEACCOUNTS, ResourceType
 from sextant.client.rest import Selection
@@ -13,6 +12,7 @@ from sextant.extension import ExtensionServer, Mounted
 from sextant.foundation.lifecycle import running
 from sextant.wire.http.client import HttpClient
 from sextant.wire.tls import ClientTLS
+from tests.support.apiservers import bare_cluster, eventually
 
 EXAMPLE = Path(__file__).parents[2] / "examples/03-extension-apiserver/notes_server.py"
 NOTES = ResourceType("notes.example.com", "v1", "notes", "Note", namespaced=False)

@@ -8,18 +8,18 @@ from urllib.parse import unquote
 
 import pytest
 
-from onnxmodels import factor_of, put, serving, times
+from sextant.addons.inference.errors import InferenceError
+from sextant.addons.inference.kserve.archives import unpack
+from sextant.addons.inference.kserve.kind import InferenceService
+from sextant.addons.inference.kserve.storage import load_model
 from sextant.client.controller.custom import definition_of
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from sextant.foundation.lifecycle import running
-from sextant.inference.errors import InferenceError
-from sextant.inference.kserve.archives import unpack
-from sextant.inference.kserve.kind import InferenceService
-from sextant.inference.kserve.storage import load_model
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
-from waits import becomes
+from tests.support.onnxmodels import factor_of, put, serving, times
+from tests.support.waits import becomes
 
 SERVICES = definition_of(InferenceService).resource
 OPTIONS = ClusterOptions(controllers=(), scheduler=False, listen=True)

@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from onnxmodels import echo, factor_of, put, question, serving, times
-from sextant.inference.config import Source
-from sextant.inference.messages import message
-from sextant.inference.protocol.grpc import SERVICE
+from sextant.addons.inference.config import Source
+from sextant.addons.inference.messages import message
+from sextant.addons.inference.protocol.grpc import SERVICE
 from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError, Status
-from waits import becomes
+from tests.support.onnxmodels import echo, factor_of, put, question, serving, times
+from tests.support.waits import becomes
 
 INFER = "/v2/models/m/infer"
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from clusters import until
-from metrics_servers import OURS, TEXT, exposing, job, server
+from tests.support.clusters import until
+from tests.support.metrics_servers import OURS, TEXT, exposing, job, server
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 

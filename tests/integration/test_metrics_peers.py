@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from clusters import until
-from metrics_servers import CLOCK, OURS, Shop, exposing, job, peer, running, server
+from tests.support.clusters import until
+from tests.support.metrics_servers import CLOCK, OURS, Shop, exposing, job, peer, running, server
 
 SECONDS = int(os.environ.get("SEXTANT_METRICS_SECONDS", "0"))
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(SECONDS + 1500), pytest.mark.xdist_group("metrics-peers")]

@@ -7,18 +7,18 @@ import struct
 
 import pytest
 
+from sextant.addons.admissionpolicy.capabilities import Capabilities
+from sextant.addons.admissionpolicy.factory import PoliciesConfig, PolicyServer
+from sextant.addons.admissionpolicy.kinds import AdmissionPolicy, ClusterAdmissionPolicy, Readable
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.custom import definition_of
 from sextant.client.resources import CONFIGMAPS, PODS, SERVICEACCOUNTS
 from sextant.client.rest import WriteOptions
 from sextant.foundation.lifecycle import running
-from sextant.policies.capabilities import Capabilities
-from sextant.policies.factory import PoliciesConfig, PolicyServer
-from sextant.policies.kinds import AdmissionPolicy, ClusterAdmissionPolicy, Readable
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wasm.errors import WasmError
-from waits import becomes
-from wasmmodules import ENDLESS, GREEDY, call, data, made_by_others
+from tests.support.waits import becomes
+from tests.support.wasmmodules import ENDLESS, GREEDY, call, data, made_by_others
 
 LOCAL, WIDE = (definition_of(kind).resource for kind in (AdmissionPolicy, ClusterAdmissionPolicy))
 OPTIONS = ClusterOptions(controllers=(), scheduler=False)
@@ -124,7 +124,7 @@ async def test_a_policy_reads_only_the_kinds_that_it_was_granted(tmp_path):
 
 
 async def test_what_is_absent_is_told_in_kubewardens_words(monkeypatch):
-    monkeypatch.setattr("sextant.policies.capabilities.READ_SECONDS", 60)
+    monkeypatch.setattr("sextant.addons.admissionpolicy.capabilities.READ_SECONDS", 60)
     async with Cluster(OPTIONS) as cluster:
         host = Capabilities(cluster.client(), [Readable("v1", "Namespace")])
         with pytest.raises(WasmError, match="Cannot find v1/Namespace named 'gone' inside of namespace 'None'"):

@@ -11,7 +11,7 @@ import orjson
 import pytest
 
 from sextant.foundation.clock import SystemClock
-from waits import until
+from tests.support.waits import until
 
 sys.path.insert(0, str(Path(__file__).parent))
 from runtime_harness import IMAGE, Cri, CRICallError, needs_containers, runtime

@@ -15,8 +15,6 @@ from pathlib import Path
 
 import pytest
 
-from clusters import needs_node, network_namespace, until
-from registries import peer
 from sextant.images.content import ContentStore
 from sextant.images.oci.layout import write_archive
 from sextant.images.oci.platform import host_platform
@@ -24,6 +22,8 @@ from sextant.runtime.image.archive import import_archive
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import ImageStore
 from sextant.runtime.system.records import RecordStore
+from tests.support.clusters import needs_node, network_namespace, until
+from tests.support.registries import peer
 
 WANTED = os.environ.get("SEXTANT_TREES", "")
 pytestmark = [*needs_node, pytest.mark.skipif(not WANTED, reason="set SEXTANT_TREES=1"), pytest.mark.timeout(900)]

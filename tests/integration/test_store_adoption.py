@@ -12,7 +12,6 @@ import signal
 
 import pytest
 
-from etcd_servers import Server, etcd_cluster, etcd_server, needs_etcd, sextant_server
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import (
     Compare,
@@ -25,7 +24,8 @@ from sextant.store.engine import (
     TxnRequest,
 )
 from sextant.store.etcd_client import EtcdClient, EtcdOptions
-from waits import until
+from tests.support.etcd_servers import Server, etcd_cluster, etcd_server, needs_etcd, sextant_server
+from tests.support.waits import until
 
 pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(180)]
 OPTIONS = EtcdOptions(attempt_seconds=2.0, total_seconds=2.0)

@@ -7,8 +7,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import orjson
 import pytest
 
-from etcd_servers import etcd_cluster, needs_etcd
-from sextant.apiserver.edges import EdgesConfig
+from sextant.apiserver.assembly import EdgesConfig
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServerConfig
@@ -16,7 +15,8 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.store.engine import StoreError
 from sextant.store.etcd_client import EtcdClient, EtcdEngine, EtcdOptions
-from stalls import ignoring_stalls, with_long_turns
+from tests.support.etcd_servers import etcd_cluster, needs_etcd
+from tests.support.stalls import ignoring_stalls, with_long_turns
 
 pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(400)]
 CLOCK = SystemClock()

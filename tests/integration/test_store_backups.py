@@ -7,10 +7,10 @@ import subprocess
 
 import pytest
 
-from etcd_servers import ETCDCTL, etcd_server, needs_etcd, patience, sextant_server
 from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from sextant.store.etcd_client import Credentials, EtcdClient, Permission, PermissionType
 from sextant.store.snapshot import restore
+from tests.support.etcd_servers import ETCDCTL, etcd_server, needs_etcd, patience, sextant_server
 
 
 def restores(program):

@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 import pytest
 
-from etcd_servers import ETCDCTL, etcd_server, needs_etcd, needs_etcdctl, sextant_server
 from sextant.cli.main import main
+from tests.support.etcd_servers import ETCDCTL, etcd_server, needs_etcd, needs_etcdctl, sextant_server
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(180), needs_etcdctl]
 

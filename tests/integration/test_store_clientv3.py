@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
-from etcd_servers import sextant_server
-from go_programs import built
+from tests.support.etcd_servers import sextant_server
+from tests.support.go_programs import built
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 

@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from cables import cables, needs_namespaces
-from etcd_servers import etcd_cluster, needs_etcd
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import PutRequest, RangeRequest, StoreError, WatchRequest
 from sextant.store.etcd_client import EtcdClient, EtcdOptions, UnknownOutcomeError
-from stalls import ignoring_stalls, with_long_turns
+from tests.support.cables import cables, needs_namespaces
+from tests.support.etcd_servers import etcd_cluster, needs_etcd
+from tests.support.stalls import ignoring_stalls, with_long_turns
 
 pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(400)]
 CLOCK = SystemClock()

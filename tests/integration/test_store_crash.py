@@ -10,11 +10,11 @@ import sys
 
 import pytest
 
-from etcd_servers import patience, sextant_server
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import PutRequest, RangeRequest, StoreError, TxnRequest, WatchRequest
 from sextant.store.etcd_client import EtcdClient
-from waits import until
+from tests.support.etcd_servers import patience, sextant_server
+from tests.support.waits import until
 
 ROUNDS = int(os.environ.get("SEXTANT_CRASH_ROUNDS", "4"))
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(60 + 10 * ROUNDS)]

@@ -11,7 +11,7 @@ import threading
 
 import pytest
 
-from etcd_servers import ETCDCTL, etcd_cluster, etcd_server, needs_etcd, needs_etcdctl, sextant_server
+from tests.support.etcd_servers import ETCDCTL, etcd_cluster, etcd_server, needs_etcd, needs_etcdctl, sextant_server
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
 SEXTANT_STORE = [sys.executable, "-m", "sextant", "store"]

@@ -19,8 +19,8 @@ import yaml
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from etcd_servers import Server, sextant_server
 from sextant.testing.ports import free_port
+from tests.support.etcd_servers import Server, sextant_server
 
 APISERVER = os.environ.get("SEXTANT_KUBE_APISERVER") or shutil.which("kube-apiserver")
 CONTROLLERS = os.environ.get("SEXTANT_KUBE_CONTROLLER_MANAGER") or shutil.which("kube-controller-manager")

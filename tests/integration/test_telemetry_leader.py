@@ -2,7 +2,6 @@
 
 from contextlib import AsyncExitStack
 
-from collectors import eventually
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import Duration
@@ -10,6 +9,7 @@ from sextant.telemetry.extensions.k8s_leader_elector.extension import Kubernetes
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.collector import collector
 from sextant.testing.telemetry import settings_for
+from tests.support.collectors import eventually
 
 
 async def test_one_of_two_works() -> None:

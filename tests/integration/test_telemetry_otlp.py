@@ -18,7 +18,7 @@ from opentelemetry.proto.collector.trace.v1 import trace_service_pb2, trace_serv
 from sextant.foundation.clock import SystemClock
 from sextant.telemetry.component import RefusedError, ThrottledError
 from sextant.testing.collector import RunningCollector, collector
-from waits import until
+from tests.support.waits import until
 
 RECEIVER = """
 receivers:

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from registries import policy, serving
 from sextant.images.artifacts import push_artifact
 from sextant.images.errors import ImageError, VerificationError
 from sextant.wasm.loading import load_module
+from tests.support.registries import policy, serving
 
 pytest.importorskip("wasmtime")
 

@@ -16,7 +16,7 @@ from sextant.wire.http.h2 import frames
 from sextant.wire.http.messages import Response, SharedChunk, StreamingResponse
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import H2Limits, Limits, raise_open_files
-from stalls import ignoring_stalls
+from tests.support.stalls import ignoring_stalls
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "unit" / "wire"))
 from h2_text import Reader, frame_of

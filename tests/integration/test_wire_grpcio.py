@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from waits import until
+from tests.support.waits import until
 
 sys.path.insert(0, str(Path(__file__).parent))
 from wire_harness import Authority

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from go_programs import built
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.grpc import GrpcError, GrpcServer, Health, Services, Status
 from sextant.wire.http.messages import Response, StreamingResponse
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
 from sextant.wire.limits import Limits, raise_open_files
+from tests.support.go_programs import built
 
 sys.path.insert(0, str(Path(__file__).parent))
 from wire_harness import Authority

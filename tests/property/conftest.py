@@ -2,13 +2,13 @@
 
 import pytest
 
-from sextant.store.disk import appending, rewriting, segmentlog
+from sextant.store.disk import appender, compaction, segmentlog
 
 
 @pytest.fixture(autouse=True)
 def _small_log_files(monkeypatch):
     monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 1500)
     # a page more than half a file: the system writes the first commits of each by itself, the thread the others
-    monkeypatch.setattr(appending, "ROOM_BYTES", 5500)
-    monkeypatch.setattr(rewriting, "BATCH_BYTES", 500)
-    monkeypatch.setattr(appending, "LARGE_BYTES", 600)
+    monkeypatch.setattr(appender, "ROOM_BYTES", 5500)
+    monkeypatch.setattr(compaction, "BATCH_BYTES", 500)
+    monkeypatch.setattr(appender, "LARGE_BYTES", 600)

@@ -7,7 +7,7 @@ from decimal import ROUND_UP, Decimal
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
-from sextant.apimachinery import fieldset, managed, typed
+from sextant.apimachinery import fieldset, managedfields, typed
 from sextant.apimachinery.fields import FieldRequirement, FieldSelector, parse_field_selector
 from sextant.apimachinery.jsonpath import JSONPathError, compile_template
 from sextant.apimachinery.labels import Requirement, Selector, SelectorError, parse_selector
@@ -136,7 +136,9 @@ def resource(spec):
 
 
 def apply(live, spec, manager, *, force=True, now="2026-01-01T00:00:00Z"):
-    done = managed.apply(live, resource(spec), manager=manager, api_version="x/v1", schema=SCHEMA, force=force, now=now)
+    done = managedfields.apply(
+        live, resource(spec), manager=manager, api_version="x/v1", schema=SCHEMA, force=force, now=now
+    )
     done["metadata"]["uid"] = "u"
     return done
 
@@ -187,10 +189,10 @@ def test_comparisons_are_antisymmetric_and_disjoint(left, right):
 @given(SPECS, SPECS)
 def test_an_updater_owns_what_it_changed_and_times_follow_changes(old, new):
     live = resource(old)
-    managed.track_update(live, None, manager="a", api_version="x/v1", schema=SCHEMA, now="2026-01-01T00:00:00Z")
+    managedfields.track_update(live, None, manager="a", api_version="x/v1", schema=SCHEMA, now="2026-01-01T00:00:00Z")
     live["metadata"]["uid"] = "u"
     edited = {**clone(live), "spec": new}
-    managed.track_update(edited, live, manager="b", api_version="x/v1", schema=SCHEMA, now="2026-01-02T00:00:00Z")
+    managedfields.track_update(edited, live, manager="b", api_version="x/v1", schema=SCHEMA, now="2026-01-02T00:00:00Z")
     if old == new:
         assert edited["metadata"].get("managedFields") == live["metadata"].get("managedFields")
     change = typed.compare(live["spec"], new, SPEC_SCHEMA)

@@ -10,15 +10,15 @@ import numpy as np
 import pytest
 
 from sextant.foundation.files import fsync_dir
-from sextant.metrics.tsdb.core.joining import answer
+from sextant.metrics.tsdb.core.merge import answer
 from sextant.metrics.tsdb.core.options import Options
-from sextant.metrics.tsdb.heads.earlier import Earlier
-from sextant.metrics.tsdb.heads.exemplars import Exemplars
-from sextant.metrics.tsdb.targets import TargetWriter
+from sextant.metrics.tsdb.head.exemplars import Exemplars
+from sextant.metrics.tsdb.head.last_timestamps import Earlier
+from sextant.metrics.tsdb.scrape_appender import TargetWriter
 from sextant.metrics.tsdb.wal.replay import replay
 from sextant.metrics.tsdb.writer import Writer
-from sextant.scrape.batch import Batch
-from sextant.scrape.labels import labels_of
+from sextant.prometheus.model.batch import Batch
+from sextant.prometheus.model.labels import labels_of
 from sextant.testing.faulty_disk import FaultyDisk
 from sextant.testing.power_loss import PowerLoss, Survival
 

@@ -17,9 +17,9 @@ from sextant.metrics.model.samples import STALE, is_absent
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.tsdb import Options, Storage
 from sextant.metrics.tsdb.core.options import HOUR, MINUTE
-from sextant.scrape.batch import Batch
-from sextant.scrape.histogram import Histogram, ResetHint
-from sextant.scrape.labels import Matcher, MatchOp, labels_of
+from sextant.prometheus.model.batch import Batch
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.labels import Matcher, MatchOp, labels_of
 
 EXAMPLES = int(os.environ.get("SEXTANT_METRICS_EXAMPLES", "30"))
 MEMORY = "/dev/shm"

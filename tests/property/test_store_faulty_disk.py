@@ -20,7 +20,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Status
 from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.disk import appending, segmentlog
+from sextant.store.disk import appender, segmentlog
 from sextant.store.disk.segmentlog import Durability, FileOptions
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import Alarm, DeleteRangeRequest, PutRequest, RangeRequest, StoreError, TxnRequest
@@ -129,7 +129,7 @@ async def lives(directory, disk, run):
     In the first one there is so little room that the thread writes and files grow, in the second the system writes by itself.
     """
     for life, room in enumerate((700, 5600)):
-        appending.ROOM_BYTES = room
+        appender.ROOM_BYTES = room
         engine = local_engine(directory, SystemClock(), OPTIONS)
         try:
             async with StandaloneHost("store") as host:
@@ -299,7 +299,7 @@ async def ready(host):
 
 
 async def test_a_full_disk_serves_what_it_has_and_recovers(tmp_path, monkeypatch):
-    monkeypatch.setattr("sextant.store.room.LOOK_SECONDS", 1000.0)  # the disk below is full in play only
+    monkeypatch.setattr("sextant.store.nospace.LOOK_SECONDS", 1000.0)  # the disk below is full in play only
     directory = tmp_path / "store"
     with FaultyDisk(directory) as disk:
         engine = local_engine(directory, SystemClock(), OPTIONS)

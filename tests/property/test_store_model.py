@@ -15,7 +15,6 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from etcd_servers import ETCD, etcd_server, etcd_version
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.embedded import EngineOptions
@@ -43,6 +42,7 @@ from sextant.store.mvcc import HistoryLimits
 from sextant.store.server import StoreServer
 from sextant.testing.store_recording import RecordingEngine, is_verifying
 from sextant.wire.http.server import TCPListener
+from tests.support.etcd_servers import ETCD, etcd_server, etcd_version
 
 
 class Model:

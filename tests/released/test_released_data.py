@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from clusters import IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
+from tests.support.clusters import IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
 
 pytestmark = [*needs_kubectl, *needs_node, pytest.mark.timeout(240)]
 

@@ -41,3 +41,14 @@ def test_every_module_of_the_release_can_be_imported(release):
         [sys.executable, "-c", f"import {', '.join(names)}"], capture_output=True, text=True, check=False
     )
     assert (done.returncode, done.stderr) == (0, "")
+
+
+@pytest.mark.slow
+def test_every_name_of_the_latest_release_is_there(latest_release):
+    done = subprocess.run(
+        [sys.executable, HERE / "released_names.py", latest_release / "src"],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert (done.returncode, done.stdout.split(), done.stderr) == (0, [], "")

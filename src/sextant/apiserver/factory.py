@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from sextant.apiserver.edges import Edges, EdgesConfig
+from sextant.apiserver.assembly import Edges, EdgesConfig
 from sextant.apiserver.request.user import IN_PROCESS
 from sextant.apiserver.server import ApiServer, ApiServerConfig
 from sextant.foundation.clock import SystemClock

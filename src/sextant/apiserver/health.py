@@ -13,7 +13,7 @@ from sextant.apiserver.request.stats import RequestStats
 from sextant.foundation.exposition import family, process_lines
 from sextant.foundation.instruments import PROCESS
 from sextant.store.engine import EngineStatus
-from sextant.store.measures import Measures
+from sextant.store.stats import Measures
 from sextant.wire.http.messages import Reply, Response
 from sextant.wire.http.server import Stats
 

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from sextant.foundation.durations import parse_seconds
+from sextant.foundation.go.durations import parse_seconds
 
 
 def parse_duration(text: str) -> float:

@@ -11,9 +11,9 @@ from typing import Any, NoReturn
 import click
 
 from sextant import __version__
-from sextant.cli import exit_codes
 from sextant.cli.lazy import LazyGroup
 from sextant.cli.options import global_options
+from sextant.foundation import exit_codes
 
 GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     "Cluster": {
@@ -44,7 +44,7 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     "Images": {
         "image": ("image:image", "Build, push, sign and verify images; load, pull and list the node's."),
         "pipeline": ("supply.pipeline:pipeline", "Print the catalogue of tasks, and follow a run's logs."),
-        "registry": ("supply.upkeep:registry", "Check a registry's audit log, and free its space."),
+        "registry": ("supply.registry_maintenance:registry", "Check a registry's audit log, and free its space."),
     },
     "Single systems": {
         "run": ("run:run", "Run one system in the foreground."),
@@ -128,14 +128,14 @@ def _program(name: str) -> list[str]:
     """Return the words that run the program of this name, none where there is no such program."""
     if name in OWN_NAMES:
         return []
-    from sextant.cli.installed import is_program
+    from sextant.cluster.installed import is_program
 
     return ["run", name] if is_program(name) else []
 
 
 def _end_with(error: Exception, arguments: list[str]) -> NoReturn:
     """Say what went wrong in kubectl's words; a defect of our own is named as one."""
-    from sextant.cli.refusals import explain
+    from sextant.cli.errors import explain
 
     if isinstance(error, ExceptionGroup) and error.split(BrokenPipeError)[1] is None and _has_reader_left():
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # or Python's last flush complains

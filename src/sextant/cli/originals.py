@@ -7,7 +7,7 @@ from typing import Any, Literal
 
 import click
 
-from sextant.cli import exit_codes
+from sextant.foundation import exit_codes
 from sextant.foundation.frontend import Program, Serve
 from sextant.foundation.registry import Factory, Stability
 
@@ -24,7 +24,7 @@ def etcd(arguments: Sequence[str], serve: Serve) -> int:
       sextant run etcd --config-file /etc/etcd/etcd.yaml
       ln -s "$(command -v sextant)" /usr/local/bin/etcd
     """
-    from sextant.cli.wiring import etcdflags
+    from sextant.cli import etcd_flags
     from sextant.foundation import logs
 
     if {"--help", "-h"} & set(arguments):
@@ -33,13 +33,13 @@ def etcd(arguments: Sequence[str], serve: Serve) -> int:
         click.echo("\nFor tests:\n  --unsafe-no-fsync  a loss of power may take acknowledged writes")
         return exit_codes.OK
     if "--version" in arguments:
-        return etcdflags.print_version()
-    given = etcdflags.read(arguments, os.environ)
-    config = etcdflags.server_config(given)
+        return etcd_flags.print_version()
+    given = etcd_flags.read(arguments, os.environ)
+    config = etcd_flags.server_config(given)
     log_format: Literal["text", "json"] = "text" if given.get("log-format") == "console" else "json"
-    level = etcdflags.log_level(given)
+    level = etcd_flags.log_level(given)
     logs.configure(log_format, level)
-    return serve(etcdflags.stage(given, config), log_format=log_format, level=level)
+    return serve(etcd_flags.stage(given, config), log_format=log_format, level=level)
 
 
 def etcdctl(arguments: Sequence[str], serve: Serve) -> int:

@@ -8,9 +8,9 @@ from typing import Annotated, Any, get_args, get_origin
 import click
 import msgspec
 
-from sextant.cli.installed import installed
-from sextant.cli.layout import Layout, default_data_dir
 from sextant.cli.runoptions import config_option, kubeconfig_option, log_format_option, log_level_option
+from sextant.cluster.installed import installed
+from sextant.cluster.layout import Layout, default_data_dir
 from sextant.foundation import config
 from sextant.foundation.frontend import Program
 from sextant.foundation.registry import Factory
@@ -50,7 +50,7 @@ class ProgramCommand(click.Command):
         return args
 
     def invoke(self, ctx: click.Context) -> int:
-        from sextant.cli.serve import serve_systems
+        from sextant.cluster.serve import serve_systems
 
         return self._program(ctx.args, serve_systems)
 
@@ -61,7 +61,7 @@ def system_command(factory: Factory[Any, Any]) -> click.Command:
     paths = [path for path, _ in config.fields_of(type(default))] if config.is_configuration(type(default)) else []
 
     def run(**options: Any) -> int:
-        from sextant.cli.serve import serve
+        from sextant.cluster.serve import serve
 
         # an option that may be repeated is an empty tuple when it is not given
         given = {path: value for path in paths if (value := options.get(_parameter(path))) not in (None, ())}
@@ -139,6 +139,6 @@ def _described(kind: Any) -> tuple[Any, str]:
 
 
 def _api_server(kubeconfig: Path | None) -> dict[str, Any]:
-    from sextant.cli.wiring.controlplane import remote_endpoint
+    from sextant.cluster.wiring.controlplane import remote_endpoint
 
     return {"apiserver": remote_endpoint(kubeconfig or Layout(default_data_dir()).kubeconfig)}

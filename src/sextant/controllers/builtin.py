@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from sextant.controllers.accounttokens import TokenSecretController
 from sextant.controllers.autoscaling.controller import HorizontalAutoscaler
+from sextant.controllers.bootstrap_tokens import BootstrapSigner, KubeletApprover, TokenCleaner
 from sextant.controllers.certificates import CertificateSigner
 from sextant.controllers.context import Controller, ControllerContext
 from sextant.controllers.cronjob.controller import CronJobController
@@ -15,11 +16,10 @@ from sextant.controllers.endpoints.mirroring import EndpointSliceMirroringContro
 from sextant.controllers.endpoints.slices import EndpointSliceController
 from sextant.controllers.garbage.controller import GarbageCollector
 from sextant.controllers.job.controller import JobController
-from sextant.controllers.joining import BootstrapSigner, KubeletApprover, TokenCleaner
 from sextant.controllers.namespaces.controller import NamespaceController
 from sextant.controllers.nodes.eviction import TaintEvictionController
+from sextant.controllers.nodes.ipam import GatewayApprover, RangeAllocator
 from sextant.controllers.nodes.lifecycle import NodeLifecycleController
-from sextant.controllers.nodes.ranges import GatewayApprover, RangeAllocator
 from sextant.controllers.podgc import PodGarbageCollector
 from sextant.controllers.quotas import ResourceQuotaController
 from sextant.controllers.replicaset import ReplicaSetController, ReplicationControllerController

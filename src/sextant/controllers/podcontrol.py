@@ -15,11 +15,11 @@ from sextant.client.resources import PODS, ResourceType
 from sextant.client.response_status import is_namespace_terminating, is_not_found
 from sextant.client.rest import DeleteOptions
 from sextant.controllers import pods
-from sextant.controllers.batches import slow_start
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.expectations import Expectations
 from sextant.controllers.ownership import CONTROLLER_INDEX, Claimer, by_controller, candidates, controller_reference
 from sextant.controllers.selectors import SelectorIndex, selector_of
+from sextant.controllers.slow_start import slow_start
 from sextant.foundation.jsonio import JSONObject
 
 T = TypeVar("T")

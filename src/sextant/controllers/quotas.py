@@ -15,8 +15,8 @@ from sextant.client.controller.runner import Result, Runner
 from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS, RESOURCEQUOTAS, SERVICES
 from sextant.controllers.context import ControllerContext
+from sextant.controllers.incremental_sums import Tally
 from sextant.controllers.pods import is_finished
-from sextant.controllers.tally import Tally
 from sextant.foundation.jsonio import JSONObject
 
 Kind = tuple[str, str]

@@ -14,8 +14,8 @@ from sextant.metrics.functions import UserFunction
 from sextant.metrics.promql import Dialect, Engine, Limits, Result, parse_selector
 from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.metrics.tsdb.core.errors import Damage
-from sextant.metrics.tsdb.view import View
-from sextant.scrape.histogram import Histogram
+from sextant.metrics.tsdb.readonly import View
+from sextant.prometheus.model.histogram import Histogram
 
 Time = datetime | float | str
 """A datetime (without a zone it is UTC), seconds since 1970, or a text as ``2026-01-31T12:00:00Z``."""

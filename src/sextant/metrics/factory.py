@@ -11,7 +11,7 @@ from sextant.foundation import logs
 from sextant.foundation.errors import SextantError
 from sextant.foundation.frontend import Serve
 from sextant.foundation.registry import Deps, Factory, Registry
-from sextant.metrics.configuring import load
+from sextant.metrics.config_loader import load
 from sextant.metrics.flags import FlagError, Flags, parse, usage
 from sextant.metrics.functions.runner import FunctionRunner
 from sextant.metrics.server import MetricsServer

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from sextant.foundation.errors import SextantError
 from sextant.metrics.promql.syntax.text import parse_duration
-from sextant.scrape.settings.quantities import Size
+from sextant.prometheus.config.scalars import Size
 
 _BOOLEANS: Final = {"true": True, "false": False, "1": True, "0": False, "t": True, "f": False}
 

@@ -9,10 +9,10 @@ import numpy as np
 
 from sextant.metrics.model.samples import ABSENT, SeriesGroup
 from sextant.metrics.model.storage import Refusal, Sample
-from sextant.metrics.tsdb.core.resets import continues
-from sextant.scrape.batch import Metadata
-from sextant.scrape.histogram import Histogram, ResetHint
-from sextant.scrape.labels import NAME, Labels, Matcher, MatchOp, matches_all
+from sextant.metrics.tsdb.core.counter_resets import continues
+from sextant.prometheus.model.batch import Metadata
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp, matches_all
 
 
 @dataclass(slots=True)

@@ -8,7 +8,7 @@ from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import SeriesGroup
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.promql import Limits
-from sextant.scrape.labels import Matcher
+from sextant.prometheus.model.labels import Matcher
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,8 @@ from urllib.parse import urlsplit
 from sextant.foundation.component import Component, Host, Status
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.registry import Registry
-from sextant.metrics.configuring import Loaded, dialect, load, query_budget, stamps, storage_options
+from sextant.metrics.config_loader import Loaded, dialect, load, query_budget, stamps, storage_options
+from sextant.metrics.created_timestamps import ZeroingStorage
 from sextant.metrics.flags import FEATURES, Flags
 from sextant.metrics.functions.runner import FunctionRunner
 from sextant.metrics.kubestate.exporter import StateExporter
@@ -21,20 +22,19 @@ from sextant.metrics.notifier.storage_alert import StorageAlert
 from sextant.metrics.promql import Engine
 from sextant.metrics.promql import Options as QueryOptions
 from sextant.metrics.querylog import QueryLog
-from sextant.metrics.remote.asking import JointStorage
-from sextant.metrics.remote.subscription import HeardStorage
-from sextant.metrics.remote.writers import RemoteWriters
+from sextant.metrics.remote.fanout import HeardStorage
+from sextant.metrics.remote.read_client import JointStorage
+from sextant.metrics.remote.write_storage import RemoteWriters
 from sextant.metrics.rules.manager import ManagerOptions, RuleManager
-from sextant.metrics.rules.restoring import Tolerance
+from sextant.metrics.rules.restore import Tolerance
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.access import Access
-from sextant.metrics.web.building import Parts, build_site
+from sextant.metrics.web.builder import Parts, build_site
 from sextant.metrics.web.notifications import Notifications
 from sextant.metrics.web.status import Runtime
-from sextant.metrics.zeros import ZeroingStorage
-from sextant.scrape.loop import Options as ScrapeOptions
-from sextant.scrape.manager import ScrapeManager
-from sextant.scrape.settings.quantities import Duration
+from sextant.prometheus.config.scalars import Duration
+from sextant.prometheus.scrape.loop import Options as ScrapeOptions
+from sextant.prometheus.scrape.manager import ScrapeManager
 from sextant.wire.http.accept import TCPListener
 from sextant.wire.http.server import HttpServer
 from sextant.wire.limits import Limits

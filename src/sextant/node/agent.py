@@ -26,8 +26,8 @@ from sextant.node.dns.resolvconf import read_resolv_conf
 from sextant.node.kubeletapi.server import KubeletServer
 from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.images import ImageManager
-from sextant.node.lifecycle.reporting import StatusWriter
 from sextant.node.lifecycle.shared import PodServices
+from sextant.node.lifecycle.status_manager import StatusWriter
 from sextant.node.lifecycle.userns import UserNamespaces
 from sextant.node.lifecycle.worker import PodWorker
 from sextant.node.machine.heartbeat import NodeHeartbeat
@@ -35,13 +35,13 @@ from sextant.node.machine.registration import NodeFacts, NodeRegistration
 from sextant.node.net.network import NodeNetwork
 from sextant.node.net.policies import PolicyEnforcer
 from sextant.node.net.tunnel import Tunnel
-from sextant.node.operations import OperationCounts
 from sextant.node.plugins.devices import DeviceManager
 from sextant.node.plugins.drivers import CSIDrivers
 from sextant.node.plugins.watcher import PluginWatcher
 from sextant.node.pod.admission import Rejection, admit, forbidden_sysctl
 from sextant.node.pod.dns import DNSSettings
-from sextant.node.usage.measures import NodeMeasures
+from sextant.node.runtime_metrics import OperationCounts
+from sextant.node.usage.summary import NodeMeasures
 from sextant.node.volumes.claims import persistent_directory
 from sextant.node.volumes.manager import VolumeManager
 from sextant.node.volumes.objects import ObjectStore

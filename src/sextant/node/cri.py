@@ -14,8 +14,8 @@ import orjson
 from sextant.cri.api import IMAGES, MESSAGE_BYTES, RUNTIME, SCHEMA, code_name
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
-from sextant.node.observed import Container, Observed, Sandbox, State
-from sextant.node.operations import OperationCounts
+from sextant.node.runtime_metrics import OperationCounts
+from sextant.node.runtime_status import Container, Observed, Sandbox, State
 from sextant.wire.grpc import GrpcChannel, GrpcError, Status
 from sextant.wire.grpc.stubs import Stub
 from sextant.wire.http.messages import ClientStream, Transport, TransportError

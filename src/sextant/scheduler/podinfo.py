@@ -21,7 +21,7 @@ from sextant.scheduler.selectors import (
     spread_constraint,
     weighted_terms,
 )
-from sextant.scheduler.volumeneeds import NO_VOLUMES, Disk, VolumeNeeds, inline_disks
+from sextant.scheduler.volume_requirements import NO_VOLUMES, Disk, VolumeNeeds, inline_disks
 
 __all__ = [
     "DEFAULT_MEMORY",

@@ -17,8 +17,8 @@ from sextant.store.engine import StoreError
 from sextant.store.errors import LogFailedError, Reason, RefusedError
 from sextant.store.garbage import Garbage
 from sextant.store.log import Log, LogBatch, LogSize, rows_of
-from sextant.store.measures import Measures
 from sextant.store.mvcc import Commit
+from sextant.store.stats import Measures
 
 MAX_BATCH_BYTES: Final = 4 << 20
 MAX_BATCH_ROWS: Final = 2000

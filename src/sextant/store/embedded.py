@@ -15,10 +15,8 @@ from typing import Any, NamedTuple, TypeVar
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host, Status
-from sextant.store.boot import Booted, boot
-from sextant.store.checks import RequestLimits, check_put, check_range, check_txn, check_watch, request_size
 from sextant.store.commit import Changes, Entry, GroupCommit, Settle, settling
-from sextant.store.disk.appending import FULL_DISK
+from sextant.store.disk.appender import FULL_DISK
 from sextant.store.engine import (
     Alarm,
     CompactedError,
@@ -42,14 +40,16 @@ from sextant.store.errors import Code, CodedError, CorruptLogError, DiskFullErro
 from sextant.store.hashing import KeysHash, hash_keys
 from sextant.store.lease import MIN_TTL, Lessor
 from sextant.store.log import Log, Row
-from sextant.store.measures import Measures
+from sextant.store.maintenance import AutoCompaction, Upkeep
 from sextant.store.mvcc import Commit, HistoryInLogError, HistoryLimits
+from sextant.store.nospace import disarm_when_there_is_room
 from sextant.store.puts import ENTRY_BYTES, Puts
-from sextant.store.room import disarm_when_there_is_room
-from sextant.store.selection import finish
+from sextant.store.ranges import finish
+from sextant.store.recovery import Booted, boot
 from sextant.store.snapshot import Snapshot
+from sextant.store.stats import Measures
 from sextant.store.transaction import Evaluation, Pending, delete_all, ranges_before, writes_of
-from sextant.store.upkeep import AutoCompaction, Upkeep
+from sextant.store.validation import RequestLimits, check_put, check_range, check_txn, check_watch, request_size
 from sextant.store.watch import Hub, StoreWatch
 
 # clients turn features on by this: it says which etcd this behaves like

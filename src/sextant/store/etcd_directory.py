@@ -20,7 +20,6 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.files import LockHeldError, fsync_dir
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.bbolt import Database, DatabaseError
-from sextant.store.checks import RequestLimits
 from sextant.store.disk.segment import SCRATCH_PREFIX, open_segment
 from sextant.store.disk.segmentlog import Durability, FileOptions, SegmentLog
 from sextant.store.embedded import VERSION, EmbeddedEngine, EngineOptions
@@ -31,6 +30,7 @@ from sextant.store.log import Contents
 from sextant.store.raft_log import RaftLog, read_raft_log
 from sextant.store.replay import replay
 from sextant.store.snapshot import ETCD_MEMBER, make_log, remains_of_store
+from sextant.store.validation import RequestLimits
 
 _LOG: Final = "00000001.log"
 _UNLIMITED: Final = 1 << 62

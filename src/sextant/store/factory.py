@@ -11,11 +11,11 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import ConfigError
 from sextant.foundation.registry import Deps, Factory
 from sextant.store.auth.access import TOKEN_SECONDS
-from sextant.store.checks import RequestLimits
 from sextant.store.disk.segmentlog import Durability, FileOptions
 from sextant.store.embedded import PROGRESS_SECONDS, QUOTA_BYTES, EmbeddedEngine, EngineOptions
 from sextant.store.local import local_engine
-from sextant.store.upkeep import AutoCompaction
+from sextant.store.maintenance import AutoCompaction
+from sextant.store.validation import RequestLimits
 from sextant.wire.http.server import TCPListener, UnixListener
 from sextant.wire.tls import ClientTLS, ServerTLS
 

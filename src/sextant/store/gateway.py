@@ -13,7 +13,6 @@ import orjson
 
 from sextant.foundation.jsonio import JSONObject
 from sextant.store.auth.access import Caller
-from sextant.store.checks import MAX_REQUEST_BYTES
 from sextant.store.engine import StoreError
 from sextant.store.errors import Code, Reason, code_of
 from sextant.store.etcd_api.methods import Methods
@@ -21,6 +20,7 @@ from sextant.store.etcd_api.metrics import metrics
 from sextant.store.etcd_proto import convert
 from sextant.store.etcd_proto.messages import SCHEMA, messages_of
 from sextant.store.health import Health
+from sextant.store.validation import MAX_REQUEST_BYTES
 from sextant.store.watchstream import JsonWatchStream
 from sextant.wire.http.messages import BodyTooLargeError, Reply, Request, Response, StreamingResponse
 from sextant.wire.proto.codec import Fields, Message, ProtoError

@@ -11,7 +11,7 @@ import orjson
 from sextant.store.embedded import EmbeddedEngine
 from sextant.store.engine import Alarm, RangeRequest, StoreError
 from sextant.store.errors import Reason, RefusedError
-from sextant.store.selection import TO_THE_END
+from sextant.store.ranges import TO_THE_END
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.pages import text_page
 

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 
 from sextant.store.engine import Engine, KeyValue, PutRequest, RangeRequest, StoreError, TxnRequest
-from sextant.store.selection import TO_THE_END
+from sextant.store.ranges import TO_THE_END
 
 PAGE_KEYS = 500
 BATCH_KEYS = 100

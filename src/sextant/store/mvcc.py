@@ -23,7 +23,7 @@ from sextant.store.engine import (
     RangeResponse,
 )
 from sextant.store.garbage import Garbage
-from sextant.store.selection import bounds, finish, is_in_range, wants_all
+from sextant.store.ranges import bounds, finish, is_in_range, wants_all
 
 EMPTY_REVISION: Final = 1
 SUB_BITS: Final = 12

@@ -8,7 +8,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.store.commit import Entry, GroupCommit, Settle
 from sextant.store.engine import Alarm, PutRequest, PutResponse
 from sextant.store.lease import Lessor
-from sextant.store.measures import Measures
+from sextant.store.stats import Measures
 from sextant.store.transaction import Pending, evaluate_put
 
 # what a queued write takes besides its keys and values

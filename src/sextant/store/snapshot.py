@@ -15,12 +15,12 @@ from typing import Any, BinaryIO
 
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import fsync_dir, make_dir
-from sextant.store.boot import load_state
+from sextant.store.disk.compaction import SealedFile
 from sextant.store.disk.ledger import LedgerChange, encode_change
-from sextant.store.disk.rewriting import SealedFile
 from sextant.store.disk.segment import OLDER_STORE, SCRATCH_PREFIX, Header, new_salt
 from sextant.store.log import FILLER_KEY, TOMBSTONE, Contents, Log, LogBatch, Row
 from sextant.store.mvcc import EMPTY_REVISION, HistoryLimits, row_id
+from sextant.store.recovery import load_state
 
 CHUNK_BYTES = 256 * 1024
 DIGEST_BYTES = 32

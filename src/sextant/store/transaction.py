@@ -24,7 +24,7 @@ from sextant.store.engine import (
 )
 from sextant.store.errors import Code, CodedError, Reason, RefusedError
 from sextant.store.mvcc import MAX_SUB, Commit, State
-from sextant.store.selection import finish, is_in_range
+from sextant.store.ranges import finish, is_in_range
 
 History = Mapping[RangeRequest, list[KeyValue]]
 # what all ranges of one transaction may return: each may be as large as the store, and all are held at once

@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from typing import Final, Protocol
 
 from sextant.foundation.clock import Clock
-from sextant.store.boot import event_of
 from sextant.store.engine import (
     CompactedError,
     Event,
@@ -24,7 +23,8 @@ from sextant.store.engine import (
 )
 from sextant.store.log import Row
 from sextant.store.mvcc import Commit, State
-from sextant.store.selection import bounds, is_in_range
+from sextant.store.ranges import bounds, is_in_range
+from sextant.store.recovery import event_of
 
 MAX_QUEUED_BATCHES = 128
 MAX_QUEUED_BYTES: Final = 4 << 20

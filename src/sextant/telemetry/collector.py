@@ -9,15 +9,15 @@ from sextant.foundation.errors import one_sentence
 from sextant.telemetry.catalog import Catalog
 from sextant.telemetry.component import ComponentID, Settings
 from sextant.telemetry.config import CollectorConfig
-from sextant.telemetry.extending import ExtensionView, RunningExtension
+from sextant.telemetry.extension_manager import ExtensionView, RunningExtension
 from sextant.telemetry.interfaces import PipelineWatcher
-from sextant.telemetry.kept import Kept
+from sextant.telemetry.introspection import Overview, PipelineView
 from sextant.telemetry.meter import Instruments
-from sextant.telemetry.overview import Overview, PipelineView
 from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pipeline.graph import Pipelines, StartError
-from sextant.telemetry.pipeline.hosting import ComponentHost, StatusBoard
+from sextant.telemetry.pipeline.host import ComponentHost, StatusBoard
 from sextant.telemetry.pipeline.plan import Node
+from sextant.telemetry.reload_state import Kept
 
 VERSION = "0.166.0"
 """The release of the Collector whose configuration and behaviour are followed."""

@@ -42,11 +42,11 @@ from sextant.foundation.component import Component, Host
 from sextant.foundation.registry import Factory, Stability
 from sextant.telemetry.confmap.values import Duration, Secret, Section
 from sextant.telemetry.errors import PermanentError, RefusedError, ThrottledError
-from sextant.telemetry.kept import Kept
+from sextant.telemetry.introspection import Overview
 from sextant.telemetry.meter import Meter
-from sextant.telemetry.overview import Overview
 from sextant.telemetry.pdata.payload import Payload
 from sextant.telemetry.pdata.signal import Level, Signal
+from sextant.telemetry.reload_state import Kept
 
 __all__ = [
     "DONE",

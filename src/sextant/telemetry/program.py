@@ -24,9 +24,9 @@ from sextant.telemetry.catalog import SECTIONS, Catalog
 from sextant.telemetry.collector import VERSION, dry_run
 from sextant.telemetry.component import TelemetryFactory
 from sextant.telemetry.config import CollectorConfig
+from sextant.telemetry.config_loader import load_config
 from sextant.telemetry.confmap.values import Duration
-from sextant.telemetry.gates import GATES, Gates
-from sextant.telemetry.loading import load_config
+from sextant.telemetry.feature_gates import GATES, Gates
 from sextant.telemetry.service import SourceConfig
 
 _FLAGS: Final = """\

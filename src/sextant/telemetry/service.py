@@ -15,14 +15,14 @@ from sextant.telemetry.catalog import Catalog
 from sextant.telemetry.collector import VERSION, Collector
 from sextant.telemetry.component import ComponentID
 from sextant.telemetry.config import CollectorConfig
-from sextant.telemetry.gates import Gates
-from sextant.telemetry.loading import load_config
+from sextant.telemetry.config_loader import load_config
+from sextant.telemetry.feature_gates import Gates
 from sextant.telemetry.meter import Instruments
-from sextant.telemetry.own.declarative import resource_attributes
-from sextant.telemetry.own.exposition import Uptime, measure_process
-from sextant.telemetry.own.logs import log_outputs
-from sextant.telemetry.own.measuring import MeasurementReaders
 from sextant.telemetry.pdata.signal import Signal
+from sextant.telemetry.self_telemetry.declarative import resource_attributes
+from sextant.telemetry.self_telemetry.exposition import Uptime, measure_process
+from sextant.telemetry.self_telemetry.logs import log_outputs
+from sextant.telemetry.self_telemetry.metric_readers import MeasurementReaders
 
 
 class SourceConfig(msgspec.Struct, frozen=True):

@@ -16,7 +16,7 @@ from typing import Any, Self
 
 from sextant.apimachinery.admission import AdmissionRule
 from sextant.apiserver.admission.config import AdmissionConfig, installed_rules
-from sextant.apiserver.edges import EdgesConfig
+from sextant.apiserver.assembly import EdgesConfig
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServerConfig

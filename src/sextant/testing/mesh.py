@@ -41,10 +41,10 @@ from sextant.mesh.model.patches import Patch
 from sextant.mesh.model.workloads import GATEWAY_NAME, LOOPBACK, ROUTER, SIDECAR
 from sextant.mesh.model.world import SERVICE_NAME, Key, World
 from sextant.mesh.server.control import Control
-from sextant.mesh.server.traffic import STREAM_LOAD_STATS, Traffic
+from sextant.mesh.server.load_reports import STREAM_LOAD_STATS, Traffic
 from sextant.mesh.sources.cluster import follow_settings
 from sextant.mesh.sources.files import apply, configs_of, withdraw
-from sextant.mesh.sources.keysets import KeySets
+from sextant.mesh.sources.jwks import KeySets
 from sextant.testing.ports import free_port
 from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.grpc.server import GrpcServer

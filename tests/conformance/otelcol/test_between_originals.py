@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from collectors import ORIGINAL, OURS, backend, collector_process, needs_otelcol, post
 from sextant.telemetry.component import Signal
 from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.testing.ports import free_port
 from sextant.testing.telemetry_data import payload
+from tests.support.collectors import ORIGINAL, OURS, backend, collector_process, needs_otelcol, post
 
 COUNT = int(os.environ.get("SEXTANT_TELEMETRY_ITEMS", "5000"))
 PER_REQUEST = 500

@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from collectors import OURS, PROTOBUF, collector_process, post
 from sextant.telemetry.component import Signal
 from sextant.telemetry.exporters.otlp.exporter import METHODS
 from sextant.telemetry.net.compression import ENCODINGS, compress
@@ -24,6 +23,7 @@ from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.http.hpack import encode_plain
 from sextant.wire.limits import raise_open_files
+from tests.support.collectors import OURS, PROTOBUF, collector_process, post
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 

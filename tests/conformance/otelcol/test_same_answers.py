@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from collectors import ORIGINAL, OURS, collector_process, needs_otelcol, post
 from sextant.foundation.lifecycle import running
 from sextant.testing.ports import free_port
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
+from tests.support.collectors import ORIGINAL, OURS, collector_process, needs_otelcol, post
 
 pytestmark = pytest.mark.parametrize(
     "command", [pytest.param(OURS, id="ours"), pytest.param(ORIGINAL, id="original", marks=needs_otelcol)]

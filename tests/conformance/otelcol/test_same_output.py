@@ -15,12 +15,12 @@ from typing import Any
 import pytest
 import yaml
 
-from collectors import ORIGINAL, OURS, backend, collector_process, eventually, needs_otelcol, post
 from sextant.telemetry.component import Signal
 from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES
-from sextant.telemetry.pdata.checking import received
+from sextant.telemetry.pdata.validation import received
 from sextant.testing.ports import free_port
 from sextant.testing.telemetry_data import payload, plain
+from tests.support.collectors import ORIGINAL, OURS, backend, collector_process, eventually, needs_otelcol, post
 
 pytestmark = [needs_otelcol, pytest.mark.slow, pytest.mark.timeout(600)]
 

@@ -8,14 +8,14 @@ from contextlib import contextmanager
 
 import pytest
 
-from clusters import until
-from meshes import ENVOY, needs_envoy, obj
 from sextant.foundation import yamlio
 from sextant.mesh.generate.envoy import address
 from sextant.mesh.inject.bootstrap import bootstrap
 from sextant.mesh.model.world import World
 from sextant.mesh.sources.files import DirectorySource, ManifestError
 from sextant.testing.ports import free_port
+from tests.support.clusters import until
+from tests.support.meshes import ENVOY, needs_envoy, obj
 
 pytestmark = needs_envoy
 NODE = "sidecar~127.0.0.1~app~default.svc.cluster.local"

@@ -8,12 +8,12 @@ from unittest.mock import AsyncMock
 import pytest
 import pytest_asyncio
 
-from meshes import needs_envoy, obj, settings
 from sextant.foundation.clock import SystemClock
 from sextant.mesh.ca.authority import Authority
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError, WebSocketResponse
 from sextant.wire.tls import ClientTLS, ServerTLS
+from tests.support.meshes import needs_envoy, obj, settings
 
 pytestmark = [*needs_envoy, pytest.mark.asyncio(loop_scope="module"), pytest.mark.xdist_group("mesh-gateways")]
 AUTHORITY = Authority.create("tests", SystemClock().now())

@@ -16,8 +16,6 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from clusters import Cluster, Kubectl, needs_kubectl, until
-from meshes import obj
 from sextant.mesh.ca.issuer import CREATE_CERTIFICATE, SCHEMA
 from sextant.mesh.xds.documents import document_of, message
 from sextant.mesh.xds.resources import CLUSTER, SECRET
@@ -27,6 +25,8 @@ from sextant.testing.ports import free_port
 from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError
 from sextant.wire.tls import ClientTLS
+from tests.support.clusters import Cluster, Kubectl, needs_kubectl, until
+from tests.support.meshes import obj
 
 pytestmark = [*needs_kubectl, pytest.mark.timeout(300), pytest.mark.xdist_group("mesh-pilot")]
 APISERVER = os.environ.get("SEXTANT_KUBE_APISERVER")

@@ -3,7 +3,6 @@
 import asyncio
 import json
 
-from meshes import ENVOY, needs_envoy
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import write_atomic
 from sextant.mesh.ca.authority import Authority
@@ -12,6 +11,7 @@ from sextant.mesh.xds import Discovery
 from sextant.testing.mesh import LocalMesh
 from sextant.testing.ports import free_port
 from sextant.wire.tls import ServerTLS
+from tests.support.meshes import ENVOY, needs_envoy
 
 pytestmark = needs_envoy
 

@@ -5,11 +5,11 @@ import json
 import pytest
 import pytest_asyncio
 
-from meshes import TokenIssuer, needs_envoy, obj, settings
 from sextant.foundation.clock import SystemClock
 from sextant.mesh.ca.authority import Authority
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Response, TransportError
+from tests.support.meshes import TokenIssuer, needs_envoy, obj, settings
 
 pytestmark = [*needs_envoy, pytest.mark.asyncio(loop_scope="module"), pytest.mark.xdist_group("mesh-security")]
 ISSUER = TokenIssuer()

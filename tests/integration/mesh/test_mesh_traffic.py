@@ -7,11 +7,11 @@ from collections import Counter
 
 import pytest
 
-from meshes import needs_envoy, obj, settings
 from sextant.foundation.clock import SystemClock
 from sextant.mesh import Patch
 from sextant.testing.mesh import LocalMesh, MeshError
 from sextant.wire.http.messages import Response
+from tests.support.meshes import needs_envoy, obj, settings
 
 pytestmark = [*needs_envoy, pytest.mark.asyncio(loop_scope="module"), pytest.mark.xdist_group("mesh-traffic")]
 SUBSETS = obj(

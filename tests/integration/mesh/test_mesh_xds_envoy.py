@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from meshes import ENVOY, needs_envoy
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.mesh.xds import Discovery, Refusal
@@ -20,6 +19,7 @@ from sextant.testing.ports import free_port
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Response, TransportError
 from sextant.wire.http.server import HttpServer, TCPListener
+from tests.support.meshes import ENVOY, needs_envoy
 
 pytestmark = needs_envoy
 FILTERS = "type.googleapis.com/envoy.extensions.filters"

@@ -3,7 +3,7 @@
 import orjson
 import pytest
 
-from sextant.apimachinery import fieldset, managed
+from sextant.apimachinery import fieldset, managedfields
 from sextant.apimachinery.meta import clone
 from sextant.apimachinery.schema import compile_schema
 from sextant.apimachinery.status import StatusError
@@ -84,7 +84,7 @@ def containers(*items):
 
 def apply(live, doc, manager="me", *, force=False, now=T1, **options):
     before = orjson.dumps([live, doc])
-    done = managed.apply(
+    done = managedfields.apply(
         live, doc, manager=manager, api_version="apps/v1", schema=SCHEMA, force=force, now=now, **options
     )
     assert orjson.dumps([live, doc]) == before
@@ -94,13 +94,13 @@ def apply(live, doc, manager="me", *, force=False, now=T1, **options):
 def update(live, change, manager="editor", now=T2, **options):
     new = clone(live)
     change(new)
-    managed.track_update(new, live, manager=manager, api_version="apps/v1", schema=SCHEMA, now=now, **options)
+    managedfields.track_update(new, live, manager=manager, api_version="apps/v1", schema=SCHEMA, now=now, **options)
     return new
 
 
 def created(doc, manager="creator", now=T1):
     new = clone(doc)
-    managed.track_update(new, None, manager=manager, api_version="apps/v1", schema=SCHEMA, now=now)
+    managedfields.track_update(new, None, manager=manager, api_version="apps/v1", schema=SCHEMA, now=now)
     return stored(new)
 
 
@@ -290,7 +290,7 @@ def test_nesting_is_limited():
         value = {"a": value}
     document = {**deployment(), "status": value}
     with pytest.raises(StatusError, match="exceeded max depth"):
-        managed.apply(None, document, manager="me", api_version="apps/v1", schema=SCHEMA, force=False, now=T1)
+        managedfields.apply(None, document, manager="me", api_version="apps/v1", schema=SCHEMA, force=False, now=T1)
 
 
 def test_fields_that_the_endpoint_resets_are_not_owned():
@@ -370,19 +370,19 @@ def test_update_managers_beyond_ten_are_merged_into_one():
             f"m{number:02}",
             f"2026-01-01T00:00:{number:02}Z",
         )
-    assert len(live["metadata"]["managedFields"]) == managed.MAXIMUM_UPDATE_MANAGERS
-    ancient = owners(live)[managed.ANCIENT, "Update"]
+    assert len(live["metadata"]["managedFields"]) == managedfields.MAXIMUM_UPDATE_MANAGERS
+    ancient = owners(live)[managedfields.ANCIENT, "Update"]
     assert {"f:l0", "f:l1", "f:l5"} <= set(ancient["f:metadata"]["f:labels"])
 
 
 def test_kubectl_moves_from_client_side_to_server_side_without_conflicts():
     first = deployment({"replicas": 1, **containers({"name": "a", "image": "1"})})
-    note = {managed.LAST_APPLIED: orjson.dumps(first).decode()}
+    note = {managedfields.LAST_APPLIED: orjson.dumps(first).decode()}
     live = created({**first, "metadata": {**first["metadata"], "annotations": note}}, "kubectl-client-side-apply")
     second = deployment({"replicas": 2, **containers({"name": "a", "image": "1"})})
     live = apply(live, second, "kubectl", now=T2)
     assert live["spec"]["replicas"] == 2
-    assert orjson.loads(live["metadata"]["annotations"][managed.LAST_APPLIED]) == second
+    assert orjson.loads(live["metadata"]["annotations"][managedfields.LAST_APPLIED]) == second
     with pytest.raises(StatusError, match="conflict"):
         apply(live, deployment({"replicas": 3}), "someone-else")
 
@@ -396,7 +396,7 @@ def test_sets_follow_a_field_that_has_become_atomic():
 
 def test_documents_without_a_schema_are_deduced():
     doc = {"apiVersion": "x/v1", "kind": "W", "metadata": {"name": "a"}, "spec": {"a": {"b": 1}, "l": [1, {"c": 2}]}}
-    live = managed.apply(None, doc, manager="me", api_version="x/v1", schema=None, force=False, now=T1)
+    live = managedfields.apply(None, doc, manager="me", api_version="x/v1", schema=None, force=False, now=T1)
     assert owners(live)["me", "Apply"] == {"f:spec": {".": {}, "f:a": {".": {}, "f:b": {}}, "f:l": {}}}
 
 

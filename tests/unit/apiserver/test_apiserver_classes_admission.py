@@ -6,7 +6,7 @@ import pytest
 
 from sextant.apiserver.admission.builtin import built_in_plugins
 from sextant.foundation.clock import SystemClock
-from stalls import ignoring_stalls
+from tests.support.stalls import ignoring_stalls
 
 PODS = "/api/v1/namespaces/default/pods"
 RUNTIMES = "/apis/node.k8s.io/v1/runtimeclasses"

@@ -6,7 +6,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.apiserver.cache.cacher import RING_MINIMUM, RING_SECONDS, WatchCache
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.store.engine import RangeRequest
-from stalls import ignoring_stalls
+from tests.support.stalls import ignoring_stalls
 
 from .conftest import Events, running_api
 

@@ -1,6 +1,6 @@
 """One request does not keep the others waiting."""
 
-from sextant.apiserver.handlers.turns import TURN_SECONDS, Turns
+from sextant.apiserver.handlers.cooperative import TURN_SECONDS, Turns
 
 
 class SteppingClock:

@@ -9,9 +9,9 @@ import subprocess
 
 import pytest
 
-from sextant.cli.layout import Layout
-from sextant.cli.supervision import backups
-from sextant.cli.wiring import defaults
+from sextant.cluster.layout import Layout
+from sextant.cluster.supervision import backups
+from sextant.cluster.wiring import defaults
 from sextant.runtime.system import mounts
 
 

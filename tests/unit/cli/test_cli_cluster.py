@@ -14,12 +14,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.cli import layout as layout_module
-from sextant.cli.cluster import supervisor_pid
-from sextant.cli.layout import Layout
-from sextant.cli.supervision.parts import PartState, Phase, last_lines, load_states, save_states
-from sextant.cli.supervision.ports import PortInUseError, require_free
-from sextant.cli.supervision.supervisor import Part, Supervisor
+from sextant.cluster import layout as layout_module
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import supervisor_pid
+from sextant.cluster.supervision.ports import PortInUseError, require_free
+from sextant.cluster.supervision.process_status import PartState, Phase, last_lines, load_states, save_states
+from sextant.cluster.supervision.supervisor import Part, Supervisor
 from sextant.foundation.clock import SystemClock
 from sextant.testing.ports import free_port
 

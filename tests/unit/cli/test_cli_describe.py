@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from sextant.cli.verbs.describe.generic import title
-from sextant.cli.verbs.describe.text import align
+from sextant.cli.kubectl.describe.generic import title
+from sextant.cli.kubectl.describe.text import align
 
 pytestmark = pytest.mark.xdist_group("cli-cluster")
 

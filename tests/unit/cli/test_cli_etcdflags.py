@@ -7,13 +7,13 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
-from sextant.cli.wiring import etcdflags
+from sextant.cli import etcd_flags
 from sextant.foundation.config import ConfigError
 from sextant.store.disk.segmentlog import Durability
 
 
 def config(*flags, **environment):
-    return etcdflags.server_config(etcdflags.read(flags, environment))
+    return etcd_flags.server_config(etcd_flags.read(flags, environment))
 
 
 def test_without_flags_it_is_where_etcd_is(monkeypatch, tmp_path):
@@ -100,15 +100,15 @@ def test_what_cannot_be_done_is_refused(flags, message):
 def test_units_written_for_an_etcd_start(caplog, tmp_path):
     url = ("--initial-advertise-peer-urls=http://10.0.0.1:2380", "--cors=https://a.example,https://b.example")
     units = [f"--data-dir={tmp_path}", "--wal-dir=/var/wal", "--cipher-suites=TLS_RSA", "--auto-tls", *url]
-    flags = etcdflags.read([*units, "--listen-client-urls=https://localhost:2379"], {})
-    found = etcdflags.server_config(flags)
+    flags = etcd_flags.read([*units, "--listen-client-urls=https://localhost:2379"], {})
+    found = etcd_flags.server_config(flags)
     assert found.peers == ("http://10.0.0.1:2380",)
     assert found.origins == ("https://a.example", "https://b.example")
-    etcdflags.stage(flags, found)
+    etcd_flags.stage(flags, found)
     assert "--wal-dir=/var/wal is not done: there is one log, in --data-dir" in caplog.text
     assert "--cipher-suites=TLS_RSA is not done" in caplog.text
     made = x509.load_pem_x509_certificate(Path(found.cert_file).read_bytes())
     names = made.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["localhost"]
-    etcdflags.stage(flags, found)
+    etcd_flags.stage(flags, found)
     assert Path(found.cert_file).read_bytes() == made.public_bytes(serialization.Encoding.PEM)

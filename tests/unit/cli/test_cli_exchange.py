@@ -4,9 +4,9 @@ from contextlib import suppress
 
 import pytest
 
-from sextant.cli.verbs import portforwarding
-from sextant.cli.verbs.portforwarding import ForwardError, exchange
-from sextant.cli.verbs.session import Session
+from sextant.cli.kubectl import port_forward
+from sextant.cli.kubectl.port_forward import ForwardError, exchange
+from sextant.cli.kubectl.session import Session
 from sextant.client.discovery import Discovery
 from sextant.client.rest import RestClient
 from sextant.foundation.clock import VirtualClock
@@ -27,7 +27,7 @@ async def answer_of(pieces, then_silent_for=0):
         await clock.advance(then_silent_for)
 
     async def handle(_request):
-        return WebSocketResponse(play, portforwarding.PROTOCOL)
+        return WebSocketResponse(play, port_forward.PROTOCOL)
 
     clock, server = VirtualClock(), HttpServer(handle, [TCPListener()])
     async with running({"kubelet": server}):
@@ -45,7 +45,7 @@ async def test_an_answer_has_the_time_of_a_request():
 
 
 async def test_an_answer_has_a_largest_size(monkeypatch):
-    monkeypatch.setattr(portforwarding, "MAX_ANSWER_BYTES", 1 << 20)
+    monkeypatch.setattr(port_forward, "MAX_ANSWER_BYTES", 1 << 20)
     pieces = [b"x" * (1 << 16)] * 16
     assert len(await answer_of(pieces)) == 1 << 20
     with pytest.raises(ForwardError, match="port 80 of pod p is longer than 1 MiB"):

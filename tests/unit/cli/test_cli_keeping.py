@@ -8,10 +8,10 @@ from io import BytesIO
 
 import pytest
 
-from sextant.cli.cluster import ClusterSettings, SupervisorLock, load_settings, save_settings
-from sextant.cli.layout import Layout
-from sextant.cli.wiring.identity import ensure_identity
 from sextant.client.kubeconfig import load_file
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings
+from sextant.cluster.wiring.identity import ensure_identity
 from sextant.runtime.system import mounts
 
 

@@ -8,11 +8,11 @@ import sys
 import click
 import pytest
 
-from sextant.cli.cluster import POD_BRIDGE, ClusterSettings, load_settings, save_settings
 from sextant.cli.commands import down
-from sextant.cli.layout import Layout
-from sextant.cli.supervision import occupancy, requirements, starting
-from sextant.cli.supervision.ports import PortInUseError
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import POD_BRIDGE, ClusterSettings, load_settings, save_settings
+from sextant.cluster.supervision import node_resources, preflight, startup
+from sextant.cluster.supervision.ports import PortInUseError
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root's nodes share a network")
 SETTINGS = ClusterSettings(node_name="n")
@@ -32,7 +32,7 @@ def first(tmp_path, monkeypatch):
     save_settings(found, SETTINGS)
     row = "0000: 00000002 00000000 00010000 0001 01 4711"
     (tmp_path / "unix").write_text(f"{row}\n{row} @abstract\n{row} {found.cri_socket}\n")
-    monkeypatch.setattr(occupancy, "UNIX_SOCKETS", tmp_path / "unix")
+    monkeypatch.setattr(node_resources, "UNIX_SOCKETS", tmp_path / "unix")
     monkeypatch.setattr(socket, "if_nameindex", lambda: [(2, POD_BRIDGE)])
     return found
 
@@ -61,9 +61,9 @@ def with_pod(layout):
 @needs_root
 def test_a_second_node_is_refused(layout, first):
     with pytest.raises(click.ClickException, match="the first has this machine's pod network"):
-        requirements.require_node(SETTINGS, layout)
-    requirements.require_node(SETTINGS, first)
-    requirements.require_node(ClusterSettings(node=False), layout)
+        preflight.require_node(SETTINGS, layout)
+    preflight.require_node(SETTINGS, first)
+    preflight.require_node(ClusterSettings(node=False), layout)
 
 
 @needs_root
@@ -88,13 +88,13 @@ def test_volumes_in_use_are_neither_copied_nor_deleted(cli, with_pod, tmp_path):
 
 def test_a_name_that_no_node_can_have_is_refused_before_the_start(layout):
     with pytest.raises(click.ClickException, match=r"'my_laptop'.*--node-name"):
-        requirements.require_node(ClusterSettings(node_name="my_laptop"), layout)
+        preflight.require_node(ClusterSettings(node_name="my_laptop"), layout)
 
 
 def test_a_node_keeps_its_name_when_the_host_is_renamed(cli, tmp_path, monkeypatch):
-    monkeypatch.setattr(requirements, "can_run_node", lambda: True)
-    monkeypatch.setattr(requirements, "require_free", lambda *_: None)
-    monkeypatch.setattr(starting, "start_detached", lambda *_: 0)
+    monkeypatch.setattr(preflight, "can_run_node", lambda: True)
+    monkeypatch.setattr(preflight, "require_free", lambda *_: None)
+    monkeypatch.setattr(startup, "start_detached", lambda *_: 0)
     monkeypatch.setattr(socket, "if_nameindex", list)
     for host in ("Old", "new"):
         monkeypatch.setattr(socket, "gethostname", lambda host=host: host)
@@ -107,4 +107,4 @@ def test_advice_for_one_port_keeps_the_other(layout):
         socket.create_server(("127.0.0.1", 0)) as taken,
         pytest.raises(PortInUseError, match="up --kubelet-port 11250 --port "),
     ):
-        requirements.require_ports(ClusterSettings(port=taken.getsockname()[1], kubelet_port=11250), layout)
+        preflight.require_ports(ClusterSettings(port=taken.getsockname()[1], kubelet_port=11250), layout)

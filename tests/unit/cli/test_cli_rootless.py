@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from sextant.cli.rootless import support
+from sextant.cluster.rootless import support
 from sextant.foundation.privileges import is_in_user_namespace
 
 

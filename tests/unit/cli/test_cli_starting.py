@@ -14,20 +14,20 @@ import pytest
 from click.testing import CliRunner
 
 from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.cli import invocation, serve
-from sextant.cli.cluster import ClusterSettings, SupervisorLock, load_settings, save_settings, supervisor_pid
 from sextant.cli.commands.doctor import Finding, doctor
 from sextant.cli.commands.run import run
 from sextant.cli.commands.up import settings_for, up
-from sextant.cli.layout import Layout
-from sextant.cli.supervision import requirements, waiting
-from sextant.cli.supervision.parts import PartState, Phase, save_states
-from sextant.cli.supervision.ports import PortInUseError, require_free
-from sextant.cli.supervision.readiness import NeverReadyError
-from sextant.cli.supervision.supervisor import Part
-from sextant.cli.systems import chosen, systems
-from sextant.cli.wiring import identity
 from sextant.client.kubeconfig import load_file
+from sextant.cluster import invocation, serve
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings, supervisor_pid
+from sextant.cluster.supervision import preflight, waiting
+from sextant.cluster.supervision.ports import PortInUseError, require_free
+from sextant.cluster.supervision.process_status import PartState, Phase, save_states
+from sextant.cluster.supervision.readiness import NeverReadyError
+from sextant.cluster.supervision.supervisor import Part
+from sextant.cluster.systems import chosen, systems
+from sextant.cluster.wiring import identity
 from sextant.foundation import extras, yamlio
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
@@ -84,18 +84,18 @@ def test_every_system_has_a_command_that_starts_it(tmp_path):
 
 
 def test_a_full_disk_is_told_before_the_start(tmp_path, monkeypatch):
-    requirements.require_room(Layout(tmp_path))
-    monkeypatch.setattr(requirements, "LEAST_FREE_BYTES", 1 << 60)
+    preflight.require_room(Layout(tmp_path))
+    monkeypatch.setattr(preflight, "LEAST_FREE_BYTES", 1 << 60)
     with pytest.raises(click.ClickException, match=rf"no room for the cluster's state: \d+ MiB .* disk of {tmp_path}"):
-        requirements.require_room(Layout(tmp_path))
+        preflight.require_room(Layout(tmp_path))
 
 
 @pytest.mark.parametrize("name", ["admission", "audit-policy", "authentication", "encryption"])
 def test_a_faulty_file_of_the_api_server_is_told_before_the_start(tmp_path, name):
-    requirements.require_api_files(Layout(tmp_path))
+    preflight.require_api_files(Layout(tmp_path))
     (tmp_path / f"{name}.yaml").write_text("kind: Other")
     with pytest.raises(SextantError, match=f"{name}.yaml"):
-        requirements.require_api_files(Layout(tmp_path))
+        preflight.require_api_files(Layout(tmp_path))
 
 
 def test_a_failed_write_names_the_file(tmp_path):
@@ -249,9 +249,9 @@ while True:
     try:
         waiting = f"""
 import sys
-from sextant.cli.cluster import load_settings
-from sextant.cli.layout import Layout
-from sextant.cli.supervision.waiting import wait_for_cluster
+from sextant.cluster.settings import load_settings
+from sextant.cluster.layout import Layout
+from sextant.cluster.supervision.waiting import wait_for_cluster
 from pathlib import Path
 layout = Layout(Path({str(tmp_path)!r}))
 layout.supervisor_log.write_text("the reason\\n")

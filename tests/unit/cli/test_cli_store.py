@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 import pytest
 
 from sextant.cli.commands.store.endpoints import size_text
+from sextant.cli.commands.store.errors import CommandError, telling
 from sextant.cli.commands.store.keys import range_request
 from sextant.cli.commands.store.quoting import quote, unquote, words_of
-from sextant.cli.commands.store.refusals import CommandError, telling
 from sextant.cli.commands.store.txn import comparison, operation
 from sextant.cli.main import main
 from sextant.foundation.lifecycle import running

@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from sextant.cli.cluster import ClusterSettings
-from sextant.cli.layout import Layout
-from sextant.cli.supervision import waiting
-from sextant.cli.supervision.parts import PartState, save_states
-from sextant.cli.supervision.readiness import BrokenServerError, NeverReadyError
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.supervision import waiting
+from sextant.cluster.supervision.process_status import PartState, save_states
+from sextant.cluster.supervision.readiness import BrokenServerError, NeverReadyError
 
 
 async def test_connections_that_earlier_processes_dropped_do_not_count_against_the_next(tmp_path, monkeypatch):

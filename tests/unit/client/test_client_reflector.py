@@ -8,7 +8,7 @@ import pytest
 from sextant.client.cache.reflector import Reflector, ReflectorSettings
 from sextant.client.resources import PODS
 from sextant.foundation.clock import SystemClock
-from stalls import ignoring_stalls
+from tests.support.stalls import ignoring_stalls
 
 LISTING = ReflectorSettings(stream_lists=False)
 

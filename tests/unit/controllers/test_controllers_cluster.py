@@ -8,7 +8,7 @@ from sextant.client.rest import DeleteOptions
 from sextant.controllers.deployment.revisions import REVISION
 from sextant.controllers.manager import ControllerManager
 from sextant.foundation.lifecycle import StandaloneHost
-from stalls import ignoring_stalls
+from tests.support.stalls import ignoring_stalls
 
 
 def deployment(namespace, name="web", replicas=3, image="app:1", **spec):

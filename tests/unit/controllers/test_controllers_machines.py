@@ -5,8 +5,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from sextant.client import resources as r
 from sextant.client.rest import DeleteOptions
-from sextant.controllers.nodes.ranges import is_own_gateway
-from sextant.node.machine.enrolment import EnrolmentError, certificate_request, claim_range
+from sextant.controllers.nodes.ipam import is_own_gateway
+from sextant.node.machine.tls_bootstrap import EnrolmentError, certificate_request, claim_range
 
 
 async def test_joined_nodes_get_ranges_of_their_own(world):

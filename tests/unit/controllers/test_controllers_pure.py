@@ -10,8 +10,8 @@ from sextant.controllers import pods
 from sextant.controllers.endpoints.desired import EndpointGroup, group_by_ports, ports_key
 from sextant.controllers.endpoints.packing import plan_slices
 from sextant.controllers.expectations import Expectations
+from sextant.controllers.garbage.decisions import OwnerState, judge
 from sextant.controllers.garbage.graph import Graph
-from sextant.controllers.garbage.verdicts import OwnerState, judge
 from sextant.controllers.job import indexes
 from sextant.controllers.job.accounting import FINALIZER, take_stock
 from sextant.controllers.job.failures import apply_policy, backoff_left

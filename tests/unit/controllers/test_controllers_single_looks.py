@@ -12,7 +12,7 @@ from sextant.client.events import EventRecorder
 from sextant.controllers.context import ControllerContext, ControllersConfig
 from sextant.controllers.endpoints.slices import EndpointSliceController
 from sextant.controllers.nodes.eviction import TaintEvictionController
-from sextant.controllers.nodes.ranges import RANGES, TUNNEL_ADDRESS, RangeAllocator
+from sextant.controllers.nodes.ipam import RANGES, TUNNEL_ADDRESS, RangeAllocator
 from sextant.controllers.podcontrol import PodControl
 from sextant.controllers.podgc import OUT_OF_SERVICE, PodGarbageCollector
 from sextant.foundation.lifecycle import StandaloneHost

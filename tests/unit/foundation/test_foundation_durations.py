@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from sextant.foundation.durations import format_nanoseconds, format_seconds, parse_nanoseconds, parse_seconds
+from sextant.foundation.go.durations import format_nanoseconds, format_seconds, parse_nanoseconds, parse_seconds
 
 
 @pytest.mark.parametrize(

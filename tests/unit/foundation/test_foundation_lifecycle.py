@@ -8,7 +8,7 @@ from sextant.foundation.component import Status
 from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import LifecycleError, StandaloneHost, StopTimeoutError, running, start_order
 from sextant.foundation.tasks import RestartsExhaustedError, guard
-from waits import delivered
+from tests.support.waits import delivered
 
 
 class Recorder:

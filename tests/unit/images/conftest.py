@@ -1,3 +1,3 @@
-from registries import served
+from tests.support.registries import served
 
 __all__ = ["served"]

@@ -4,14 +4,14 @@ import contextlib
 
 import pytest
 
-from registries import BY_KEY, KEY, OTHER_KEY, policy, serving
+from sextant.addons.imagepolicy.definition import POLICIES, manifests
 from sextant.apimachinery.admission import admission_rule
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.operator import install_definitions
 from sextant.client.discovery import Discovery
 from sextant.client.resources import DEPLOYMENTS, NAMESPACES, PODS
-from sextant.imagepolicy.definition import POLICIES, manifests
 from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.registries import BY_KEY, KEY, OTHER_KEY, policy, serving
 
 
 @contextlib.asynccontextmanager

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from registries import serving
 from sextant.images.content import ContentStore
 from sextant.images.errors import PermissionDeniedError
 from sextant.images.oci.layout import FileEntry, write_archive, write_layer
@@ -15,6 +14,7 @@ from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.system.records import RecordStore
 from sextant.wire.http.client import HttpClient
+from tests.support.registries import serving
 
 
 class Node:

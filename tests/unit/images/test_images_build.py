@@ -10,13 +10,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from registries import sextant
 from sextant.images.content import ContentStore
 from sextant.images.errors import ImageError, InvalidArgumentError
 from sextant.images.local import load_image
 from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from sextant.images.oci.platform import host_platform
 from sextant.images.sbom.packages import find_packages
+from tests.support.registries import sextant
 
 LOCKS = {
     "requirements.txt": "\ufeff# c\r\n-r x.txt\r\nMy_Pkg[a]==1.0+x ; os_name=='posix' \\\r\n  --hash=sha256:00\r\nopen>=2\r\nhttps://example.com/x.whl",

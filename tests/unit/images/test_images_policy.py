@@ -9,7 +9,6 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from hypothesis import given
 from hypothesis import strategies as st
 
-from registries import BY_KEY, KEY, OTHER_KEY, policy, serving, sextant
 from sextant.images.artifacts import WASM_TYPES, fetch_artifact
 from sextant.images.errors import ImageError, InvalidArgumentError, VerificationError
 from sextant.images.oci.documents import to_base64
@@ -17,10 +16,11 @@ from sextant.images.oci.manifest import Descriptor
 from sextant.images.oci.reference import parse_reference
 from sextant.images.policy.model import Pattern, load_policies, parse_policy
 from sextant.images.remote.repository import attachment_tag
-from sextant.images.signing import evidence
+from sextant.images.signing import lookup
 from sextant.images.signing.attach import append_layer, attest, sign
 from sextant.images.signing.dsse import SIGNATURE, Statement, Subject, pre_authentication_encoding
 from sextant.images.signing.keys import PrivateKey
+from tests.support.registries import BY_KEY, KEY, OTHER_KEY, policy, serving, sextant
 
 PASS, FAIL = {"static": {"action": "pass"}}, {"static": {"action": "fail"}}
 FORMS = pytest.mark.parametrize("form", ["referrers", "tag"])
@@ -37,10 +37,10 @@ def test_the_signed_bytes_count_bytes():
 
 @given(st.integers(0, len(ENVELOPE) - 1), st.binary(max_size=2))
 def test_a_changed_envelope_is_refused_or_says_the_same(at, new):
-    layer = Descriptor.of(evidence.ENVELOPE, b"")
+    layer = Descriptor.of(lookup.ENVELOPE, b"")
     with contextlib.suppress(ImageError):
-        changed = evidence.read_evidence(layer, ENVELOPE[:at] + new + ENVELOPE[at + 1 :])
-        assert not changed.is_signed_by(KEY.public) or changed == evidence.read_evidence(layer, ENVELOPE)
+        changed = lookup.read_evidence(layer, ENVELOPE[:at] + new + ENVELOPE[at + 1 :])
+        assert not changed.is_signed_by(KEY.public) or changed == lookup.read_evidence(layer, ENVELOPE)
 
 
 @FORMS
@@ -67,10 +67,10 @@ async def test_each_kind_of_key_passes_only_for_itself(served, form):
 )
 async def test_a_payload_must_be_unchanged_and_speak_of_this_image(served, change, suffix, reason):
     image = await served.push()
-    critical = {"type": evidence.SIMPLE_SIGNING_TYPE, "image": {"docker-manifest-digest": image.digest}}
+    critical = {"type": lookup.SIMPLE_SIGNING_TYPE, "image": {"docker-manifest-digest": image.digest}}
     payload = json.dumps({"critical": critical | change}).encode()
     layer = Descriptor.of(
-        evidence.SIMPLE_SIGNING, payload + suffix, {evidence.SIGNATURE_ANNOTATION: to_base64(KEY.sign(payload))}
+        lookup.SIMPLE_SIGNING, payload + suffix, {lookup.SIGNATURE_ANNOTATION: to_base64(KEY.sign(payload))}
     )
     async with served.open(image) as repository:
         await append_layer(repository, attachment_tag(image.digest, ".sig"), layer, payload + suffix)
@@ -116,7 +116,7 @@ async def test_all_policies_and_any_authority(served):
 
 @FORMS
 async def test_an_image_that_is_attested_again_and_again_still_passes(served, form, monkeypatch):
-    monkeypatch.setattr(evidence, "MAX_ATTACHMENTS", 2)
+    monkeypatch.setattr(lookup, "MAX_ATTACHMENTS", 2)
     image = await served.push(key=KEY, form=form)
     async with served.open(image) as repository:
         for build in range(5):
@@ -135,7 +135,7 @@ async def test_a_broken_attachment_does_not_hide_a_good_one(served):
 
 
 async def test_too_much_evidence_and_an_outage_refuse(tmp_path, monkeypatch):
-    monkeypatch.setattr(evidence, "MAX_BYTES", 100)
+    monkeypatch.setattr(lookup, "MAX_BYTES", 100)
     async with serving(tmp_path) as served:
         image = await served.push(key=KEY)
         with pytest.raises(VerificationError, match="more than 100 bytes"):

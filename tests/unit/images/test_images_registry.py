@@ -5,7 +5,6 @@ import json
 import bcrypt
 import pytest
 
-from registries import BY_KEY, KEY, policy, serving, sextant
 from sextant.foundation.config import ConfigError
 from sextant.foundation.files import LockHeldError
 from sextant.images.errors import PermissionDeniedError
@@ -14,6 +13,7 @@ from sextant.images.oci.manifest import digest_of
 from sextant.images.registry.audit import BrokenChainError, verify_log
 from sextant.images.registry.server import RegistryConfig, RegistryServer
 from sextant.wire.http.client import HttpClient
+from tests.support.registries import BY_KEY, KEY, policy, serving, sextant
 
 DIGEST = digest_of(b"0123456789")
 

@@ -5,13 +5,13 @@ import asyncio
 import numpy as np
 import pytest
 
-from onnxmodels import times
+from sextant.addons.inference.catalogue import Catalogue
+from sextant.addons.inference.errors import DroppedError
+from sextant.addons.inference.frames import FrameQueue
+from sextant.addons.inference.model import Model
+from sextant.addons.inference.workers import Runners
 from sextant.foundation.clock import VirtualClock
-from sextant.inference.catalogue import Catalogue
-from sextant.inference.errors import DroppedError
-from sextant.inference.frames import FrameQueue
-from sextant.inference.model import Model
-from sextant.inference.runners import Runners
+from tests.support.onnxmodels import times
 
 
 def frame(value):

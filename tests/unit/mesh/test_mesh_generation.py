@@ -8,7 +8,6 @@ from dataclasses import replace
 
 import pytest
 
-from meshes import ENVOY, needs_envoy, obj, settings, world_of
 from sextant.mesh.ca.authority import Authority
 from sextant.mesh.debug.plan import plan
 from sextant.mesh.generate.envoy import address
@@ -24,6 +23,7 @@ from sextant.mesh.sources.files import apply, configs_of, withdraw
 from sextant.mesh.validation.analysis import analyze
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, SECRET
+from tests.support.meshes import ENVOY, needs_envoy, obj, settings, world_of
 
 WEB = "web.default.svc.cluster.local"
 PAIR = Authority.create("tests", 1.7e9).issue(["a.test"], 1.7e9)

@@ -2,12 +2,12 @@
 
 import pytest
 
-from meshes import obj, settings, world_of
 from sextant.mesh.inject.capture import InjectionError
 from sextant.mesh.inject.gateways import classic_gateway, managed_gateway
 from sextant.mesh.inject.pods import Installation, idle_annotations, inject
 from sextant.mesh.model.ingress import topology
 from sextant.mesh.model.workloads import pod_workload
+from tests.support.meshes import obj, settings, world_of
 
 
 def injected(**options):

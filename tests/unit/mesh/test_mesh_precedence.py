@@ -2,7 +2,6 @@
 
 import pytest
 
-from meshes import obj, settings, world_of
 from sextant.mesh.debug.explain import Question, explain
 from sextant.mesh.generate.snapshot import snapshot_for
 from sextant.mesh.model.config import walk
@@ -12,6 +11,7 @@ from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
 from sextant.mesh.validation.analysis import analyze
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES
+from tests.support.meshes import obj, settings, world_of
 
 HOST = "web.default.svc.cluster.local"
 WEB = obj("Service", "selector: {app: web}, ports: [{name: http, port: 80, targetPort: 8080}]", "web")

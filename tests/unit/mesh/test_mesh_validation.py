@@ -2,7 +2,6 @@
 
 import pytest
 
-from meshes import obj, settings, world_of
 from sextant.mesh.generate.authn import NOBODYS_KEY
 from sextant.mesh.inject.capture import InjectionError
 from sextant.mesh.inject.pods import Installation, inject_manifest
@@ -10,6 +9,7 @@ from sextant.mesh.kubernetes.status import wanted_status
 from sextant.mesh.model.world import World
 from sextant.mesh.sources.files import DirectorySource, apply, configs_of
 from sextant.mesh.validation.analysis import analyze
+from tests.support.meshes import obj, settings, world_of
 
 WEB = obj("Service", "ports: [{name: http, port: 80}]", "web")
 TO_WEB = "route: [{destination: {host: web}}]"

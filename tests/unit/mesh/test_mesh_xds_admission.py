@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from meshes import obj, world_of
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.mesh.ca.authority import Authority
@@ -23,7 +22,8 @@ from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.server import GrpcServer
 from sextant.wire.http.accept import TCPListener
 from sextant.wire.http.messages import Peer
-from waits import until
+from tests.support.meshes import obj, world_of
+from tests.support.waits import until
 
 sys.path.insert(0, str(Path(__file__).parent))
 from xds_client import ADS, listener

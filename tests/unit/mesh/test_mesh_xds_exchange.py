@@ -26,7 +26,7 @@ from sextant.mesh.xds.resources import (
 )
 from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError
-from stalls import ignoring_stalls
+from tests.support.stalls import ignoring_stalls
 
 sys.path.insert(0, str(Path(__file__).parent))
 from xds_client import ADS, RESPONSES, Client, WireClient, cluster, endpoints, listener

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.node.observed import Container, Observed, Sandbox, State
 from sextant.node.pod.actions import NO_PROBES, Plan, Probes, backoff_seconds, compute, has_ended
+from sextant.node.runtime_status import Container, Observed, Sandbox, State
 
 BOX = Sandbox("s0", 0, is_ready=True)
 

@@ -11,7 +11,7 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.cri import CRIClient
 from sextant.node.kubeletapi.podlogs import PodLogs, log_options, why
 from sextant.node.kubeletapi.requesterror import RequestError
-from sextant.node.operations import OperationCounts
+from sextant.node.runtime_metrics import OperationCounts
 from sextant.node.usage.cadvisor import container_metrics
 from sextant.node.usage.kubeletmetrics import kubelet_metrics
 from sextant.node.usage.stats import NodeUsage, read_node_usage, resource_metrics, summary

@@ -12,10 +12,10 @@ from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.cleanup.sweep import orphan_pods, remove_strange_logs
 from sextant.node.lifecycle.cgroup import PodCgroups
-from sextant.node.lifecycle.reporting import StatusWriter
+from sextant.node.lifecycle.status_manager import StatusWriter
 from sextant.node.logs.termination import MAX_FILE_BYTES, TerminationMessages, message_file
 from sextant.node.net.network import NodeNetwork, NodeNetworkConfig
-from sextant.node.observed import Container, Observed, Sandbox, State
+from sextant.node.runtime_status import Container, Observed, Sandbox, State
 from sextant.node.volumes.manager import VolumeManager
 
 World = Any

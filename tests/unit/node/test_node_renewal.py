@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
-from sextant.cli.cluster import ClusterSettings
-from sextant.cli.layout import Layout
-from sextant.cli.wiring import joining
-from sextant.cli.wiring.identity import node_kubeconfig
 from sextant.client.kubeconfig import single_user, write
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.wiring import join
+from sextant.cluster.wiring.identity import node_kubeconfig
 from sextant.wire.http.messages import TransportError
 
 
@@ -16,7 +16,7 @@ async def test_a_renewal_without_the_api_is_only_put_off(tmp_path: Path, monkeyp
 
     layout = Layout(tmp_path).create()
     write(node_kubeconfig(layout), single_user("https://127.0.0.1", "node", b"ca", b"certificate", b"key"))
-    monkeypatch.setattr(joining, "renewal_time", lambda _: 0)
-    monkeypatch.setattr(joining, "_certify", refuse)
-    assert not await joining._renew_if_due(layout, ClusterSettings())
+    monkeypatch.setattr(join, "renewal_time", lambda _: 0)
+    monkeypatch.setattr(join, "_certify", refuse)
+    assert not await join._renew_if_due(layout, ClusterSettings())
     assert "connection refused" in caplog.text

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from sextant.node.observed import Container, Observed, Sandbox, State
 from sextant.node.pod.actions import NO_PROBES, compute
-from sextant.node.pod.rounds import current_round, with_rounds
+from sextant.node.pod.restart_all import current_round, with_rounds
+from sextant.node.runtime_status import Container, Observed, Sandbox, State
 
 RULES = [{"action": "RestartAllContainers", "exitCodes": {"operator": "NotIn", "values": [0]}}]
 INITS = [{"name": "init"}, {"name": "side", "restartPolicy": "Always", "restartPolicyRules": RULES}]

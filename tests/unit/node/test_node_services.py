@@ -14,10 +14,10 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from sextant.foundation.flows import Flow
+from sextant.foundation.conntrack import Flow
+from sextant.node.services.conntrack import ServedFlows
 from sextant.node.services.model import Endpoint, ServicePort, service_ports
 from sextant.node.services.nft import Table, removal, table_from_listing, table_of, transaction
-from sextant.node.services.stale import ServedFlows
 
 CIDR = "10.96.0.0/16"
 
@@ -293,10 +293,10 @@ def test_connections_are_spread_kept_and_refused(namespace: Namespace) -> None:
 
 TALK = """
 import socket, subprocess, sys
-from sextant.foundation.flows import forget_flows, local_addresses
+from sextant.foundation.conntrack import forget_flows, local_addresses
 from sextant.node.services.model import Endpoint, ServicePort
 from sextant.node.services.nft import table_of, transaction
-from sextant.node.services.stale import ServedFlows
+from sextant.node.services.conntrack import ServedFlows
 servers = {}
 for host in ("10.88.0.2", "10.88.0.3"):
     servers[host] = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)

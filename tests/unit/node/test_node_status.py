@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 
 from sextant.apimachinery.meta import rfc3339
-from sextant.node.lifecycle.reporting import status_patch
-from sextant.node.observed import Container, Observed, Sandbox, State
+from sextant.node.lifecycle.status_manager import status_patch
 from sextant.node.pod.actions import Plan, Probes, compute, garbage
 from sextant.node.pod.containerstatus import Trouble, View, go_duration
 from sextant.node.pod.status import merge_conditions, pod_status
+from sextant.node.runtime_status import Container, Observed, Sandbox, State
 
 BOX = Sandbox("s0", 0, is_ready=True, addresses=("10.0.0.5",))
 NOW = 1_700_000_000.0

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from sextant.node.volumes.atomic_writer import PayloadFile, PayloadPathError, check_path, write_payload
 from sextant.node.volumes.manager import VolumeManager, container_mounts, unmount_below
-from sextant.node.volumes.payload import PayloadFile, PayloadPathError, check_path, write_payload
 from sextant.node.volumes.sources import Context, VolumeSourceError
 from sextant.node.volumes.subpath import SubPathError, bind, open_beneath
 

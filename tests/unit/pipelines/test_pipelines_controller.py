@@ -8,7 +8,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from registries import BY_KEY, KEY, policy, serving, sextant
+from sextant.addons.pipelines.chains.signer import SIGNED, Signer
+from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
+from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
+from sextant.addons.pipelines.model.params import as_pairs
+from sextant.addons.pipelines.model.runs import condition_of, is_done
+from sextant.addons.pipelines.taskrun.reconciler import TaskRuns
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import PODS, SECRETS, SERVICEACCOUNTS
 from sextant.foundation import yamlio
@@ -16,13 +21,8 @@ from sextant.foundation.lifecycle import running
 from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from sextant.images.oci.manifest import OCI_LAYER, Descriptor
 from sextant.images.signing.attach import append_layer
-from sextant.pipelines.chains.signer import SIGNED, Signer
-from sextant.pipelines.controller import Pipelines, PipelinesConfig
-from sextant.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
-from sextant.pipelines.model.params import as_pairs
-from sextant.pipelines.model.runs import condition_of, is_done
-from sextant.pipelines.taskrun.reconciler import TaskRuns
 from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.registries import BY_KEY, KEY, policy, serving, sextant
 
 EXAMPLE = Path(__file__).parents[3] / "examples/supply-chain/pipeline.yaml"
 TASK = {"steps": [{"image": "localhost/unused", "script": "true"}]}

@@ -1,9 +1,9 @@
 """From a task to the containers of its pod."""
 
-from sextant.pipelines.model.params import as_pairs
-from sextant.pipelines.taskrun.pod import PodBuilder
-from sextant.pipelines.taskrun.progress import Progress
-from sextant.pipelines.taskrun.steps import Attempt, with_action
+from sextant.addons.pipelines.model.params import as_pairs
+from sextant.addons.pipelines.taskrun.pod import PodBuilder
+from sextant.addons.pipelines.taskrun.progress import Progress
+from sextant.addons.pipelines.taskrun.steps import Attempt, with_action
 
 
 def attempt(task, **spec):

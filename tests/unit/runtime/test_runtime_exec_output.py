@@ -10,7 +10,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.runtime.pods.execs import Exec
 from sextant.runtime.streaming import server
 from sextant.runtime.system.descriptors import Descriptor
-from waits import delivered, until
+from tests.support.waits import delivered, until
 
 
 async def test_a_slow_client_gets_the_end_of_the_output(monkeypatch):

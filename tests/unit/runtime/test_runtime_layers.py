@@ -20,7 +20,7 @@ import zstandard
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.cli.rootless.support import can_make_namespaces
+from sextant.cluster.rootless.support import can_make_namespaces
 from sextant.runtime.errors import ImageError
 from sextant.runtime.unpack import inroot
 from sextant.runtime.unpack.layer import OPAQUE_XATTR, LayerApplier, UnpackLimits

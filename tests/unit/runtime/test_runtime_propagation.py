@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from clusters import needs_node
+from tests.support.clusters import needs_node
 
 pytestmark = needs_node
 

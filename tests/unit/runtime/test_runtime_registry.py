@@ -35,7 +35,7 @@ from sextant.wire.http.messages import Reply, Request, Response
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.proxies import proxy_for
 from sextant.wire.http.server import HttpServer, TCPListener
-from waits import delivered
+from tests.support.waits import delivered
 
 LAYER = b"layer " * 100_000
 

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import orjson
 import pytest
-from tests.unit.scheduler.clusters import bound, pod, refusal, scheduling, until
 
 from sextant.apimachinery.meta import key_of
 from sextant.client.resources import NODES, PODS
@@ -20,6 +19,7 @@ from sextant.scheduler.profiles import profiles_of
 from sextant.testing.ports import free_port
 from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
+from tests.unit.scheduler.clusters import bound, pod, refusal, scheduling, until
 
 MANUAL = Path(__file__).parents[3] / "docs/reference/extension-points.md"
 

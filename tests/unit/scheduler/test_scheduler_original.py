@@ -11,10 +11,6 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
-from tests.unit.scheduler.clusters import OPTIONS, bound, pod, told, until
-from tests.unit.scheduler.generated import NAMESPACES as TEAMS
-from tests.unit.scheduler.generated import STRATEGIES, Maker
-from tests.unit.scheduler.test_scheduler_volumes import BINDING, add_claim, add_class, add_volume
 
 from sextant.client.resources import (
     CSINODES,
@@ -31,13 +27,17 @@ from sextant.foundation.clock import SystemClock
 from sextant.scheduler.config.file import API_VERSION, FILE_KIND, read_configuration
 from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.scheduler.cycle import availability
-from sextant.scheduler.explain.picture import picture_of
+from sextant.scheduler.explain.cluster_snapshot import picture_of
 from sextant.scheduler.explain.verdicts import explain
 from sextant.scheduler.plugins.topology_spread import ZONE
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.volumes.storage import NO_PROVISIONER, is_bound
 from sextant.testing.cluster import Cluster
 from sextant.testing.scheduling.documents import node_document, register_node
+from tests.unit.scheduler.clusters import OPTIONS, bound, pod, told, until
+from tests.unit.scheduler.generated import NAMESPACES as TEAMS
+from tests.unit.scheduler.generated import STRATEGIES, Maker
+from tests.unit.scheduler.test_scheduler_volumes import BINDING, add_claim, add_class, add_volume
 
 ORIGINAL = os.environ.get("SEXTANT_KUBE_SCHEDULER") or shutil.which("kube-scheduler")
 PER_CLUSTER = 100

@@ -9,8 +9,6 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.unit.scheduler import reference
-from tests.unit.scheduler.generated import NAMESPACES, STRATEGIES, Maker
 
 from sextant.apimachinery.meta import key_of
 from sextant.scheduler.columns import Columns
@@ -24,7 +22,9 @@ from sextant.scheduler.plugins.inter_pod_affinity import InterPodAffinity
 from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from sextant.scheduler.plugins.topology_spread import TopologySpread
 from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.ranking import Ranker
+from sextant.scheduler.score_cache import Ranker
+from tests.unit.scheduler import reference
+from tests.unit.scheduler.generated import NAMESPACES, STRATEGIES, Maker
 
 CLUSTERS = int(os.environ.get("SEXTANT_SCHEDULER_CLUSTERS", "150"))
 

@@ -11,7 +11,6 @@ import sys
 from dataclasses import replace
 
 import pytest
-from tests.unit.scheduler.clusters import OPTIONS, add_node, bound, pod
 
 from sextant.apimachinery.meta import key_of
 from sextant.apimachinery.status import StatusError
@@ -30,7 +29,7 @@ from sextant.client.resources import (
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.scheduler.config.file import API_VERSION, FILE_KIND, LeaderElection, read_configuration
-from sextant.scheduler.explain.picture import picture_of
+from sextant.scheduler.explain.cluster_snapshot import picture_of
 from sextant.scheduler.plugins.topology_spread import HOSTNAME
 from sextant.scheduler.program.flags import kube_scheduler
 from sextant.scheduler.program.standalone import Standalone
@@ -39,6 +38,7 @@ from sextant.testing.cluster import Cluster
 from sextant.testing.ports import free_port
 from sextant.testing.scheduling.documents import node_document, register_node
 from sextant.testing.scheduling.invariants import violations
+from tests.unit.scheduler.clusters import OPTIONS, add_node, bound, pod
 
 KILLS = int(os.environ.get("SEXTANT_SCHEDULER_CHAOS", "1"))
 HEAD = f"apiVersion: {API_VERSION}\nkind: {FILE_KIND}\n"

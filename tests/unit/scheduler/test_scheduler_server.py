@@ -5,7 +5,6 @@ from functools import partial
 from typing import Any
 
 import pytest
-from tests.unit.scheduler.clusters import OPTIONS, add_node, bound, pod, refusal, scheduling, told, until
 
 from sextant.apimachinery.status import StatusError
 from sextant.client.endpoint import connect
@@ -19,6 +18,7 @@ from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.testing.cluster import Cluster
 from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
+from tests.unit.scheduler.clusters import OPTIONS, add_node, bound, pod, refusal, scheduling, told, until
 
 
 async def test_replicas_that_dislike_each_other_get_a_node_each() -> None:

@@ -1,7 +1,5 @@
 """Claims, volumes and CSI limits, with the real volume controller."""
 
-from tests.unit.scheduler.clusters import add_node, bound, pod, refusal, scheduling, until
-
 from sextant.apimachinery.meta import annotations
 from sextant.client.resources import (
     CSIDRIVERS,
@@ -14,6 +12,7 @@ from sextant.client.resources import (
 )
 from sextant.scheduler.plugins.topology_spread import HOSTNAME, ZONE
 from sextant.scheduler.volumes.storage import NO_PROVISIONER, SELECTED_NODE
+from tests.unit.scheduler.clusters import add_node, bound, pod, refusal, scheduling, until
 
 BINDING = ("persistentvolume-binder-controller",)
 

@@ -1,12 +1,11 @@
 """Questions about a running cluster, which change nothing in it."""
 
-from tests.unit.scheduler.clusters import bound, pod, scheduling, until
-
 from sextant.client.resources import DEPLOYMENTS, PODS
 from sextant.scheduler.explain import whatif
-from sextant.scheduler.explain.picture import picture_of
+from sextant.scheduler.explain.cluster_snapshot import picture_of
 from sextant.scheduler.explain.verdicts import explain
 from sextant.scheduler.plugins.topology_spread import HOSTNAME
+from tests.unit.scheduler.clusters import bound, pod, scheduling, until
 
 
 def workload(kind, name, cpu, pod_spec=None, **spec):

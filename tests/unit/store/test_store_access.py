@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from etcd_servers import patience
 from sextant.foundation.lifecycle import running
 from sextant.store.auth import directory
 from sextant.store.engine import (
@@ -22,6 +21,7 @@ from sextant.store.etcd_client import Credentials, EtcdClient
 from sextant.store.factory import StoreServerConfig, create_server
 from sextant.store.gateway import _PATHS
 from sextant.wire.http.client import HttpClient
+from tests.support.etcd_servers import patience
 
 SECRET = b"secret"
 LEASE = 7

@@ -6,7 +6,6 @@ import re
 
 import pytest
 
-from etcd_logs import ADD, CLUSTER, MEMBER, LogWriter
 from sextant.foundation.files import LockHeldError
 from sextant.store.bbolt import DatabaseError, write_database
 from sextant.store.engine import Alarm, RangeRequest
@@ -14,6 +13,7 @@ from sextant.store.errors import CorruptLogError
 from sextant.store.etcd_directory import AdoptionError, adopt
 from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.snapshot import SnapshotError, restore
+from tests.support.etcd_logs import ADD, CLUSTER, MEMBER, LogWriter
 
 
 class Member:

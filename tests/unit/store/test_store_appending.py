@@ -15,7 +15,7 @@ from sextant.foundation.aio import PAGE_BYTES, DurableWriter
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Status
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.disk.appending import ROOM_BYTES, Appender
+from sextant.store.disk.appender import ROOM_BYTES, Appender
 from sextant.store.disk.segment import OpenFile
 from sextant.store.disk.segmentlog import MOST_BEGUN_BYTES
 from sextant.store.embedded import EmbeddedEngine, EngineOptions

@@ -6,7 +6,6 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from etcd_servers import free_port, patience
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.store.engine import (
@@ -39,7 +38,8 @@ from sextant.store.etcd_client.errors import is_transient, is_undone
 from sextant.store.etcd_client.watches import MAX_QUEUED_BYTES
 from sextant.store.factory import StoreServerConfig, create_server
 from sextant.wire.grpc import GrpcError, Status
-from stalls import ignoring_stalls
+from tests.support.etcd_servers import free_port, patience
+from tests.support.stalls import ignoring_stalls
 
 CLOCK = SystemClock()
 PATIENT = EtcdOptions(dial_seconds=5, attempt_seconds=10, total_seconds=30)

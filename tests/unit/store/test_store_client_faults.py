@@ -5,8 +5,6 @@ import random
 
 import pytest
 
-from etcd_servers import etcd_server, free_port, needs_etcd, patience, sextant_server
-from faulty_network import proxy_to
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.store.errors import Code, code_of
@@ -28,7 +26,9 @@ from sextant.store.etcd_client import (
 from sextant.store.etcd_client.errors import store_error
 from sextant.store.factory import StoreServerConfig, create_server
 from sextant.wire.grpc import GrpcError, Status
-from stalls import ignoring_stalls
+from tests.support.etcd_servers import etcd_server, free_port, needs_etcd, patience, sextant_server
+from tests.support.faulty_network import proxy_to
+from tests.support.stalls import ignoring_stalls
 
 CLOCK = SystemClock()
 PATIENT = EtcdOptions(dial_seconds=2, attempt_seconds=2, total_seconds=10)

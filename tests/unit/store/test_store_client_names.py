@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from etcd_servers import etcd_server, needs_etcd, patience
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.store.etcd_client import EtcdClient, EventType, LeaseLostError, PutRequest, TxnRequest, mirror
 from sextant.store.factory import StoreServerConfig, create_server
+from tests.support.etcd_servers import etcd_server, needs_etcd, patience
 
 CLOCK = SystemClock()
 

@@ -12,7 +12,6 @@ from contextlib import asynccontextmanager
 import orjson
 import pytest
 
-from etcd_servers import etcd_server, etcd_version, needs_etcd
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.store.embedded import EngineOptions
@@ -26,6 +25,7 @@ from sextant.store.replay import replay
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from sextant.wire.http.client import HttpClient
 from sextant.wire.proto.jsonform import from_json
+from tests.support.etcd_servers import etcd_server, etcd_version, needs_etcd
 
 pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(300)]
 

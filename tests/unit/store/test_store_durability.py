@@ -20,8 +20,8 @@ from sextant.foundation.component import Status
 from sextant.foundation.files import LockHeldError
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.disk import segmentlog
+from sextant.store.disk.commit_mark import Mark
 from sextant.store.disk.frame import decode_rows, encode_frame
-from sextant.store.disk.mark import Mark
 from sextant.store.disk.segment import open_segment
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
 from sextant.store.engine import (

@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from etcd_servers import etcd_server, needs_etcd
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.store.embedded import EngineOptions
@@ -29,6 +28,7 @@ from sextant.store.mvcc import HistoryLimits
 from sextant.store.snapshot import restore
 from sextant.testing.faulty_disk import FaultyDisk
 from sextant.testing.power_loss import PowerLoss, Step, Survival
+from tests.support.etcd_servers import etcd_server, needs_etcd
 
 SMALL_HISTORY = EngineOptions(history=HistoryLimits(max_events=5))
 CLOCK = SystemClock()

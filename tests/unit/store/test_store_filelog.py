@@ -12,8 +12,8 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.disk import appending, segmentlog
-from sextant.store.disk.mark import Mark
+from sextant.store.disk import appender, segmentlog
+from sextant.store.disk.commit_mark import Mark
 from sextant.store.disk.segmentlog import Durability, FileOptions
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import CompactedError, DeleteRangeRequest, PutRequest, RangeRequest
@@ -31,7 +31,7 @@ EVERYTHING = RangeRequest(b"\0", b"\0")
 @pytest.fixture
 def small_files(monkeypatch):
     monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 4000)
-    monkeypatch.setattr(appending, "ROOM_BYTES", 2000)
+    monkeypatch.setattr(appender, "ROOM_BYTES", 2000)
 
 
 @pytest.fixture
@@ -172,7 +172,7 @@ def test_a_full_disk_has_room_for_small_writes(tmp_path):
         fill(log, range(2, 100))
         assert ids(reopened(log)) == list(range(2, 100))
         with pytest.raises(DiskFullError, match=f"{tmp_path}.*No space left"):
-            fill(log, [100], size=appending.ROOM_BYTES)
+            fill(log, [100], size=appender.ROOM_BYTES)
         assert ids(reopened(log)) == list(range(2, 100))
         log.close()
 
@@ -314,7 +314,7 @@ def test_many_leases_do_not_begin_a_file_with_each_write(log, tmp_path):
 
 def test_hundreds_of_files(log, tmp_path, monkeypatch):
     monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 300)
-    monkeypatch.setattr(appending, "ROOM_BYTES", 300)
+    monkeypatch.setattr(appender, "ROOM_BYTES", 300)
     assert reopened(log) == []
     fill(log, range(2, 602))
     assert len(list((tmp_path / "log").glob("*.log"))) >= 300

@@ -6,8 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.store.checks import RequestLimits
-from sextant.store.disk import appending, segmentlog
+from sextant.store.disk import appender, segmentlog
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import (
     Alarm,
@@ -28,7 +27,8 @@ from sextant.store.engine import (
 )
 from sextant.store.errors import Code, Reason, RefusedError, code_of
 from sextant.store.mvcc import HistoryLimits
-from sextant.store.selection import KeyRanges, is_in_range
+from sextant.store.ranges import KeyRanges, is_in_range
+from sextant.store.validation import RequestLimits
 
 ALL = {"key": b"\0", "range_end": b"\0"}
 
@@ -180,7 +180,7 @@ async def test_compaction_frees_the_rows_nobody_can_read(open_store, tmp_path, m
         for number in range(1200):
             await store.put(PutRequest(b"k%d" % (number % 3), b"x" * 100))
         await store.delete_range(DeleteRangeRequest(b"k0"))
-        before, empty = await store.status(), appending.ROOM_BYTES
+        before, empty = await store.status(), appender.ROOM_BYTES
         await store.compact(1202, physical=True)
         # k1, k2 and the deletion at the compacted revision itself
         in_use = 2 * (41 + 2 + 100) + 41 + 2 + segmentlog.HEADER_BYTES

@@ -11,7 +11,7 @@ from sextant.store.errors import Reason, RefusedError
 from sextant.store.lease import Lessor
 from sextant.store.local import FileLog
 from sextant.store.mvcc import MAX_SUB
-from stalls import ignoring_stalls
+from tests.support.stalls import ignoring_stalls
 
 
 async def settle(store, clock, seconds):

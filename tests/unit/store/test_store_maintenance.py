@@ -34,11 +34,11 @@ from sextant.store.engine import (
 )
 from sextant.store.errors import CorruptLogError, DiskFullError, LogFailedError, RefusedError
 from sextant.store.local import FileLog, local_engine
+from sextant.store.maintenance import AutoCompaction
 from sextant.store.snapshot import SnapshotError, make_log, move_on, restore
-from sextant.store.upkeep import AutoCompaction
 from sextant.testing.faulty_disk import FaultyDisk
 from sextant.testing.power_loss import Step
-from waits import becomes
+from tests.support.waits import becomes
 
 EVERYTHING = RangeRequest(b"\0", b"\0")
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from etcd_logs import ADD, ADD_LEARNER, CLUSTER, MEMBER, REMOVE, UPDATE, LogWriter, numbers
 from sextant.store.errors import CorruptLogError
 from sextant.store.raft_log import read_raft_log
 from sextant.wire.proto.codec import encode_varint
+from tests.support.etcd_logs import ADD, ADD_LEARNER, CLUSTER, MEMBER, REMOVE, UPDATE, LogWriter, numbers
 
 OTHER = 7
 

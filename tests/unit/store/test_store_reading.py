@@ -9,8 +9,8 @@ from sextant.store.disk import segmentlog
 from sextant.store.errors import CorruptLogError
 from sextant.store.local import FileLog
 from sextant.store.log import LogBatch, Row
+from sextant.store.log_reader import read_rows
 from sextant.store.mvcc import row_id
-from sextant.store.reading import read_rows
 from sextant.store.snapshot import Snapshot
 
 

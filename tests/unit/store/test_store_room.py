@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store import room
+from sextant.store import nospace
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import Alarm, PutRequest
 from sextant.store.errors import LogFailedError, RefusedError
@@ -14,7 +14,7 @@ from sextant.testing.faulty_disk import Fault, FaultKind, FaultyDisk
 
 
 async def test_writes_are_taken_again(tmp_path, monkeypatch):
-    monkeypatch.setattr(room, "LOOK_SECONDS", 0.05)
+    monkeypatch.setattr(nospace, "LOOK_SECONDS", 0.05)
     with FaultyDisk(tmp_path / "store") as disk:
         store = local_engine(tmp_path / "store", SystemClock(), EngineOptions(reopen_seconds=0.01))
         async with StandaloneHost("store") as host:

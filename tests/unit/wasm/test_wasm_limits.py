@@ -6,7 +6,7 @@ import pytest
 
 from sextant.wasm.errors import WasmError
 from sextant.wasm.guest import Guest, Limits, Module
-from wasmmodules import ENDLESS, GREEDY, call, data
+from tests.support.wasmmodules import ENDLESS, GREEDY, call, data
 
 AN_HOUR = struct.pack("<QB7xI4xQ16x", 0, 0, 1, 3600 * 10**9)
 

@@ -1,10 +1,10 @@
 """Scheduler plug-ins that are modules."""
 
 import pytest
-from tests.unit.scheduler.clusters import bound, pod, refusal, scheduling
 
 from sextant.client.resources import PODS
-from wasmmodules import ENDLESS, GREEDY, call, data, made_by_others
+from tests.support.wasmmodules import ENDLESS, GREEDY, call, data, made_by_others
+from tests.unit.scheduler.clusters import bound, pod, refusal, scheduling
 
 LETTER = f"(drop {call('name', 64, 64)}) (i32.load8_u (i32.const 64))"
 """The first letter of the node's name."""

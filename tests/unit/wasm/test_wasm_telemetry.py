@@ -10,7 +10,7 @@ from sextant.telemetry.processors.wasm.config import WasmConfig
 from sextant.telemetry.processors.wasm.processor import WasmProcessor
 from sextant.testing.telemetry import Sink, settings_for, spans
 from sextant.wasm.errors import WasmError
-from wasmmodules import ENDLESS, GREEDY, call, data, made_by_others
+from tests.support.wasmmodules import ENDLESS, GREEDY, call, data, made_by_others
 
 FORWARD = "(call $result (local.get 0) (local.get 1))"
 

@@ -24,7 +24,7 @@ from sextant.wire.http.messages import Response
 from sextant.wire.http.outbound import STALL_BYTES, Outbound
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import H2Limits, Limits
-from waits import until
+from tests.support.waits import until
 
 sys.path.insert(0, str(Path(__file__).parent))
 from h2_text import Reader, frame_of

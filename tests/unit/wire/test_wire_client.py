@@ -12,8 +12,8 @@ from sextant.wire.http.messages import Response, TransportError, UpgradeRefusedE
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import ClientLimits
-from stalls import ignoring_stalls
-from waits import delivered, until
+from tests.support.stalls import ignoring_stalls
+from tests.support.waits import delivered, until
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 

@@ -10,7 +10,7 @@ from sextant.wire.http.client import HttpClient
 from sextant.wire.http.failover import FailoverTransport
 from sextant.wire.http.messages import Response, TransportError
 from sextant.wire.http.server import HttpServer, TCPListener
-from stalls import ignoring_stalls
+from tests.support.stalls import ignoring_stalls
 
 
 async def start(host, name, port=0):

@@ -9,8 +9,8 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.grpc import GrpcChannel, GrpcError, GrpcServer, Services, Status, frame
 from sextant.wire.http.server import TCPListener, UnixListener
-from stalls import ignoring_stalls
-from waits import until
+from tests.support.stalls import ignoring_stalls
+from tests.support.waits import until
 
 
 class Recorder:

@@ -15,7 +15,7 @@ from sextant.wire.http.hpack import encode_plain
 from sextant.wire.http.messages import Response, TransportError
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import ClientLimits, H2Limits, Limits
-from stalls import ignoring_stalls
+from tests.support.stalls import ignoring_stalls
 
 CLOCK = SystemClock()
 OK = encode_plain([(b":status", b"200")])

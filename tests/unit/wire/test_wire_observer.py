@@ -9,8 +9,8 @@ from sextant.wire.grpc import GrpcChannel, GrpcError, Services, Status
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Response, StreamingResponse
 from sextant.wire.http.server import HttpServer, Stats, TCPListener
-from stalls import ignoring_stalls
-from waits import until
+from tests.support.stalls import ignoring_stalls
+from tests.support.waits import until
 
 
 async def handler(request):

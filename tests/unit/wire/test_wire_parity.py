@@ -26,7 +26,7 @@ from sextant.wire.http.messages import (
     WebSocketResponse,
 )
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
-from stalls import ignoring_stalls
+from tests.support.stalls import ignoring_stalls
 
 
 class Application:

@@ -16,7 +16,7 @@ from sextant.wire.http.h2.frames import PREFACE
 from sextant.wire.http.messages import Response, StreamingResponse
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
 from sextant.wire.limits import HeadLimits, Limits
-from waits import until
+from tests.support.waits import until
 
 GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 

@@ -1,4 +1,4 @@
-"""The time of ``tests/stalls.py``, here because this folder runs on both event loops."""
+"""The time of ``tests/support/stalls.py``, here because this folder runs on both event loops."""
 
 import asyncio
 import time
@@ -6,7 +6,7 @@ import time
 import pytest
 
 from sextant.foundation.clock import SystemClock
-from stalls import ignoring_stalls
+from tests.support.stalls import ignoring_stalls
 
 
 @ignoring_stalls

@@ -10,7 +10,7 @@ from sextant.wire.http.messages import Response, SharedChunk, StreamingResponse
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.http.timers import TimerWheel
 from sextant.wire.limits import ClientLimits, Limits, raise_open_files
-from waits import until
+from tests.support.waits import until
 
 GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 

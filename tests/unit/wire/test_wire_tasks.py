@@ -7,7 +7,7 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.wire.http.tasks import SPARES, WorkerTasks
-from waits import until
+from tests.support.waits import until
 
 TOPIC = contextvars.ContextVar("TOPIC", default="none")
 

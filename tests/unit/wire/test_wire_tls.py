@@ -21,8 +21,8 @@ from sextant.wire.http.messages import Response, TransportError
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import Limits
 from sextant.wire.tls import ClientTLS, ServerTLS, identity_of
-from stalls import ignoring_stalls
-from waits import until
+from tests.support.stalls import ignoring_stalls
+from tests.support.waits import until
 
 
 async def who(request) -> Response:

@@ -22,7 +22,7 @@ from sextant.wire.http.ws import (
     new_key,
 )
 from sextant.wire.limits import Limits
-from waits import until
+from tests.support.waits import until
 
 KEY = "dGhlIHNhbXBsZSBub25jZQ=="
 TEXT, BINARY, CONTINUATION, CLOSE, PING, PONG = 1, 2, 0, 8, 9, 10

@@ -12,7 +12,7 @@ from sextant.api.strategies.podspec import check_template
 from sextant.api.strategies.workloads import MISMATCH
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.labels import SelectorError, selector_from_label_selector
-from sextant.foundation.durations import parse_seconds
+from sextant.foundation.go.durations import parse_seconds
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError, Path

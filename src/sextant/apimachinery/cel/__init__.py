@@ -10,10 +10,10 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from sextant.apimachinery.cel.checking import Checker
-from sextant.apimachinery.cel.estimation import estimate
+from sextant.apimachinery.cel.checker import Checker
+from sextant.apimachinery.cel.cost_bound import Least, least_cost
+from sextant.apimachinery.cel.cost_estimate import estimate
 from sextant.apimachinery.cel.evaluation import PER_CALL, SLICE, Budget, CostLimitError, Maker, Run, Scope
-from sextant.apimachinery.cel.foresight import Least, least_cost
 from sextant.apimachinery.cel.functions import Overload
 from sextant.apimachinery.cel.library import KUBERNETES
 from sextant.apimachinery.cel.schema import type_of_schema, unescape

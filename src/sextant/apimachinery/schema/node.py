@@ -6,10 +6,10 @@ from typing import Any, TypeVar
 
 from sextant.apimachinery.field import FieldError, Path, invalid
 from sextant.apimachinery.schema.decoding import DecodeError, build_decoder
+from sextant.apimachinery.schema.defaulting_pruning import build_defaulter, build_pruner
 from sextant.apimachinery.schema.navigation import References as Family
 from sextant.apimachinery.schema.navigation import Resolve, SchemaNode, resource_schema
-from sextant.apimachinery.schema.shaping import build_defaulter, build_pruner
-from sextant.apimachinery.schema.validating import build_validator
+from sextant.apimachinery.schema.validator import build_validator
 from sextant.foundation.jsonio import JSONObject
 
 __all__ = ["NestingError", "Schema", "compile_schema", "resource_schema"]

@@ -2,7 +2,7 @@
 
 from sextant.apiserver.admission.chain import AdmissionPlugin
 from sextant.apiserver.admission.config import AdmissionConfig
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 from sextant.apiserver.admission.plugins import hardening
 from sextant.apiserver.admission.plugins.certificates import CertificateRequester
 from sextant.apiserver.admission.plugins.defaultclass import DefaultIngressClass, DefaultStorageClass

@@ -7,7 +7,7 @@ from sextant.apimachinery import status
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apiserver.admission.chain import DELETE, AdmissionRequest
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 from sextant.apiserver.admission.versions import Versions
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.foundation.jsonio import JSONObject

@@ -10,8 +10,8 @@ from sextant.apimachinery import status
 from sextant.apimachinery.admission import AdmissionRule, DeniedError, Review
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.admission.chain import AdmissionRequest
-from sextant.apiserver.admission.live import LiveObjects
-from sextant.apiserver.admission.shaping import shaped
+from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.normalization import shaped
 from sextant.apiserver.configfiles import read_section
 from sextant.apiserver.persistence.encoded import copy
 from sextant.foundation.clock import Clock, timeout

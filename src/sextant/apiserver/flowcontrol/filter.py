@@ -5,7 +5,7 @@ import logging
 from functools import partial
 
 from sextant.apimachinery import meta, status
-from sextant.apiserver.admission.followed import Followed
+from sextant.apiserver.admission.config_cache import Followed
 from sextant.apiserver.flowcontrol.matching import matches
 from sextant.apiserver.flowcontrol.seats import RejectedError, Seats
 from sextant.apiserver.objects.contract import WatchEvent

@@ -3,9 +3,9 @@
 import orjson
 
 from sextant.apimachinery import meta, status
+from sextant.apiserver.handlers.cooperative import Turns
 from sextant.apiserver.handlers.options import Environment, delete_options, list_options
 from sextant.apiserver.handlers.read import transformed, transformed_list
-from sextant.apiserver.handlers.turns import Turns
 from sextant.apiserver.objects.contract import DeleteOptions, Written
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.context import RequestContext

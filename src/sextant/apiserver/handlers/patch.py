@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 
-from sextant.apimachinery import field, managed, meta, status
+from sextant.apimachinery import field, managedfields, meta, status
 from sextant.apimachinery.gvk import GroupKind
 from sextant.apimachinery.patch import PatchError
 from sextant.apimachinery.patch import json as json_patch
@@ -149,7 +149,7 @@ def _apply(ctx: RequestContext, registered: RegisteredResource, environment: Env
             await environment.require_create(ctx)
             wanted["metadata"].pop("resourceVersion", None)
             _require_no_uid(ctx, registered, wanted)
-        new = managed.apply(
+        new = managedfields.apply(
             old,
             wanted,
             manager=ctx.param("fieldManager"),
@@ -192,7 +192,7 @@ def _applied_document(
         metadata.setdefault("namespace", ctx.info.namespace)
     if unknown and is_strict:
         # Whoever applies would own these fields, so it is the tracking of owners that refuses them.
-        raise managed.misfit(applied, TypedError([f".{path}: field not declared in schema" for path in unknown]))
+        raise managedfields.misfit(applied, TypedError([f".{path}: field not declared in schema" for path in unknown]))
     check_name(applied, ctx.info.name)
     _keep_writable(applied, registered, ctx.info.subresource)
     return applied

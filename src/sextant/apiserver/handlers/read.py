@@ -4,9 +4,9 @@ import orjson
 
 from sextant.apimachinery import meta, status
 from sextant.apiserver.cache.reader import Listed
+from sextant.apiserver.handlers.cooperative import Turns
 from sextant.apiserver.handlers.encoders import META_VERSION, TableEncoder
 from sextant.apiserver.handlers.options import list_options
-from sextant.apiserver.handlers.turns import Turns
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import without_type
 from sextant.apiserver.request.context import RequestContext

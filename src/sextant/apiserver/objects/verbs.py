@@ -15,7 +15,7 @@ import orjson
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.field import FieldError
 from sextant.apimachinery.gvk import GroupKind, GroupResource
-from sextant.apimachinery.managed import track_update
+from sextant.apimachinery.managedfields import track_update
 from sextant.apimachinery.names import generate_name
 from sextant.apiserver.cache.cacher import Change
 from sextant.apiserver.cache.collection import KindStorage
@@ -23,6 +23,7 @@ from sextant.apiserver.cache.listing import ListOptions, ListPlan, parse_revisio
 from sextant.apiserver.cache.reader import Listed, Reader
 from sextant.apiserver.objects import deletion
 from sextant.apiserver.objects import metadata as objectmeta
+from sextant.apiserver.objects.cel_timeslices import paced
 from sextant.apiserver.objects.contract import (
     DeleteOptions,
     Observer,
@@ -32,7 +33,6 @@ from sextant.apiserver.objects.contract import (
     WriteOptions,
     Written,
 )
-from sextant.apiserver.objects.pacing import paced
 from sextant.apiserver.persistence.encoded import Stored, copy
 from sextant.apiserver.persistence.versionview import VersionView
 from sextant.foundation import tracing

@@ -10,7 +10,7 @@ import msgspec
 from sextant.apimachinery import field, meta, status
 from sextant.apimachinery.gvk import GroupKind
 from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 from sextant.apiserver.configfiles import ConfigFile, Section, read_section
 from sextant.apiserver.podsecurity.pod import Pod, Violation, at, plural
 from sextant.apiserver.podsecurity.standards import LEVELS, violations

@@ -10,13 +10,13 @@ from sextant.apimachinery.status import StatusError
 from sextant.apimachinery.typed import TypedError, field_set, merge
 from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
 from sextant.apiserver.admission.matching import is_exempt
-from sextant.apiserver.admission.rounds import Rounds
-from sextant.apiserver.admission.shaping import replaced, shaped
-from sextant.apiserver.objects.pacing import paced
+from sextant.apiserver.admission.normalization import replaced, shaped
+from sextant.apiserver.admission.reinvocation import Rounds
+from sextant.apiserver.objects.cel_timeslices import paced
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
-from sextant.apiserver.policies.asking import Asked, Asking, applies
 from sextant.apiserver.policies.compiled import BUDGET, MUTATION, Policies
+from sextant.apiserver.policies.dispatcher import Asked, Asking, applies
 from sextant.foundation.jsonio import JSONObject
 
 _IDENTITY: Final = ("apiVersion", "kind")

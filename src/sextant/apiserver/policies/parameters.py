@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from sextant.apimachinery import meta
 from sextant.apimachinery.gvk import parse_api_version
 from sextant.apimachinery.labels import selector_from_label_selector
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject

@@ -10,9 +10,9 @@ from sextant.apimachinery.cel import Budget, CompileError, EvaluationError
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
 from sextant.apiserver.admission.matching import is_exempt
-from sextant.apiserver.objects.pacing import paced
-from sextant.apiserver.policies.asking import Asked, Asking, applies
+from sextant.apiserver.objects.cel_timeslices import paced
 from sextant.apiserver.policies.compiled import BUDGET, Compiled, Policies, worded
+from sextant.apiserver.policies.dispatcher import Asked, Asking, applies
 
 _FAILURE: Final = "validation.policy.admission.k8s.io/validation_failure"
 _LONGEST_ANNOTATION: Final = 10 * 1024

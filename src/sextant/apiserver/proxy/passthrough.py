@@ -7,7 +7,7 @@ from typing import Protocol
 from urllib.parse import urlsplit
 
 from sextant.apimachinery.status import StatusError, bad_request, failure, internal
-from sextant.apiserver.proxy.links import MAX_PAGE_BYTES, ProxiedLinks, unzipped
+from sextant.apiserver.proxy.link_rewriter import MAX_PAGE_BYTES, ProxiedLinks, unzipped
 from sextant.apiserver.request.body import read_body
 from sextant.apiserver.request.context import RequestContext
 from sextant.foundation.errors import SextantError

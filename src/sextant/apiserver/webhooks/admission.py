@@ -12,13 +12,13 @@ from sextant.apimachinery.cel import EvaluationError
 from sextant.apimachinery.patch import PatchError
 from sextant.apimachinery.patch import json as json_patch
 from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.config_cache import Followed
 from sextant.apiserver.admission.expressions import Conditions, request_document, variables_of
-from sextant.apiserver.admission.followed import Followed
 from sextant.apiserver.admission.matching import Matcher, is_exempt
-from sextant.apiserver.admission.rounds import Rounds
-from sextant.apiserver.admission.shaping import replaced, shaped
+from sextant.apiserver.admission.normalization import replaced, shaped
+from sextant.apiserver.admission.reinvocation import Rounds
 from sextant.apiserver.admission.versions import Versions
-from sextant.apiserver.objects.pacing import paced
+from sextant.apiserver.objects.cel_timeslices import paced
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
 from sextant.apiserver.request.authorization import Authorizer

@@ -4,7 +4,7 @@ import random
 from ipaddress import ip_address
 
 from sextant.apimachinery import meta
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 from sextant.apiserver.subresources.streams import is_proxyable
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject

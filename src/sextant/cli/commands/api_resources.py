@@ -2,9 +2,9 @@
 
 import click
 
-from sextant.cli import exit_codes
 from sextant.cli.options import Connection, ResourceCommand, connection_options
 from sextant.cli.tables import format_table
+from sextant.foundation import exit_codes
 
 
 @click.command("api-resources", cls=ResourceCommand)
@@ -23,7 +23,7 @@ def api_resources(
       sextant api-resources
       sextant api-resources --api-group=apps -o wide
     """
-    from sextant.cli.verbs import session
+    from sextant.cli.kubectl import session
 
     async def work(opened: session.Session) -> int:
         mapper = await opened.discovery.mapper()

@@ -27,8 +27,8 @@ def apply(files: tuple[str, ...], recursive: bool, connection: Connection, serve
       cat app.yaml | sextant apply -f - --dry-run=server
     """
     del server_side
-    from sextant.cli.verbs import session
-    from sextant.cli.verbs.applying import ApplyOptions, apply_files
+    from sextant.cli.kubectl import session
+    from sextant.cli.kubectl.apply import ApplyOptions, apply_files
 
     options["validate"] = {"true": "strict", "false": "ignore"}.get(options["validate"], options["validate"])
     chosen = ApplyOptions(**options)

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import click
 
-from sextant.cli import exit_codes
-from sextant.cli.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.foundation import exit_codes
 
 
 @click.command()
@@ -19,7 +19,7 @@ def backup(archive: Path, data_dir: Path) -> int:
     Examples:
       sextant down && sextant backup monday.tar.gz
     """
-    from sextant.cli.supervision import backups
+    from sextant.cluster.supervision import backups
 
     layout, target = Layout(data_dir.absolute()), archive.absolute()
     backups.require_stopped(layout)
@@ -40,7 +40,7 @@ def restore(archive: Path, data_dir: Path) -> int:
       sextant restore monday.tar.gz && sextant up --detach
       sextant restore monday.tar.gz --data-dir ./c
     """
-    from sextant.cli.supervision import backups
+    from sextant.cluster.supervision import backups
 
     layout = Layout(data_dir.absolute())
     backups.require_stopped(layout)
@@ -60,7 +60,7 @@ def forget(yes: bool, data_dir: Path) -> int:
     Examples:
       sextant down && sextant forget
     """
-    from sextant.cli.supervision import backups
+    from sextant.cluster.supervision import backups
 
     layout = Layout(data_dir.absolute())
     if not backups.is_data_directory(layout):

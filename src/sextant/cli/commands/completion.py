@@ -3,7 +3,7 @@
 import click
 from click.shell_completion import get_completion_class
 
-from sextant.cli import exit_codes
+from sextant.foundation import exit_codes
 
 
 @click.command()

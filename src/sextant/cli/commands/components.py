@@ -2,8 +2,8 @@
 
 import click
 
-from sextant.cli import exit_codes
 from sextant.cli.tables import format_table
+from sextant.foundation import exit_codes
 
 
 @click.command()
@@ -14,7 +14,7 @@ def components() -> int:
     Example:
       sextant components
     """
-    from sextant.cli.installed import installed
+    from sextant.cluster.installed import installed
 
     registry = installed()
     rows = []

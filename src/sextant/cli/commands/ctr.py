@@ -5,10 +5,10 @@ from typing import Any
 
 import click
 
-from sextant.cli import exit_codes
-from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.runoptions import address_option
 from sextant.cli.tables import format_table
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.foundation import exit_codes
 
 _FIELDS = ("type", "id", "status")
 

@@ -36,8 +36,8 @@ def delete(words: tuple[str, ...], connection: Connection, **options: Any) -> in
       sextant delete deploy,svc -l app=hello
       sextant delete deploy/hello --cascade=foreground --timeout=1m
     """
-    from sextant.cli.verbs import session
-    from sextant.cli.verbs.deleting import Deleter, DeletionRequest
+    from sextant.cli.kubectl import session
+    from sextant.cli.kubectl.delete import Deleter, DeletionRequest
 
     deleter = Deleter(DeletionRequest(**options))
     return session.run(connection, lambda opened: deleter.run(opened, words))

@@ -25,8 +25,8 @@ def describe(
       sextant describe pods -l app=hello
       sextant describe nodes
     """
-    from sextant.cli.verbs import session
-    from sextant.cli.verbs.describing import describe_words
+    from sextant.cli.kubectl import session
+    from sextant.cli.kubectl.describer import describe_words
     from sextant.client.rest import Selection
 
     selection = Selection(labels=selector)

@@ -8,9 +8,8 @@ from pathlib import Path
 
 import click
 
-from sextant.cli import exit_codes
 from sextant.cli.tables import format_table
-from sextant.foundation import extras
+from sextant.foundation import exit_codes, extras
 from sextant.foundation.native import code_form
 from sextant.foundation.programs import find_program
 
@@ -71,7 +70,7 @@ def _program(name: str, package: str) -> Finding:
 
 def _rootless() -> list[Finding]:
     """What containers need of an ordinary user."""
-    from sextant.cli.rootless import support
+    from sextant.cluster.rootless import support
 
     sizes = [str(support.id_range(kind)[1]) for kind in ("subuid", "subgid")]
     lack = support.why_isolated()

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import click
 
-from sextant.cli import exit_codes
-from sextant.cli.cluster import POD_BRIDGE, load_settings, supervisor_pid
-from sextant.cli.layout import Layout, data_dir_option
-from sextant.cli.supervision.leftovers import leftovers, stop_leftovers, stop_process
-from sextant.cli.supervision.occupancy import has_running_pods, other_node
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.settings import POD_BRIDGE, load_settings, supervisor_pid
+from sextant.cluster.supervision.node_resources import has_running_pods, other_node
+from sextant.cluster.supervision.orphans import leftovers, stop_leftovers, stop_process
+from sextant.foundation import exit_codes
 
 STOP_SECONDS = 60.0
 
@@ -32,7 +32,7 @@ def down(data_dir: Path) -> int:
         return exit_codes.OK
     pid = supervisor_pid(layout)
     if settings.node and os.geteuid() == 0 and (pid is not None or leftovers(layout)):
-        from sextant.cli.wiring.nodeending import end_running_pods
+        from sextant.cluster.wiring.node_shutdown import end_running_pods
 
         end_running_pods(layout)
     if pid is not None:
@@ -40,7 +40,7 @@ def down(data_dir: Path) -> int:
     stop_leftovers(layout)
     has_pods = has_running_pods(layout)  # perhaps of a start before the last one
     if (settings.node or has_pods) and os.geteuid() != 0:
-        from sextant.cli.rootless.node import stop_node
+        from sextant.cluster.rootless.node import stop_node
 
         stop_node(layout)
     elif has_pods or (settings.node and other_node(layout) is None):
@@ -58,9 +58,9 @@ def stop_supervisor(layout: Layout, pid: int) -> None:
 
 def stop_containers(layout: Layout) -> None:
     """Stop and remove every sandbox of this data directory, its network and the service rules."""
-    from sextant.cli.installed import installed
-    from sextant.cli.serve import run_loop
-    from sextant.cli.wiring.nodeconfig import runtime_config
+    from sextant.cluster.installed import installed
+    from sextant.cluster.serve import run_loop
+    from sextant.cluster.wiring.nodeconfig import runtime_config
     from sextant.foundation import logs
     from sextant.foundation.cgroups import CgroupTree
     from sextant.foundation.clock import SystemClock

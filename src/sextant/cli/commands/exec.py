@@ -22,8 +22,8 @@ def exec_command(words: tuple[str, ...], connection: Connection, **options: Any)
       sextant exec -it deploy/hello -- sh
       tar cf - . | sextant exec -i hello-5d9c7-x2x9z -- tar xf - -C /tmp
     """
-    from sextant.cli.verbs import session
-    from sextant.cli.verbs.executing import ExecRequest, run_command
+    from sextant.cli.kubectl import session
+    from sextant.cli.kubectl.remote_command import ExecRequest, run_command
 
     if len(words) < 2:
         raise click.UsageError("name a pod and, after --, the command to run in it")

@@ -53,8 +53,8 @@ def pod(name: str, connection: Connection, output: str, config: Path | None) -> 
       sextant explain pod web-7d4b9c-x2x5k
       sextant explain pod web-7d4b9c-x2x5k -n shop -o json
     """
-    from sextant.cli.verbs import session
-    from sextant.cli.verbs.reasons import explain_pod
+    from sextant.cli.kubectl import session
+    from sextant.cli.kubectl.scheduling_report import explain_pod
 
     return session.run(connection, lambda opened: explain_pod(opened, name.removeprefix("pod/"), output, config))
 
@@ -82,8 +82,8 @@ def drain(nodes: tuple[str, ...], connection: Connection, config: Path | None) -
     Examples:
       sextant whatif drain node-3
     """
-    from sextant.cli.verbs import session
-    from sextant.cli.verbs.reasons import whatif_drain
+    from sextant.cli.kubectl import session
+    from sextant.cli.kubectl.scheduling_report import whatif_drain
 
     return session.run(connection, lambda opened: whatif_drain(opened, nodes, config))
 
@@ -102,8 +102,8 @@ def add_nodes(count: int, connection: Connection, like: str, config: Path | None
     Examples:
       sextant whatif add-nodes 3 --like node-1
     """
-    from sextant.cli.verbs import session
-    from sextant.cli.verbs.reasons import whatif_add_nodes
+    from sextant.cli.kubectl import session
+    from sextant.cli.kubectl.scheduling_report import whatif_add_nodes
 
     return session.run(connection, lambda opened: whatif_add_nodes(opened, count, like, config))
 
@@ -120,8 +120,8 @@ def apply(paths: tuple[str, ...], connection: Connection, files: tuple[str, ...]
     Examples:
       sextant whatif apply app.yaml
     """
-    from sextant.cli.verbs import session
-    from sextant.cli.verbs.reasons import whatif_apply
+    from sextant.cli.kubectl import session
+    from sextant.cli.kubectl.scheduling_report import whatif_apply
 
     if not paths and not files:
         raise click.UsageError("name a file, or - for standard input")

@@ -8,7 +8,7 @@ import click
 from sextant.cli.options import Connection, ResourceCommand, connection_options
 
 if TYPE_CHECKING:
-    from sextant.cli.verbs.session import Session
+    from sextant.cli.kubectl.session import Session
 
 
 @click.command(cls=ResourceCommand)
@@ -43,8 +43,8 @@ def get(words: tuple[str, ...], connection: Connection, raw: str, **options: Any
       sextant get pods -o custom-columns=NAME:.metadata.name,IP:.status.podIP
       sextant get pods -w
     """
-    from sextant.cli.verbs import session
-    from sextant.cli.verbs.getting import GetOptions, Getter
+    from sextant.cli.kubectl import session
+    from sextant.cli.kubectl.get import GetOptions, Getter
 
     if raw:
         return session.run(connection, _raw(raw))

@@ -10,12 +10,12 @@ from typing import Any
 
 import click
 
-from sextant.cli import exit_codes
-from sextant.cli.commands.supply.building import build, push, sbom
+from sextant.cli.commands.supply.build import build, push, sbom
 from sextant.cli.commands.supply.signing import attest, generate_key_pair, policy_crd, sign, verify
-from sextant.cli.invocation import to_type
-from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.tables import format_table
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.foundation import exit_codes
 
 
 @click.group(commands=[attest, build, generate_key_pair, policy_crd, push, sbom, sign, verify])
@@ -108,7 +108,7 @@ def _require_node(layout: Layout) -> None:
 
 
 def _call(data_dir: Path, method: str, body: dict[str, Any]) -> dict[str, Any]:
-    from sextant.cli.serve import run_loop
+    from sextant.cluster.serve import run_loop
     from sextant.node.cri import IMAGES, PULL_SECONDS, CRIClient, CRIError
     from sextant.wire.http.client import HttpClient
 

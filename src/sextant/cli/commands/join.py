@@ -7,7 +7,9 @@ from pathlib import Path
 
 import click
 
-from sextant.cli.cluster import (
+from sextant.cli.nodeaddress import checked_address
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.settings import (
     DEFAULT_PORT,
     ClusterSettings,
     load_settings,
@@ -15,8 +17,6 @@ from sextant.cli.cluster import (
     save_settings,
     supervisor_pid,
 )
-from sextant.cli.layout import Layout, data_dir_option
-from sextant.cli.nodeaddress import checked_address
 
 
 @click.command()
@@ -49,13 +49,13 @@ def join(
     """
     import asyncio
 
-    from sextant.cli.supervision import requirements, starting
-    from sextant.cli.wiring.joining import enrol
+    from sextant.cluster.supervision import preflight, startup
+    from sextant.cluster.wiring.join import enrol
 
     place = re.fullmatch(r"(?:https://)?([\w.-]+)(?::(\d{1,5}))?/?", server)
     if place is None or (port := int(place[2] or DEFAULT_PORT)) > 65535:
         raise click.BadParameter(f"{server!r} is not HOST:PORT")
-    if os.geteuid() != 0 or not requirements.can_run_node():
+    if os.geteuid() != 0 or not preflight.can_run_node():
         raise click.ClickException("joining needs root and a machine that can run containers: see 'sextant doctor'")
     layout = Layout(data_dir.absolute()).create()
     require_restore_finished(layout)
@@ -66,11 +66,11 @@ def join(
     settings = ClusterSettings(
         node_name=node_name or socket.gethostname().lower(), advertise_address=own, joined=f"https://{place[1]}:{port}"
     )
-    requirements.require_node(settings, layout)
-    requirements.require_ports(settings, layout)
+    preflight.require_node(settings, layout)
+    preflight.require_ports(settings, layout)
     settings = asyncio.run(enrol(layout, settings, token.strip(), pins))
     save_settings(layout, settings)
-    return starting.start_detached(layout, settings)
+    return startup.start_detached(layout, settings)
 
 
 def _own_address(host: str, port: int) -> str:

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import click
 
-from sextant.cli import exit_codes
-from sextant.cli.invocation import to_type
-from sextant.cli.layout import Layout, data_dir_option
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.foundation import exit_codes
 
 
 @click.command()
@@ -30,7 +30,7 @@ def kubeconfig(data_dir: Path, merge: bool) -> int:
             f"there is no cluster in {layout.root}: start one with '{to_type('up', layout=layout)}'"
         )
     if merge:
-        from sextant.cli.merging import merge_cluster
+        from sextant.cluster.kubeconfig_merge import merge_cluster
 
         target = Path.home() / ".kube" / "config"
         context = merge_cluster(layout, target)

@@ -37,8 +37,8 @@ def logs(words: tuple[str, ...], connection: Connection, **options: Any) -> int:
       sextant logs -l app=hello --prefix
       sextant logs hello-5d9c7-x2x9z -c web --previous
     """
-    from sextant.cli.verbs import session
-    from sextant.cli.verbs.podlogs import LogRequest, print_logs
+    from sextant.cli.kubectl import session
+    from sextant.cli.kubectl.podlogs import LogRequest, print_logs
 
     if bool(words) == bool(options["selector"]):
         raise click.UsageError("name a pod (POD or TYPE/NAME), or give a selector with -l")

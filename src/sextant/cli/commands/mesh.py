@@ -13,12 +13,11 @@ from urllib.parse import urlencode
 import click
 import msgspec
 
-from sextant.cli import exit_codes
+from sextant.cli.kubectl import session
+from sextant.cli.kubectl.manifests import read_manifests
 from sextant.cli.options import Connection, connection_options
 from sextant.cli.tables import format_table
-from sextant.cli.verbs import session
-from sextant.cli.verbs.manifests import read_manifests
-from sextant.foundation import yamlio
+from sextant.foundation import exit_codes, yamlio
 from sextant.foundation.jsonio import JSONObject
 
 _ALIASES = {"ps": "proxy-status", "pc": "proxy-config", "kube-inject": "inject"}
@@ -107,8 +106,8 @@ def _ask(address: str, name: str, question: object = None) -> Any:
 
 def _ask_envoy(connection: Connection, proxy: str, *requests: str) -> int:
     """Send each ``METHOD TARGET`` to the admin port of ``[TYPE/]NAME[.NAMESPACE]``, and print the last answer."""
-    from sextant.cli.verbs.pods import named_pods
-    from sextant.cli.verbs.portforwarding import exchange
+    from sextant.cli.kubectl.pods import named_pods
+    from sextant.cli.kubectl.port_forward import exchange
     from sextant.mesh.inject.bootstrap import ADMIN_PORT
 
     if "." in proxy.rpartition("/")[2]:

@@ -18,7 +18,7 @@ def port_forward(target: str, ports: tuple[str, ...], connection: Connection) ->
       sextant port-forward hello-5d9c7-x2x9z 8080
       sextant port-forward deploy/hello :http        any free port
     """
-    from sextant.cli.verbs import session
-    from sextant.cli.verbs.portforwarding import forward_ports
+    from sextant.cli.kubectl import session
+    from sextant.cli.kubectl.port_forward import forward_ports
 
     return session.run(connection, lambda opened: forward_ports(opened, target, ports))

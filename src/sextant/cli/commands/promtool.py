@@ -1,6 +1,6 @@
 """``sextant promtool``: the program of that name, without ``run`` before it."""
 
-from sextant.cli.installed import installed
 from sextant.cli.registered import ProgramCommand
+from sextant.cluster.installed import installed
 
 promtool = ProgramCommand("promtool", installed().get("program", "promtool"))

@@ -8,10 +8,10 @@ from pathlib import Path
 import click
 import msgspec
 
-from sextant.cli.cluster import ClusterSettings, load_settings, require_restore_finished
 from sextant.cli.durations import Duration
-from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.runoptions import address_option, kubeconfig_option, log_format_option, log_level_option, socket_path
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.settings import ClusterSettings, load_settings, require_restore_finished
 
 
 def _checked_store(context: click.Context, option: click.Parameter, url: str) -> str:
@@ -124,7 +124,7 @@ def store(
       sextant run store --listen 127.0.0.1:2379 --data-dir ./store
       ETCDCTL_API=3 etcdctl --endpoints 127.0.0.1:2379 put greeting hello
     """
-    from sextant.cli.serve import serve
+    from sextant.cluster.serve import serve
     from sextant.store.factory import StoreServerConfig
 
     if bool(cert_file) != bool(key_file):
@@ -157,8 +157,8 @@ def control_plane(
     listen: str | None, names: tuple[str, ...], store: str, data_dir: Path, log_format: str, log_level: str
 ) -> int:
     """Store, API server, controllers and scheduler in one process."""
-    from sextant.cli.serve import serve
-    from sextant.cli.wiring.controlplane import control_plane_stages
+    from sextant.cluster.serve import serve
+    from sextant.cluster.wiring.controlplane import control_plane_stages
 
     stages = control_plane_stages(*_cluster(data_dir, listen, names), store)
     return serve(stages, log_format=log_format, level=log_level)
@@ -175,8 +175,8 @@ def apiserver(
     listen: str | None, names: tuple[str, ...], store: str, data_dir: Path, log_format: str, log_level: str
 ) -> int:
     """The API server with its embedded store."""
-    from sextant.cli.serve import serve
-    from sextant.cli.wiring.controlplane import control_plane_stages
+    from sextant.cluster.serve import serve
+    from sextant.cluster.wiring.controlplane import control_plane_stages
 
     stages = control_plane_stages(*_cluster(data_dir, listen, names), store)
     return serve(stages[:1], log_format=log_format, level=log_level)
@@ -189,8 +189,8 @@ def apiserver(
 @log_level_option
 def scheduler(data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
     """The scheduler, against any API server."""
-    from sextant.cli.serve import serve
-    from sextant.cli.wiring.controlplane import remote_endpoint
+    from sextant.cluster.serve import serve
+    from sextant.cluster.wiring.controlplane import remote_endpoint
 
     endpoint = remote_endpoint(kubeconfig or Layout(data_dir.absolute()).kubeconfig)
     return serve([lambda: {"scheduler": None}], {"apiserver": endpoint}, log_format=log_format, level=log_level)
@@ -203,8 +203,8 @@ def scheduler(data_dir: Path, kubeconfig: Path | None, log_format: str, log_leve
 @log_level_option
 def controllers(data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
     """The controllers, against any API server."""
-    from sextant.cli.serve import serve
-    from sextant.cli.wiring.controlplane import remote_controllers, remote_endpoint
+    from sextant.cluster.serve import serve
+    from sextant.cluster.wiring.controlplane import remote_controllers, remote_endpoint
 
     path = kubeconfig or Layout(data_dir.absolute()).kubeconfig
     return serve(
@@ -219,8 +219,8 @@ def controllers(data_dir: Path, kubeconfig: Path | None, log_format: str, log_le
 @address_option
 def runtime(address: Path | None, data_dir: Path, log_format: str, log_level: str) -> int:
     """The container runtime, serving CRI on a unix socket."""
-    from sextant.cli.serve import serve
-    from sextant.cli.wiring.nodeconfig import runtime_config
+    from sextant.cluster.serve import serve
+    from sextant.cluster.wiring.nodeconfig import runtime_config
 
     layout = Layout(data_dir.absolute()).create()
     socket = address or layout.cri_socket
@@ -243,18 +243,18 @@ def runtime(address: Path | None, data_dir: Path, log_format: str, log_level: st
 )
 def node(socket: Path | None, data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
     """The node: the agent and its container runtime. Without root it runs in namespaces of its own."""
-    from sextant.cli.serve import serve
-    from sextant.cli.wiring.controlplane import remote_endpoint
-    from sextant.cli.wiring.identity import node_kubeconfig
-    from sextant.cli.wiring.nodeconfig import node_config, policy_mirror_config, runtime_config
+    from sextant.cluster.serve import serve
+    from sextant.cluster.wiring.controlplane import remote_endpoint
+    from sextant.cluster.wiring.identity import node_kubeconfig
+    from sextant.cluster.wiring.nodeconfig import node_config, policy_mirror_config, runtime_config
 
     layout, settings = _cluster(data_dir)
     if os.geteuid() != 0:
-        from sextant.cli.rootless.node import run_node
+        from sextant.cluster.rootless.node import run_node
 
         return run_node(layout, settings, sys.argv[1:])
     if settings.joined:
-        from sextant.cli.wiring.joining import keep_certificates
+        from sextant.cluster.wiring.join import keep_certificates
 
         keep_certificates(layout, settings)
     endpoint = remote_endpoint(kubeconfig or node_kubeconfig(layout))

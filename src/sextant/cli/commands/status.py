@@ -7,13 +7,13 @@ from pathlib import Path
 
 import click
 
-from sextant.cli import exit_codes
-from sextant.cli.cluster import load_settings, supervisor_pid
-from sextant.cli.invocation import to_type
-from sextant.cli.layout import Layout, data_dir_option
-from sextant.cli.supervision.leftovers import leftovers
-from sextant.cli.supervision.occupancy import has_running_pods
 from sextant.cli.tables import format_table
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.settings import load_settings, supervisor_pid
+from sextant.cluster.supervision.node_resources import has_running_pods
+from sextant.cluster.supervision.orphans import leftovers
+from sextant.foundation import exit_codes
 
 STALE_SECONDS = 40.0
 FULL_BYTES = 1 << 20
@@ -62,9 +62,9 @@ def why_not_ready(layout: Layout) -> str:
 
     The processes count first: a node's last report outlives its agent for a while.
     """
-    from sextant.cli.serve import run_loop
-    from sextant.cli.supervision.parts import Phase, load_states
-    from sextant.cli.supervision.readiness import NotReadyError, check_cluster
+    from sextant.cluster.serve import run_loop
+    from sextant.cluster.supervision.process_status import Phase, load_states
+    from sextant.cluster.supervision.readiness import NotReadyError, check_cluster
     from sextant.foundation.clock import SystemClock
 
     settings = load_settings(layout)
@@ -88,7 +88,7 @@ def why_not_ready(layout: Layout) -> str:
 
 def parts_table(layout: Layout, supervisor: int | None) -> str:
     """The processes of the cluster and how they are."""
-    from sextant.cli.supervision.parts import load_states
+    from sextant.cluster.supervision.process_status import load_states
 
     rows = [["supervisor", str(supervisor or "-"), "running" if supervisor else "ended", "0", ""]]
     rows += [

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-from sextant.cli import exit_codes
+from sextant.foundation import exit_codes
 
 
 @click.group()

@@ -9,11 +9,11 @@ from typing import Any
 
 import click
 
-from sextant.cli import exit_codes
-from sextant.cli.cluster import load_settings
 from sextant.cli.durations import Duration
-from sextant.cli.layout import Layout, data_dir_option
 from sextant.cli.tables import format_table
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.settings import load_settings
+from sextant.foundation import exit_codes
 
 _GROUP = "system:bootstrappers:sextant:default-node-token"
 _TYPE = "bootstrap.kubernetes.io/token"
@@ -49,7 +49,7 @@ def create(ttl: float, print_join_command: bool, data_dir: Path) -> int:
 
     from sextant.apimachinery.meta import rfc3339
     from sextant.client.resources import SECRETS
-    from sextant.node.machine.enrolment import pin_of
+    from sextant.node.machine.tls_bootstrap import pin_of
 
     layout = Layout(data_dir.absolute())
     settings = load_settings(layout)

@@ -7,7 +7,10 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
-from sextant.cli.cluster import (
+from sextant.cli.nodeaddress import checked_address
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.settings import (
     DEFAULT_PORT,
     ClusterSettings,
     load_settings,
@@ -15,9 +18,6 @@ from sextant.cli.cluster import (
     save_settings,
     supervisor_pid,
 )
-from sextant.cli.invocation import to_type
-from sextant.cli.layout import Layout, data_dir_option
-from sextant.cli.nodeaddress import checked_address
 
 _PORT = click.IntRange(1, 65535)
 _MOVED = {
@@ -44,7 +44,7 @@ class SystemNames(_ParamType):
     name = "name,..."
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> tuple[str, ...]:
-        from sextant.cli.systems import systems
+        from sextant.cluster.systems import systems
 
         names = tuple(name.strip() for name in value.split(",") if name.strip())
         known = [system.name for system in systems()]
@@ -77,32 +77,32 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: 
       sextant up --detach --without node    the API alone, without containers
       sextant up --data-dir ./c --port 7443 --no-node   a second cluster, apart from the first
     """
-    from sextant.cli.supervision import requirements, starting
-    from sextant.cli.supervision.leftovers import stop_leftovers
+    from sextant.cluster.supervision import preflight, startup
+    from sextant.cluster.supervision.orphans import stop_leftovers
 
     layout = Layout(data_dir.absolute()).create()
     require_restore_finished(layout)
     if supervise:
-        return starting.supervise(layout, load_settings(layout) or ClusterSettings())
+        return startup.supervise(layout, load_settings(layout) or ClusterSettings())
     if install:
-        requirements.install_programs()
+        preflight.install_programs()
     if (pid := supervisor_pid(layout)) is not None:
         click.echo(f"the cluster in {layout.root} is running already (process {pid})", err=True)
         _tell_unmet_choices(layout, choices)
-        return starting.join_running(layout)
+        return startup.join_running(layout)
     for part in stop_leftovers(layout):
         click.echo(f"{part.name} had lost its supervisor (process {part.pid}): it is started again", err=True)
-    requirements.require_room(layout)
-    requirements.require_api_files(layout)
+    preflight.require_room(layout)
+    preflight.require_api_files(layout)
     settings = settings_for(load_settings(layout) or ClusterSettings(), **choices)
-    requirements.require_extras(settings)
-    requirements.require_node(settings, layout)
-    requirements.require_ports(settings, layout)
-    settings = msgspec.structs.replace(settings, displaced=tuple(requirements.without_taken_ports(settings)))
+    preflight.require_extras(settings)
+    preflight.require_node(settings, layout)
+    preflight.require_ports(settings, layout)
+    settings = msgspec.structs.replace(settings, displaced=tuple(preflight.without_taken_ports(settings)))
     if settings.node:  # volumes are bound to the name: it outlasts a renamed host, and goes into backups
         settings = msgspec.structs.replace(settings, node_name=settings.effective_node_name)
     save_settings(layout, settings)
-    return (starting.start_detached if detach else starting.supervise)(layout, settings)
+    return (startup.start_detached if detach else startup.supervise)(layout, settings)
 
 
 def _tell_unmet_choices(layout: Layout, choices: dict[str, Any]) -> None:
@@ -131,8 +131,8 @@ def settings_for(
     advertise_address: str | None = None,
 ) -> ClusterSettings:
     """Return the settings of the last ``up`` with what this one was told instead."""
-    from sextant.cli.supervision.requirements import can_run_node
-    from sextant.cli.systems import NODE, systems
+    from sextant.cluster.supervision.preflight import can_run_node
+    from sextant.cluster.systems import NODE, systems
 
     given = {
         "port": port,
@@ -158,4 +158,4 @@ def __getattr__(name: str) -> Any:
     """Load on demand what an earlier release defined here."""
     if name not in _MOVED:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return resolve_name(f"sextant.cli.supervision.{_MOVED[name]}")
+    return resolve_name(f"sextant.cluster.supervision.{_MOVED[name]}")

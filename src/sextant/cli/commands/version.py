@@ -5,8 +5,8 @@ import platform
 import click
 
 from sextant import __version__
-from sextant.cli import exit_codes
 from sextant.cli.options import Connection, ResourceCommand, connection_options
+from sextant.foundation import exit_codes
 
 
 @click.command(cls=ResourceCommand)
@@ -23,7 +23,7 @@ def version(client: bool, connection: Connection) -> int:
     click.echo(f"Client Version: v{__version__} (Python {platform.python_version()})")
     if client:
         return exit_codes.OK
-    from sextant.cli.verbs import session
+    from sextant.cli.kubectl import session
 
     async def ask(opened: session.Session) -> int:
         answer = await opened.client.call("GET", "/version")

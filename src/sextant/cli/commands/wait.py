@@ -27,8 +27,8 @@ def wait(words: tuple[str, ...], connection: Connection, wish: str, **options: A
       sextant wait --for=jsonpath='{.status.phase}'=Running pod/hello
       sextant wait --for=delete pod/hello
     """
-    from sextant.cli.verbs import session
-    from sextant.cli.verbs.awaiting import WaitRequest, parse_wish, wait_for
+    from sextant.cli.kubectl import session
+    from sextant.cli.kubectl.wait import WaitRequest, parse_wish, wait_for
 
     request = WaitRequest(parse_wish(wish), **options)
     return session.run(connection, lambda opened: wait_for(opened, words, request))

@@ -6,8 +6,8 @@ from typing import Any, Literal
 
 import click
 
-from sextant.cli import exit_codes
 from sextant.cli.kubeapiserver.flags import Flags, usage
+from sextant.foundation import exit_codes
 from sextant.foundation.frontend import Program, Serve
 from sextant.foundation.registry import Factory, Stability
 

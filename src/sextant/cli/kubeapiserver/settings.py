@@ -6,20 +6,20 @@ from pathlib import Path
 from typing import Any
 
 from sextant.apiserver.admission.config import AdmissionConfig, installed_rules, read_admission_settings
+from sextant.apiserver.assembly import EdgesConfig
 from sextant.apiserver.audit.log import AuditConfig
 from sextant.apiserver.audit.policy import read_audit_policy
 from sextant.apiserver.authn import jws
 from sextant.apiserver.authn.config import AuthenticationConfig, read_authentication_config
 from sextant.apiserver.configfiles import read_section
-from sextant.apiserver.edges import EdgesConfig
 from sextant.apiserver.factory import ServerConfig
 from sextant.apiserver.objects.allocators import ServiceRanges
 from sextant.apiserver.persistence.ciphers import read_encryption_config
 from sextant.apiserver.server import ApiServerConfig
 from sextant.cli.durations import parse_duration
-from sextant.cli.installed import installed
 from sextant.cli.kubeapiserver.flags import WITHOUT_EFFECT, Flags
 from sextant.cli.kubeapiserver.keys import contents, credentials, serving_tls
+from sextant.cluster.installed import installed
 from sextant.store.factory import StoreConfig
 from sextant.wire.http.server import TCPListener
 from sextant.wire.limits import Limits

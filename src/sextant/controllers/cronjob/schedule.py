@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from sextant.foundation.durations import parse_seconds
+from sextant.foundation.go.durations import parse_seconds
 
 _NAMED = {
     "@yearly": "0 0 1 1 *",

@@ -10,10 +10,10 @@ from sextant.controllers.context import ControllerContext
 from sextant.controllers.daemonset.placement import pin, target_node
 from sextant.controllers.daemonset.planning import OUTDATED, Pods, count_node, plan, revisions_in_use, status_of
 from sextant.controllers.history import HASH_LABEL, History, hash_of
+from sextant.controllers.incremental_sums import Tally
 from sextant.controllers.ownership import plan_claims
 from sextant.controllers.podcontrol import PodControl, pod_of
 from sextant.controllers.selectors import SelectorIndex, selector_of
-from sextant.controllers.tally import Tally
 from sextant.foundation.jsonio import JSONObject
 
 BURST = 250

@@ -12,9 +12,9 @@ from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.client.response_status import is_conflict, is_not_found
 from sextant.client.rest import DeleteOptions
 from sextant.controllers.context import ControllerContext
+from sextant.controllers.garbage.decisions import OwnerState, judge
 from sextant.controllers.garbage.graph import FOREGROUND, ORPHAN, Attention, Graph, Node, is_foreign
 from sextant.controllers.garbage.monitors import Monitors, wanted_resources
-from sextant.controllers.garbage.verdicts import OwnerState, judge
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject

@@ -10,8 +10,8 @@ from sextant.images.oci.reference import Reference
 from sextant.images.policy.model import Attestation, Authority, Policy
 from sextant.images.remote.repository import Fetcher
 from sextant.images.signing.dsse import SIGNATURE, Statement, predicate_uri
-from sextant.images.signing.evidence import Evidence, collect_evidence
 from sextant.images.signing.keyless import verified_signer
+from sextant.images.signing.lookup import Evidence, collect_evidence
 
 _REASONS_TOLD = 4
 

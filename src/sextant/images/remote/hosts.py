@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from sextant.foundation.durations import parse_seconds
+from sextant.foundation.go.durations import parse_seconds
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.reference import DEFAULT_HOST
 

@@ -19,7 +19,8 @@ from sextant.images.oci.manifest import (
 )
 from sextant.images.remote.repository import Repository, attachment_tag
 from sextant.images.signing.dsse import SIGNATURE, Statement, Subject
-from sextant.images.signing.evidence import (
+from sextant.images.signing.keys import PrivateKey
+from sextant.images.signing.lookup import (
     BUNDLE,
     CREATED,
     ENVELOPE,
@@ -28,7 +29,6 @@ from sextant.images.signing.evidence import (
     SIMPLE_SIGNING,
     SIMPLE_SIGNING_TYPE,
 )
-from sextant.images.signing.keys import PrivateKey
 
 Form = Literal["referrers", "tag"]
 """A Sigstore bundle that refers to the image (cosign 3), or a layer under ``sha256-….sig`` and ``.att`` (cosign 2)."""

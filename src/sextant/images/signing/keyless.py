@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from sextant.foundation.extras import how_to_install
 from sextant.images.errors import UnavailableError, VerificationError
 from sextant.images.oci.documents import decode
-from sextant.images.signing.evidence import BUNDLE, Evidence
+from sextant.images.signing.lookup import BUNDLE, Evidence
 
 _ISSUER = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.8")
 _PLAIN_ISSUER = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.1")

@@ -25,7 +25,7 @@ from sextant.mesh.model.kinds import CUSTOM_KINDS
 from sextant.mesh.model.services import services_in
 from sextant.mesh.model.workloads import Workload, proxy_name
 from sextant.mesh.server.control import Control
-from sextant.mesh.server.traffic import Traffic
+from sextant.mesh.server.load_reports import Traffic
 from sextant.mesh.sources.files import configs_of
 from sextant.mesh.validation.analysis import analyze
 from sextant.mesh.xds.resources import Snapshot

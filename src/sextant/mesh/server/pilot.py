@@ -40,11 +40,11 @@ from sextant.mesh.model.workloads import LOOPBACK
 from sextant.mesh.model.world import World
 from sextant.mesh.server.config import MeshConfig
 from sextant.mesh.server.control import Control
+from sextant.mesh.server.load_reports import STREAM_LOAD_STATS, Traffic
 from sextant.mesh.server.monitoring import Monitoring
-from sextant.mesh.server.traffic import STREAM_LOAD_STATS, Traffic
 from sextant.mesh.sources.cluster import ClusterSource, follow_settings
 from sextant.mesh.sources.files import DirectorySource
-from sextant.mesh.sources.keysets import KeySets
+from sextant.mesh.sources.jwks import KeySets
 from sextant.mesh.xds.discovery import server_limits
 from sextant.wire.grpc.server import GrpcServer
 from sextant.wire.http.accept import BACKLOG, TCPListener

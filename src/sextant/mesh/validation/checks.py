@@ -26,8 +26,8 @@ from sextant.mesh.model.policies import MAX_EXPANDED_BYTES, MESH_GATEWAY, expand
 from sextant.mesh.model.services import PROTOCOLS
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import World
+from sextant.mesh.validation.fail_closed import stand_in
 from sextant.mesh.validation.schemas import broken_rules, fields_of, schema_of, unknown_fields
-from sextant.mesh.validation.standins import stand_in
 from sextant.mesh.xds.documents import message
 
 MAX_BYTES: Final = 1 << 20

@@ -9,11 +9,11 @@ from typing import Final
 
 from sextant.foundation.registry import Registry
 from sextant.metrics.config.sections import Alerting, Otlp, RemoteRead, RemoteWrite, Runtime, Storage, Tracing
-from sextant.scrape.config import EMPTY_JOB, Global, ScrapeConfig, ScrapeFile, inherit_all
-from sextant.scrape.discovery.catalog import BUILTIN, sections
-from sextant.scrape.settings.declared import Settings, SettingsError, place_files, without_empty
-from sextant.scrape.settings.decode import Kinds, load
-from sextant.scrape.settings.quantities import FileName, quoted
+from sextant.prometheus.config.decode import Kinds, load
+from sextant.prometheus.config.fields import Settings, SettingsError, place_files, without_empty
+from sextant.prometheus.config.scalars import FileName, quoted
+from sextant.prometheus.discovery.catalog import BUILTIN, sections
+from sextant.prometheus.scrape.config import EMPTY_JOB, Global, ScrapeConfig, ScrapeFile, inherit_all
 
 _FILES: Final = re.compile(r"[^*]*(\*[^/]*)?")
 _VARIABLE: Final = re.compile(r"\$(?:\$|\{([^}]*)\}|([a-zA-Z_][a-zA-Z0-9_]*|[0-9*#@!?-]))", re.ASCII)

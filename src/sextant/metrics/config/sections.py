@@ -3,10 +3,8 @@
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
-from sextant.scrape.config import check_static_targets
-from sextant.scrape.names import NameScheme
-from sextant.scrape.relabel import Rule
-from sextant.scrape.settings.declared import (
+from sextant.prometheus.config.decode import FoundKinds
+from sextant.prometheus.config.fields import (
     ALWAYS,
     INLINE,
     Settings,
@@ -14,9 +12,11 @@ from sextant.scrape.settings.declared import (
     Unsigned64,
     without_empty,
 )
-from sextant.scrape.settings.decode import FoundKinds
-from sextant.scrape.settings.http_client import TLS, HttpClient, check_headers
-from sextant.scrape.settings.quantities import NO_SECRET, NO_URL, Duration, Secret, Size, Url, quoted
+from sextant.prometheus.config.http_client import TLS, HttpClient, check_headers
+from sextant.prometheus.config.scalars import NO_SECRET, NO_URL, Duration, Secret, Size, Url, quoted
+from sextant.prometheus.model.names import NameScheme
+from sextant.prometheus.relabel import Rule
+from sextant.prometheus.scrape.config import check_static_targets
 
 _AUTHORIZATION_WORDS: Final = "authorization header must be changed via the basic_auth, authorization, oauth2, sigv4, azuread or google_iam parameter"
 _NONE: Final = Duration(0)

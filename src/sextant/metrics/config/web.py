@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import ClassVar, Final
 
-from sextant.scrape.settings.declared import Settings, SettingsError
-from sextant.scrape.settings.decode import load
-from sextant.scrape.settings.quantities import Duration
+from sextant.prometheus.config.decode import load
+from sextant.prometheus.config.fields import Settings, SettingsError
+from sextant.prometheus.config.scalars import Duration
 from sextant.wire.tls import ServerTLS
 
 _BCRYPT: Final = re.compile(r"\$2[abxy]\$\d\d\$[./A-Za-z0-9]{53}")

@@ -18,7 +18,7 @@ from sextant.foundation.instruments import label_text
 from sextant.foundation.jsonio import JSONObject
 from sextant.metrics.kubestate import infrastructure, pods, workloads
 from sextant.metrics.kubestate.fields import Point, times
-from sextant.wire.http.handling import plain
+from sextant.wire.http.dispatch import plain
 from sextant.wire.http.messages import Reply, Request, Response
 
 KINDS: Final[Mapping[ResourceType, Callable[[JSONObject], Iterable[Point]]]] = {

@@ -7,8 +7,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import Labels
 
 STALE_BITS: Final = 0x7FF0000000000002
 """The NaN that says "this series ended here". NaNs are told apart by their bits alone; a computed NaN is a value."""

@@ -6,9 +6,9 @@ from enum import StrEnum
 from typing import Protocol
 
 from sextant.metrics.model.samples import SeriesGroup
-from sextant.scrape.batch import Exemplar, Metadata
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import Labels, Matcher
+from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import Labels, Matcher
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,15 +11,15 @@ from sextant.foundation.registry import Registry
 from sextant.foundation.tasks import TaskSet
 from sextant.metrics.config.sections import Alertmanager
 from sextant.metrics.notifier.alerts import Notification, relabelled
-from sextant.metrics.notifier.sending import SendQueue
-from sextant.scrape import relabel
-from sextant.scrape.config import check_address
-from sextant.scrape.discovery.finder import Finder
-from sextant.scrape.discovery.groups import ADDRESS, TargetGroup
-from sextant.scrape.http.client import WebClient
-from sextant.scrape.http.user_agent import USER_AGENT
-from sextant.scrape.settings.declared import SettingsError
-from sextant.scrape.targets import SCHEME
+from sextant.metrics.notifier.send_loop import SendQueue
+from sextant.prometheus import relabel
+from sextant.prometheus.config.fields import SettingsError
+from sextant.prometheus.discovery.manager import Finder
+from sextant.prometheus.discovery.target_group import ADDRESS, TargetGroup
+from sextant.prometheus.httpclient.client import WebClient
+from sextant.prometheus.httpclient.user_agent import USER_AGENT
+from sextant.prometheus.scrape.config import check_address
+from sextant.prometheus.scrape.targets import SCHEME
 
 PATH: Final = "__alerts_path__"
 

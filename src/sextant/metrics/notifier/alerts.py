@@ -7,7 +7,7 @@ from typing import Any
 from urllib.parse import quote_plus
 
 from sextant.metrics.rules.alerts import Alert
-from sextant.scrape import relabel
+from sextant.prometheus import relabel
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,8 +11,8 @@ from sextant.metrics.config.sections import Alerting
 from sextant.metrics.notifier.alertmanagers import AlertmanagerSet
 from sextant.metrics.notifier.alerts import notification, relabelled
 from sextant.metrics.rules.alerts import Alert
-from sextant.scrape.discovery.catalog import BUILTIN
-from sextant.scrape.relabel import Rule
+from sextant.prometheus.discovery.catalog import BUILTIN
+from sextant.prometheus.relabel import Rule
 
 DEFAULT_CAPACITY: Final = 10_000
 DRAIN_SECONDS: Final = 5.0

@@ -5,6 +5,7 @@
 
 from sextant.metrics.promql.engine import Engine
 from sextant.metrics.promql.syntax.ast import Expr, value_type
+from sextant.metrics.promql.syntax.ast_json import parse_tree
 from sextant.metrics.promql.syntax.errors import (
     ParseError,
     QueryCanceledError,
@@ -15,7 +16,6 @@ from sextant.metrics.promql.syntax.errors import (
 from sextant.metrics.promql.syntax.functions import ValueType
 from sextant.metrics.promql.syntax.parser import EVERYTHING, Dialect, parse, parse_selector
 from sextant.metrics.promql.syntax.prettier import format_query
-from sextant.metrics.promql.syntax.tree import parse_tree
 from sextant.metrics.promql.values.result import Result
 from sextant.metrics.promql.values.source import Limits, Options
 

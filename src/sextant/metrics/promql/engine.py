@@ -11,10 +11,10 @@ from sextant.metrics.promql.syntax.functions import ValueType
 from sextant.metrics.promql.syntax.parser import Dialect, parse
 from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import Frame, Grid, Ints, drops_of, merged, stacked, without_reserved
+from sextant.metrics.promql.values.histogram_stats import selectors_of_totals
 from sextant.metrics.promql.values.result import Result
 from sextant.metrics.promql.values.source import Guard, Limits, Options, Reader
-from sextant.metrics.promql.values.totals import selectors_of_totals
-from sextant.scrape.histogram import Histogram
+from sextant.prometheus.model.histogram import Histogram
 
 NO_LIMITS = Limits()
 

@@ -13,8 +13,8 @@ from sextant.metrics.promql import Dialect, format_query, parse
 from sextant.metrics.promql.syntax.editing import with_matcher, without_matcher
 from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.metrics.promtool import tsdb
-from sextant.metrics.promtool.checking import check_config, check_discovery, check_metrics, check_web_config
-from sextant.metrics.promtool.line import Command, Defaults, Line, LineError, read_line
+from sextant.metrics.promtool.check import check_config, check_discovery, check_metrics, check_web_config
+from sextant.metrics.promtool.command_line import Command, Defaults, Line, LineError, read_line
 from sextant.metrics.promtool.server_commands import AT_URL, seconds_of, server_at, server_commands
 from sextant.metrics.promtool.tsdb_analyze import analyze
 from sextant.metrics.promtool.tsdb_bench import bench_write
@@ -24,11 +24,11 @@ from sextant.metrics.promtool.tsdb_blocks import (
     create_blocks_from_rules,
     create_blocks_from_storage,
 )
-from sextant.metrics.rules.checking import CheckOptions, check_rules
-from sextant.metrics.rules.unittests import RunOptions, run_tests
+from sextant.metrics.rules.check import CheckOptions, check_rules
+from sextant.metrics.rules.unittest_command import RunOptions, run_tests
 from sextant.metrics.web.status import PROMETHEUS_VERSION
-from sextant.scrape.http.errors import RequestError
-from sextant.scrape.labels import MatchOp
+from sextant.prometheus.httpclient.errors import RequestError
+from sextant.prometheus.model.labels import MatchOp
 
 _COMMON: Final[dict[str, str | bool]] = {"experimental": False, "enable-feature": "", "help": False, "version": False}
 _LINT: Final[dict[str, str | bool]] = {"lint": "duplicate-rules", "lint-fatal": False, "ignore-unknown-fields": False}

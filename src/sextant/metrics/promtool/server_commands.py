@@ -11,14 +11,14 @@ import orjson
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 from sextant.metrics.promql.syntax.text import parse_duration
-from sextant.metrics.promtool.asking import Server, braced, check_alive, result_text
-from sextant.metrics.promtool.buckets import bucket_report
-from sextant.metrics.promtool.line import Command, Defaults, Line
-from sextant.metrics.promtool.pushing import FORMS, push
+from sextant.metrics.promtool.command_line import Command, Defaults, Line
+from sextant.metrics.promtool.push import FORMS, push
+from sextant.metrics.promtool.query import Server, braced, check_alive, result_text
+from sextant.metrics.promtool.query_analyze import bucket_report
 from sextant.metrics.web.form import parse_time
-from sextant.scrape.settings.declared import place_files
-from sextant.scrape.settings.decode import load
-from sextant.scrape.settings.http_client import HttpClient
+from sextant.prometheus.config.decode import load
+from sextant.prometheus.config.fields import place_files
+from sextant.prometheus.config.http_client import HttpClient
 
 AT_URL: Final[Defaults] = {"url": "http://localhost:9090", "http.config.file": ""}
 _PUSH: Final[Defaults] = {

@@ -11,16 +11,16 @@ import orjson
 from sextant.foundation.errors import SextantError
 from sextant.metrics.model.samples import STALE_BITS
 from sextant.metrics.promql import parse_selector
-from sextant.metrics.promql.evaluation.matching import labels_text
+from sextant.metrics.promql.evaluation.vector_matching import labels_text
 from sextant.metrics.promql.histograms.buckets import describe
 from sextant.metrics.promql.syntax.text import quote
-from sextant.metrics.promtool.tsdb_texts import shown_bytes, shown_duration, shown_float, shown_time, table
+from sextant.metrics.promtool.tsdb_format import shown_bytes, shown_duration, shown_float, shown_time, table
 from sextant.metrics.tsdb.core.errors import Damage
-from sextant.metrics.tsdb.core.joining import Found, in_order
+from sextant.metrics.tsdb.core.merge import Found, in_order
 from sextant.metrics.tsdb.disk.meta import BlockMeta
-from sextant.metrics.tsdb.view import View
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import NAME, Labels
+from sextant.metrics.tsdb.readonly import View
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import NAME, Labels
 
 DEFAULT_PATH: Final = "data/"
 EVERYTHING: Final = ("{__name__=~'(?s:.*)'}",)

@@ -10,13 +10,13 @@ import numpy as np
 from sextant.metrics.model.samples import is_absent
 from sextant.metrics.promql import parse_selector
 from sextant.metrics.promtool.tsdb import DEFAULT_PATH, exit_code, open_view
-from sextant.metrics.promtool.tsdb_texts import shown_duration
+from sextant.metrics.promtool.tsdb_format import shown_duration
 from sextant.metrics.tsdb.core.errors import DamagedError
-from sextant.metrics.tsdb.core.joining import Found
+from sextant.metrics.tsdb.core.merge import Found
 from sextant.metrics.tsdb.disk.block import Block
 from sextant.metrics.tsdb.disk.meta import BlockMeta
-from sextant.metrics.tsdb.view import View
-from sextant.scrape.labels import NAME, Labels
+from sextant.metrics.tsdb.readonly import View
+from sextant.prometheus.model.labels import NAME, Labels
 
 MOST_BAR: int = 100
 

@@ -13,10 +13,10 @@ import numpy as np
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.metrics.promtool.tsdb import exit_code
-from sextant.metrics.promtool.tsdb_texts import shown_duration, shown_float
+from sextant.metrics.promtool.tsdb_format import shown_duration, shown_float
 from sextant.metrics.tsdb import Storage
-from sextant.scrape.batch import Batch
-from sextant.scrape.labels import Labels, labels_of
+from sextant.prometheus.model.batch import Batch
+from sextant.prometheus.model.labels import Labels, labels_of
 
 INTERVAL: Final = 30_000
 TARGET_SERIES: Final = 1000

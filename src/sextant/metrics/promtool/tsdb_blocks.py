@@ -12,20 +12,20 @@ from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import make_dir
 from sextant.metrics.promtool.tsdb import DEFAULT_PATH, HEADER, block_row, exit_code, open_view
-from sextant.metrics.promtool.tsdb_texts import table
+from sextant.metrics.promtool.tsdb_format import table
 from sextant.metrics.rules.evaluation import RecordingRule
 from sextant.metrics.rules.groups import Group
-from sextant.metrics.rules.loading import Defaults, load_groups
+from sextant.metrics.rules.loader import Defaults, load_groups
 from sextant.metrics.tsdb.core.options import HOUR
-from sextant.metrics.tsdb.core.pieces import Source
+from sextant.metrics.tsdb.core.series_set import Source
 from sextant.metrics.tsdb.disk.meta import BlockMeta
 from sextant.metrics.tsdb.disk.ulids import new_ulid
-from sextant.metrics.tsdb.heads.head import Head
-from sextant.metrics.tsdb.prometheus.writing import write_prometheus_block
-from sextant.scrape.exposition.dialects import OPENMETRICS
-from sextant.scrape.exposition.numbers import read_numbers
-from sextant.scrape.exposition.series_text import parse_series, shown
-from sextant.scrape.labels import NAME, Labels, labels_of
+from sextant.metrics.tsdb.head.head import Head
+from sextant.metrics.tsdb.prometheus.blockwriter import write_prometheus_block
+from sextant.prometheus.model.labels import NAME, Labels, labels_of
+from sextant.prometheus.textparse.dialects import OPENMETRICS
+from sextant.prometheus.textparse.numbers import read_numbers
+from sextant.prometheus.textparse.series_parser import parse_series, shown
 
 DEFAULT_DURATION: Final = 2 * HOUR
 PART_LINES: Final = 100_000

@@ -3,7 +3,7 @@
 from collections.abc import Hashable, Mapping
 from typing import Any, Final
 
-from sextant.scrape.batch import Batch
+from sextant.prometheus.model.batch import Batch
 
 SLICE_MILLISECONDS: Final = 60_000
 """How much of the past is read at once."""

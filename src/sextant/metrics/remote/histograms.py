@@ -8,8 +8,8 @@ from typing import Any, Final
 import numpy as np
 
 from sextant.metrics.model.samples import STALE, is_stale
-from sextant.scrape.histogram import Histogram, ResetHint
-from sextant.scrape.resolution import FINEST, limited
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.scrape.bucket_limit import FINEST, limited
 
 MOST_BUCKETS: Final = 100_000
 _RANGES: Final = range(-53, 53)

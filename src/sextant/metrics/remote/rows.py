@@ -7,9 +7,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.samples import SeriesGroup, is_absent
-from sextant.metrics.tsdb.core.resets import rechecked
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import Labels
+from sextant.metrics.tsdb.core.counter_resets import rechecked
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import Labels
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Protocol
 
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.labels import Labels
 
 
 class AlertState(IntEnum):

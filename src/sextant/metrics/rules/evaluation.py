@@ -10,8 +10,8 @@ from sextant.metrics.promql import Expr
 from sextant.metrics.rules.alerts import Alert, AlertState, Notify
 from sextant.metrics.templates import AlertData, Where, expand_alert
 from sextant.metrics.templates import Sample as TemplateSample
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import NAME, Labels, labels_of
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import NAME, Labels, labels_of
 
 Vector: TypeAlias = list[tuple[Labels, float | Histogram]]
 Query: TypeAlias = Callable[[str | Expr, float], Vector]

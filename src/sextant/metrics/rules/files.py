@@ -10,11 +10,11 @@ import yaml
 from sextant.metrics.promql import Dialect, ParseError, parse
 from sextant.metrics.promql.syntax.text import quote
 from sextant.metrics.templates import TemplateError, check_alert
-from sextant.scrape.labels import NAME
-from sextant.scrape.names import NameScheme, is_text
-from sextant.scrape.settings.declared import Settings, SettingsError
-from sextant.scrape.settings.decode import load
-from sextant.scrape.settings.quantities import Duration
+from sextant.prometheus.config.decode import load
+from sextant.prometheus.config.fields import Settings, SettingsError
+from sextant.prometheus.config.scalars import Duration
+from sextant.prometheus.model.labels import NAME
+from sextant.prometheus.model.names import NameScheme, is_text
 
 MAX_RULES: Final = 100_000
 """Rules of one file; more are refused."""

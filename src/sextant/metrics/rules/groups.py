@@ -8,10 +8,10 @@ from typing import Any, Final
 from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Appendable, Refusal, Sample
 from sextant.metrics.promql import ParseError, QueryCanceledError, QueryError
-from sextant.metrics.promql.evaluation.sampling import hash_labels
+from sextant.metrics.promql.evaluation.limit_ratio import hash_labels
 from sextant.metrics.rules.alerts import Notify
 from sextant.metrics.rules.evaluation import AlertingRule, Query, Rule, RuleError
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.labels import Labels
 
 EXPECTED: Final = (Refusal.OUT_OF_ORDER, Refusal.TOO_OLD, Refusal.DUPLICATE)
 """Why a stale marker may be refused: another rule writes the series."""

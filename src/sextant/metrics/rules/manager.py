@@ -17,7 +17,7 @@ from sextant.metrics.querylog import QueryLog
 from sextant.metrics.rules.alerts import Notify
 from sextant.metrics.rules.evaluation import Query, Vector
 from sextant.metrics.rules.groups import Group, Outlet
-from sextant.metrics.rules.restoring import Tolerance, restore
+from sextant.metrics.rules.restore import Tolerance, restore
 
 _CLEANUP_INTERVALS: Final = 2
 """After how many intervals the series of a removed group end: until then a renamed one may go on with them."""

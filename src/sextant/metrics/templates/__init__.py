@@ -5,11 +5,11 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from sextant.metrics.templates.errors import TemplateError
-from sextant.metrics.templates.executing import Execution
+from sextant.metrics.templates.executor import Execution
 from sextant.metrics.templates.functions import NAMES, Sample, surroundings
-from sextant.metrics.templates.parsing import parse
+from sextant.metrics.templates.parser import parse
 from sextant.metrics.templates.syntax import Template
-from sextant.scrape.histogram import Histogram
+from sextant.prometheus.model.histogram import Histogram
 
 __all__ = ["AlertData", "Sample", "TemplateError", "Where", "check_alert", "expand", "expand_alert"]
 

@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final
 
-from sextant.metrics.templates.printing import text_of
-from sextant.scrape.histogram import Histogram
+from sextant.metrics.templates.printf import text_of
+from sextant.prometheus.model.histogram import Histogram
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _FIELDS: Final = {

@@ -11,22 +11,22 @@ from typing import Final
 from sextant.foundation.component import Host, Status
 from sextant.foundation.files import LockFile, make_dir
 from sextant.metrics.model.storage import Refusal, Sample
-from sextant.metrics.tsdb.appending import append
+from sextant.metrics.tsdb.appender import append
+from sextant.metrics.tsdb.compaction import Upkeep
 from sextant.metrics.tsdb.core.cardinality import Cardinality, cardinality
 from sextant.metrics.tsdb.core.errors import Damage, StoppedError
 from sextant.metrics.tsdb.core.options import Options
-from sextant.metrics.tsdb.core.pieces import Source
-from sextant.metrics.tsdb.core.querying import Queries
+from sextant.metrics.tsdb.core.querier import Queries
+from sextant.metrics.tsdb.core.series_set import Source
 from sextant.metrics.tsdb.disk.meta import BlockMeta
-from sextant.metrics.tsdb.figures import Figures
-from sextant.metrics.tsdb.heads.earlier import Earlier
-from sextant.metrics.tsdb.heads.exemplars import Exemplars
-from sextant.metrics.tsdb.heads.head import Head
-from sextant.metrics.tsdb.targets import TargetWriter
-from sextant.metrics.tsdb.upkeep import Upkeep
+from sextant.metrics.tsdb.head.exemplars import Exemplars
+from sextant.metrics.tsdb.head.head import Head
+from sextant.metrics.tsdb.head.last_timestamps import Earlier
+from sextant.metrics.tsdb.scrape_appender import TargetWriter
+from sextant.metrics.tsdb.stats import Figures
 from sextant.metrics.tsdb.writer import Writer
-from sextant.scrape.batch import Exemplar, Metadata, TargetSink
-from sextant.scrape.labels import Labels, Matcher
+from sextant.prometheus.model.batch import Exemplar, Metadata, TargetSink
+from sextant.prometheus.model.labels import Labels, Matcher
 
 SYNC_SECONDS: Final = 0.5
 """How long a sample may be in the log and not yet on the disk."""

@@ -11,18 +11,18 @@ from sextant.metrics.model.samples import ABSENT
 from sextant.metrics.model.storage import Refusal
 from sextant.metrics.tsdb.core.errors import LimitError
 from sextant.metrics.tsdb.core.options import Options
-from sextant.metrics.tsdb.core.pieces import Times, Values
+from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs
-from sextant.metrics.tsdb.heads.earlier import Earlier
-from sextant.metrics.tsdb.heads.exemplars import Exemplars
-from sextant.metrics.tsdb.heads.head import NEVER, Head
-from sextant.metrics.tsdb.heads.index import UNKNOWN, Addition
-from sextant.metrics.tsdb.heads.panel import Panel
+from sextant.metrics.tsdb.head.column_block import Panel
+from sextant.metrics.tsdb.head.exemplars import Exemplars
+from sextant.metrics.tsdb.head.head import NEVER, Head
+from sextant.metrics.tsdb.head.index import UNKNOWN, Addition
+from sextant.metrics.tsdb.head.last_timestamps import Earlier
 from sextant.metrics.tsdb.wal import records
 from sextant.metrics.tsdb.wal.log import LogWriter
-from sextant.scrape.batch import Exemplar, Metadata
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import Labels
 
 MOST_METADATA: Final = 100_000
 """Metrics whose metadata is kept."""

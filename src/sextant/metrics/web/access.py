@@ -12,9 +12,9 @@ from cryptography import x509
 
 from sextant.foundation.clock import Clock
 from sextant.metrics.config.web import read_web_config
-from sextant.metrics.web.site import Handler
-from sextant.scrape.settings.declared import SettingsError
-from sextant.wire.http.handling import plain
+from sextant.metrics.web.router import Handler
+from sextant.prometheus.config.fields import SettingsError
+from sextant.wire.http.dispatch import plain
 from sextant.wire.http.messages import Reply, Request, TLSIdentity
 
 logger = logging.getLogger(__name__)

@@ -15,11 +15,11 @@ from sextant.metrics.model.storage import Queryable
 from sextant.metrics.promql.histograms.buckets import is_custom
 from sextant.metrics.promql.syntax.text import format_float
 from sextant.metrics.remote.histograms import fill_spans
-from sextant.metrics.web.answers import ApiError
 from sextant.metrics.web.form import Form
-from sextant.scrape.exposition.protobuf import MESSAGES
-from sextant.scrape.histogram import Histogram, ResetHint
-from sextant.scrape.labels import NAME, Labels
+from sextant.metrics.web.responses import ApiError
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.labels import NAME, Labels
+from sextant.prometheus.textparse.protobuf import MESSAGES
 from sextant.wire.grpc.protofields import varint
 from sextant.wire.http.messages import Request, Response
 

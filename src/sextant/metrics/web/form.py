@@ -10,8 +10,8 @@ from urllib.parse import parse_qsl
 
 from sextant.metrics.promql import ParseError, parse_selector
 from sextant.metrics.promql.syntax.text import parse_duration
-from sextant.metrics.web.answers import ApiError, Kind, invalid
-from sextant.scrape.labels import Matcher
+from sextant.metrics.web.responses import ApiError, Kind, invalid
+from sextant.prometheus.model.labels import Matcher
 from sextant.wire.http.messages import Request
 
 FIRST: Final = -9223309901257974

@@ -5,8 +5,8 @@ from collections.abc import Collection
 import orjson
 
 from sextant.foundation.jsonio import JSONObject
-from sextant.metrics.web.answers import Answer
 from sextant.metrics.web.form import Form
+from sextant.metrics.web.responses import Answer
 from sextant.metrics.web.state import moment
 from sextant.wire.http.messages import BodyStream, Reply, Request, Response, StreamingResponse
 

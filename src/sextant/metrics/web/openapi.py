@@ -5,7 +5,7 @@ from typing import Final
 import yaml
 
 from sextant.foundation.jsonio import JSONObject
-from sextant.metrics.web.site import API, READ, Site
+from sextant.metrics.web.router import API, READ, Site
 from sextant.wire.http.messages import Reply, Request, Response
 
 _SELECTION: Final = "match[] start end limit"

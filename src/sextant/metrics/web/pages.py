@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
-from sextant.wire.http.handling import plain
+from sextant.wire.http.dispatch import plain
 from sextant.wire.http.messages import Reply, Request, Response
 
 PAGES: Final = frozenset(

@@ -33,10 +33,10 @@ from sextant.metrics.promql.syntax.errors import CostLimitError
 from sextant.metrics.querycost import Budget, Estimate
 from sextant.metrics.querylog import QueryLog
 from sextant.metrics.tsdb.storage import Storage
-from sextant.metrics.web.answers import TRUNCATED, Answer, ApiError, Kind, invalid
 from sextant.metrics.web.explain import MAX_NODES, explain
 from sextant.metrics.web.form import FIRST, LAST, Form
-from sextant.metrics.web.values import render, seconds, value_text
+from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, Kind, invalid
+from sextant.metrics.web.result_json import render, seconds, value_text
 
 MOST_POINTS: Final = 11_000
 _SHORT_QUERY: Final = 2000

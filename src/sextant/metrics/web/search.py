@@ -12,10 +12,10 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.web import fuzzy
-from sextant.metrics.web.answers import ApiError, Kind
 from sextant.metrics.web.form import Form
-from sextant.metrics.web.site import Endpoint
-from sextant.scrape.labels import NAME
+from sextant.metrics.web.responses import ApiError, Kind
+from sextant.metrics.web.router import Endpoint
+from sextant.prometheus.model.labels import NAME
 from sextant.wire.http.messages import Reply, Request, Response
 
 SUBJECTS: Final = ("metric_names", "label_names", "label_values")

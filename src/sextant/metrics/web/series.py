@@ -6,9 +6,9 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from sextant.metrics.model.storage import Queryable
-from sextant.metrics.web.answers import TRUNCATED, Answer, ApiError, Kind
 from sextant.metrics.web.form import FIRST, LAST, Form
-from sextant.scrape.names import is_text
+from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, Kind
+from sextant.prometheus.model.names import is_text
 
 _ESCAPED: Final = re.compile(r"_([0-9a-fA-F]{1,6})_|__")
 

@@ -14,14 +14,14 @@ from sextant.metrics.rules.alerts import Alert
 from sextant.metrics.rules.evaluation import AlertingRule, Rule
 from sextant.metrics.rules.groups import Group
 from sextant.metrics.rules.manager import RuleManager
-from sextant.metrics.web.answers import Answer, ApiError, Kind, invalid
 from sextant.metrics.web.form import Form
-from sextant.scrape import relabel
-from sextant.scrape.batch import Metadata
-from sextant.scrape.labels import labels_of, matches_all
-from sextant.scrape.manager import ScrapeManager
-from sextant.scrape.pool import ActiveTarget, ScrapePool
-from sextant.scrape.settings.encode import dump, to_plain
+from sextant.metrics.web.responses import Answer, ApiError, Kind, invalid
+from sextant.prometheus import relabel
+from sextant.prometheus.config.encode import dump, to_plain
+from sextant.prometheus.model.batch import Metadata
+from sextant.prometheus.model.labels import labels_of, matches_all
+from sextant.prometheus.scrape.manager import ScrapeManager
+from sextant.prometheus.scrape.pool import ActiveTarget, ScrapePool
 
 NEVER: Final = "0001-01-01T00:00:00Z"
 _TRUE: Final = frozenset({"1", "t", "true"})

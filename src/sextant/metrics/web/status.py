@@ -16,8 +16,8 @@ from sextant.foundation.clock import Clock
 from sextant.metrics.tsdb.core.cardinality import Counts
 from sextant.metrics.tsdb.disk.meta import encode_meta
 from sextant.metrics.tsdb.storage import Storage
-from sextant.metrics.web.answers import Answer, ApiError, Kind, invalid
 from sextant.metrics.web.form import FIRST, LAST, Form
+from sextant.metrics.web.responses import Answer, ApiError, Kind, invalid
 from sextant.metrics.web.state import moment
 
 PROMETHEUS_VERSION: Final = "3.16.0"

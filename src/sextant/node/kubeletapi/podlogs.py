@@ -11,9 +11,9 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import RUNTIME, CRIClient, CRIError
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.node.logs.reader import LogOptions, log_files, stream_log
-from sextant.node.observed import Container
 from sextant.node.pod.criconfig import log_directory
 from sextant.node.pod.spec import every_container
+from sextant.node.runtime_status import Container
 from sextant.wire.http.messages import Reply, Response
 
 WATCH_SECONDS = 0.5

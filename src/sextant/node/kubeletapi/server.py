@@ -10,10 +10,10 @@ from urllib.parse import unquote
 import orjson
 
 from sextant.client.reviews import Reviews
-from sextant.cri.carriers import FORWARD_PROTOCOL, TUNNEL_PROTOCOL, is_spdy
+from sextant.cri.spdy_transports import FORWARD_PROTOCOL, TUNNEL_PROTOCOL, is_spdy
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Host
-from sextant.foundation.flows import local_addresses
+from sextant.foundation.conntrack import local_addresses
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.cri import CRIClient, CRIError
@@ -22,9 +22,9 @@ from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, V4, V4_BASE64, D
 from sextant.node.kubeletapi.podlogs import PodLogs, is_true
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.node.kubeletapi.streaming import relay_spdy, relay_websocket
-from sextant.node.observed import Container
-from sextant.node.operations import OperationCounts
-from sextant.node.usage.measures import METRICS, TEXT_FORMAT, NodeMeasures
+from sextant.node.runtime_metrics import OperationCounts
+from sextant.node.runtime_status import Container
+from sextant.node.usage.summary import METRICS, TEXT_FORMAT, NodeMeasures
 from sextant.wire.http.messages import (
     Reply,
     Request,

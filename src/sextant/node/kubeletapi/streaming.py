@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from urllib.parse import urlsplit
 
-from sextant.cri import carriers
+from sextant.cri import spdy_transports
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import (
@@ -69,21 +69,23 @@ async def relay_websocket(url: str, protocol: str, far_protocol: str, *translati
 
 async def relay_spdy(request: Request, url: str) -> Reply:
     """Pass SPDY through untouched, out of its WebSocket if it comes in one."""
-    offered = [carriers.FORWARD_PROTOCOL] if request.is_websocket else carriers.offered_protocols(request)
+    offered = [spdy_transports.FORWARD_PROTOCOL] if request.is_websocket else spdy_transports.offered_protocols(request)
     async with _dialing(url) as (client, target):
-        headers, stream = await client.upgrade("POST", target, headers=carriers.upgrade_headers(*offered))
+        headers, stream = await client.upgrade("POST", target, headers=spdy_transports.upgrade_headers(*offered))
 
-    async def relay(near: carriers.Carrier) -> None:
-        await _closing(client, _splice(near, carriers.RawCarrier(stream)))
+    async def relay(near: spdy_transports.Carrier) -> None:
+        await _closing(client, _splice(near, spdy_transports.RawCarrier(stream)))
 
     if request.is_websocket:
-        return WebSocketResponse(lambda near: relay(carriers.WebSocketCarrier(near)), carriers.TUNNEL_PROTOCOL)
-    chosen = carriers.upgrade_headers(headers.get(carriers.VERSION_HEADER))
-    return UpgradeResponse(lambda near: relay(carriers.RawCarrier(near)), chosen)
+        return WebSocketResponse(
+            lambda near: relay(spdy_transports.WebSocketCarrier(near)), spdy_transports.TUNNEL_PROTOCOL
+        )
+    chosen = spdy_transports.upgrade_headers(headers.get(spdy_transports.VERSION_HEADER))
+    return UpgradeResponse(lambda near: relay(spdy_transports.RawCarrier(near)), chosen)
 
 
-async def _splice(near: carriers.Carrier, far: carriers.Carrier) -> None:
-    async def copy(source: carriers.Carrier, target: carriers.Carrier) -> None:
+async def _splice(near: spdy_transports.Carrier, far: spdy_transports.Carrier) -> None:
+    async def copy(source: spdy_transports.Carrier, target: spdy_transports.Carrier) -> None:
         try:
             while data := await source.receive():
                 with suppress(ConnectionError):  # as in _one_way

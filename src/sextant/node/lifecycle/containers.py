@@ -13,15 +13,15 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import RESTART_ROUND, CRIError
 from sextant.node.lifecycle.images import ImageError, ImagePending, PresentImage
 from sextant.node.lifecycle.shared import PodServices
-from sextant.node.observed import Observed
 from sextant.node.plugins.devices import DeviceError
 from sextant.node.pod.actions import Start
 from sextant.node.pod.criconfig import container_config, log_directory
 from sextant.node.pod.environment import EnvironmentSourceError, environment
 from sextant.node.pod.hostsfile import hosts_mount
 from sextant.node.pod.pullsecrets import every_credential
-from sextant.node.pod.rounds import current_round
+from sextant.node.pod.restart_all import current_round
 from sextant.node.pod.spec import find_container
+from sextant.node.runtime_status import Observed
 from sextant.node.volumes.claims import read_only_claims
 from sextant.node.volumes.envfiles import file_variables
 from sextant.node.volumes.manager import container_mounts

@@ -14,8 +14,8 @@ from sextant.foundation.jsonio import JSONMapping
 from sextant.foundation.tasks import TaskSet
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt
-from sextant.node.observed import Container, Observed
 from sextant.node.pod.spec import app_containers, init_containers
+from sextant.node.runtime_status import Container, Observed
 from sextant.wire.http.messages import TransportError
 
 Report = Callable[[str, str], None]

@@ -9,11 +9,11 @@ from dataclasses import replace
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import RUNTIME, CRIError
 from sextant.node.lifecycle.shared import PodServices
-from sextant.node.observed import Container, Observed
 from sextant.node.pod.admission import lacking
 from sextant.node.pod.criconfig import linux_resources
 from sextant.node.pod.resize import IN_PROGRESS, PENDING, desired_sizes, needs_restart, reported_sizes, with_sizes
 from sextant.node.pod.spec import find_container
+from sextant.node.runtime_status import Container, Observed
 
 
 class PodResizer:

@@ -17,15 +17,15 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.images import ImageManager
-from sextant.node.lifecycle.reporting import StatusWriter
+from sextant.node.lifecycle.status_manager import StatusWriter
 from sextant.node.lifecycle.userns import UserNamespaces
-from sextant.node.observed import Observed
 from sextant.node.plugins.devices import DeviceManager
 from sextant.node.pod.admission import Rejection
 from sextant.node.pod.criconfig import sandbox_config
 from sextant.node.pod.dns import DNSSettings
 from sextant.node.pod.environment import Source, service_variables
 from sextant.node.pod.spec import app_containers, init_containers
+from sextant.node.runtime_status import Observed
 from sextant.node.volumes.manager import VolumeManager
 from sextant.node.volumes.objects import ObjectStore
 from sextant.node.volumes.sources import Context, object_data

@@ -27,9 +27,9 @@ from sextant.node.cri import (
     CRIClient,
     CRIError,
 )
-from sextant.node.lifecycle.ending import PodEnder
-from sextant.node.observed import State
+from sextant.node.lifecycle.termination import PodEnder
 from sextant.node.pod.spec import DEFAULT_GRACE_SECONDS
+from sextant.node.runtime_status import State
 
 LONGEST_SECONDS = 120
 """However long a pod may take by its own word: the machine's user waits."""

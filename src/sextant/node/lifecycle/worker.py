@@ -20,23 +20,23 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import TaskSet
 from sextant.node.cri import CRIError
 from sextant.node.lifecycle.containers import ContainerStarter, StartError
-from sextant.node.lifecycle.ending import PodEnder, finished_before
 from sextant.node.lifecycle.hooks import PostStartHooks
 from sextant.node.lifecycle.images import ImagePending
+from sextant.node.lifecycle.metrics import PodTimer
 from sextant.node.lifecycle.probes import ProbeManager
 from sextant.node.lifecycle.resizing import PodResizer
 from sextant.node.lifecycle.shared import PodServices
-from sextant.node.lifecycle.timing import PodTimer
+from sextant.node.lifecycle.termination import PodEnder, finished_before
 from sextant.node.logs.reader import log_files
 from sextant.node.logs.termination import TerminationMessages
-from sextant.node.observed import Container, Observed
 from sextant.node.pod.actions import FINAL_PHASES, Kill, Plan, Probes, Start, compute, garbage
 from sextant.node.pod.containerstatus import Trouble, View
 from sextant.node.pod.criconfig import log_directory
 from sextant.node.pod.dns import dns_problems
-from sextant.node.pod.rounds import with_rounds
+from sextant.node.pod.restart_all import with_rounds
 from sextant.node.pod.spec import find_container, grace_seconds
 from sextant.node.pod.status import failed_status, pod_status
+from sextant.node.runtime_status import Container, Observed
 from sextant.node.volumes.sources import NotYetError, VolumeSourceError
 from sextant.wire.http.messages import TransportError
 

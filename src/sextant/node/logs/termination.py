@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from sextant.node.logs.reader import LogOptions, log_files, tail_text
-from sextant.node.observed import Container, Observed, State
 from sextant.node.pod.spec import every_container
+from sextant.node.runtime_status import Container, Observed, State
 
 MAX_FILE_BYTES = 4096
 MAX_POD_BYTES = 12 * 1024

@@ -13,8 +13,8 @@ import orjson
 from sextant.client.cache.informer import EventHandler, SharedInformer
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
+from sextant.foundation.conntrack import forget_flows, local_addresses
 from sextant.foundation.errors import one_sentence
-from sextant.foundation.flows import forget_flows, local_addresses
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.nftables import TableWatch
 from sextant.foundation.programs import ProgramError, output_of
@@ -24,9 +24,9 @@ from sextant.node.dns.server import DNS_PORT, DNSServer
 from sextant.node.dns.zone import Zone, build_zone
 from sextant.node.net import policyrules, tunnel
 from sextant.node.net.forwarder import PortForwarder
+from sextant.node.services.conntrack import ServedFlows
 from sextant.node.services.model import ServicePort, service_ports
 from sextant.node.services.nft import TABLE, Table, removal, table_from_listing, table_of, transaction
-from sextant.node.services.stale import ServedFlows
 
 SETTLE_SECONDS = 0.05
 # Names and rules of all services are computed at once. Where that takes long, changes are gathered for a multiple of that time,

@@ -9,7 +9,6 @@ Upstream counterpart: kubelet's ``computePodActions``.
 from dataclasses import dataclass, field
 
 from sextant.foundation.jsonio import JSONMapping
-from sextant.node.observed import Container, Observed, State
 from sextant.node.pod.spec import (
     app_containers,
     container_hash,
@@ -18,6 +17,7 @@ from sextant.node.pod.spec import (
     is_sidecar,
     restarts_after,
 )
+from sextant.node.runtime_status import Container, Observed, State
 
 FINAL_PHASES = frozenset({"Succeeded", "Failed"})
 FIRST_BACKOFF_SECONDS = 10.0

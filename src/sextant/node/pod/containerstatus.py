@@ -9,9 +9,9 @@ from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
 from sextant.foundation.jsonio import JSONObject
-from sextant.node.observed import Container, Observed, State
 from sextant.node.pod.actions import LOST_EXIT_CODE, NO_PROBES, Plan, Probes, backoff_seconds, has_ended, is_done
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
+from sextant.node.runtime_status import Container, Observed, State
 
 LOST_REASON = "ContainerStatusUnknown"
 

@@ -9,12 +9,12 @@ from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
 from sextant.foundation.jsonio import JSONObject
-from sextant.node.observed import State
 from sextant.node.pod.actions import FINAL_PHASES, lost_exit_code
 from sextant.node.pod.containerstatus import View, container_statuses, is_initialized, pod_has_ended
 from sextant.node.pod.resize import IN_PROGRESS, PENDING
-from sextant.node.pod.rounds import restarting_conditions
+from sextant.node.pod.restart_all import restarting_conditions
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
+from sextant.node.runtime_status import State
 
 _KEPT = ("qosClass", "nominatedNodeName", "resize", "reason", "message", "resourceClaimStatuses")
 

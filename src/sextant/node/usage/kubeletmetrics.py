@@ -8,7 +8,7 @@ from pathlib import Path
 from sextant.foundation.exposition import process_lines
 from sextant.foundation.instruments import PROCESS
 from sextant.foundation.jsonio import JSONMapping
-from sextant.node.operations import OperationCounts
+from sextant.node.runtime_metrics import OperationCounts
 from sextant.node.usage.stats import Samples
 
 _HELP = "How long operations of the container runtime took, in seconds, by type."

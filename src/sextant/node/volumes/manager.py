@@ -17,6 +17,7 @@ from sextant.node.logs.termination import message_file
 from sextant.node.plugins.drivers import Driver
 from sextant.node.pod.criconfig import mount
 from sextant.node.pod.environment import EnvironmentSourceError, expand
+from sextant.node.volumes.atomic_writer import DATA_LINK, PayloadPathError, write_payload
 from sextant.node.volumes.claims import (
     ClaimError,
     bound_volume,
@@ -27,7 +28,6 @@ from sextant.node.volumes.claims import (
     read_only_claims,
 )
 from sextant.node.volumes.csi import CSIVolumes
-from sextant.node.volumes.payload import DATA_LINK, PayloadPathError, write_payload
 from sextant.node.volumes.sources import Context, NotYetError, VolumeSourceError, files_of
 from sextant.node.volumes.subpath import SubPathError, bind, check_sub_path, mounts_below
 

@@ -8,7 +8,7 @@ from typing import Protocol
 from sextant.apimachinery.labels import SelectorError
 from sextant.foundation.jsonio import JSONMapping
 from sextant.node.pod.environment import field_value, resource_value
-from sextant.node.volumes.payload import PayloadFile
+from sextant.node.volumes.atomic_writer import PayloadFile
 from sextant.node.volumes.trust import anchors, selected
 
 Files = dict[str, PayloadFile]

@@ -17,7 +17,7 @@ from sextant.images.oci.reference import is_digest, parse_reference
 from sextant.runtime.errors import ImageError, InvalidArgumentError, NotFoundError
 from sextant.runtime.image.differ import Differ, Download
 from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.system.keyed import KeyedLocks
+from sextant.runtime.system.keyed_lock import KeyedLocks
 from sextant.runtime.system.records import RecordStore
 
 logger = logging.getLogger("sextant.runtime.images")

@@ -26,7 +26,7 @@ from sextant.images.remote.repository import Repository
 from sextant.runtime.errors import CRIError, ImageError, UnavailableError
 from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.verification import Verifiers
-from sextant.runtime.system.keyed import KeyedLocks
+from sextant.runtime.system.keyed_lock import KeyedLocks
 
 _PARALLEL_BLOBS = 3
 

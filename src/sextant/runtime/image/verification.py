@@ -13,8 +13,8 @@ from typing import Protocol
 import orjson
 
 from sextant.foundation.clock import Clock, timeout
-from sextant.foundation.durations import parse_seconds
 from sextant.foundation.errors import one_sentence
+from sextant.foundation.go.durations import parse_seconds
 from sextant.foundation.programs import run_program
 from sextant.images.errors import VerificationError
 from sextant.images.oci.manifest import Descriptor

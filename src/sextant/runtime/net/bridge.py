@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from sextant.foundation.clock import Clock
+from sextant.foundation.conntrack import Flow, forget_flows, local_addresses
 from sextant.foundation.files import write_atomic
-from sextant.foundation.flows import Flow, forget_flows, local_addresses
 from sextant.foundation.nftables import CHECK_SECONDS, is_lost
 from sextant.foundation.programs import run_program
 from sextant.runtime.errors import InvalidArgumentError, UnavailableError

@@ -29,7 +29,7 @@ from sextant.runtime.spec.builder import Clamps, SpecInput, build_spec, namespac
 from sextant.runtime.spec.idmaps import id_maps
 from sextant.runtime.spec.mounts import writable_volumes
 from sextant.runtime.spec.users import User, resolve_user
-from sextant.runtime.system.keyed import KeyedLocks
+from sextant.runtime.system.keyed_lock import KeyedLocks
 from sextant.runtime.tasks.monitor_link import MonitorGoneError, MonitorLink
 from sextant.runtime.tasks.runc import Runc, runtime_error
 

@@ -22,7 +22,7 @@ from sextant.runtime.spec.builder import namespace_mode
 from sextant.runtime.spec.idmaps import id_maps
 from sextant.runtime.spec.mounts import PodFiles
 from sextant.runtime.system import mounts
-from sextant.runtime.system.keyed import KeyedLocks
+from sextant.runtime.system.keyed_lock import KeyedLocks
 from sextant.runtime.tasks.monitor_link import (
     MonitorGoneError,
     MonitorLauncher,

@@ -13,7 +13,7 @@ from pathlib import Path
 import orjson
 
 from sextant.foundation.jsonio import JSONObject
-from sextant.runtime.shim.standin import StandIn
+from sextant.runtime.shim.process_proxy import StandIn
 from sextant.runtime.shim.task import ShimError, Task
 
 

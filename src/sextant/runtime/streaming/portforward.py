@@ -10,7 +10,7 @@ import logging
 import socket
 from collections.abc import Awaitable, Callable
 
-from sextant.cri.carriers import Carrier
+from sextant.cri.spdy_transports import Carrier
 from sextant.foundation.tasks import TaskSet
 from sextant.wire.http.messages import TransportError
 from sextant.wire.http.spdy import DataReceived, Event, GoneAway, SpdyError, SpdyServer, StreamOpened, StreamReset

@@ -11,7 +11,7 @@ from typing import Any
 
 import orjson
 
-from sextant.cri import carriers
+from sextant.cri import spdy_transports
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
 from sextant.runtime.errors import CRIError, UnavailableError
@@ -36,10 +36,10 @@ STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 V5, V4 = "v5.channel.k8s.io", "v4.channel.k8s.io"
 # By whether it is a port-forward and whether it is a WebSocket; the first is for clients that name none.
 _PROTOCOLS = {
-    (False, False): (carriers.COMMAND_PROTOCOL,),
+    (False, False): (spdy_transports.COMMAND_PROTOCOL,),
     (False, True): (V4, V5),
-    (True, False): (carriers.FORWARD_PROTOCOL,),
-    (True, True): (V4, V5, carriers.TUNNEL_PROTOCOL),
+    (True, False): (spdy_transports.FORWARD_PROTOCOL,),
+    (True, True): (V4, V5, spdy_transports.TUNNEL_PROTOCOL),
 }
 _TOKEN_SECONDS = 60.0
 _MAX_TOKENS = 1000
@@ -82,9 +82,9 @@ class StreamingServer:
         deadline, wanted, message = self._tokens.get(token, (0.0, "", {}))
         if wanted != kind or deadline < self._clock.monotonic():
             return Response(404, body=b"no such stream, or its token has expired\n")
-        if not request.is_websocket and not carriers.is_spdy(request):
+        if not request.is_websocket and not spdy_transports.is_spdy(request):
             return Response(400, body=b"an upgrade to WebSocket or SPDY/3.1 is required\n")
-        offered = request.websocket_protocols if request.is_websocket else carriers.offered_protocols(request)
+        offered = request.websocket_protocols if request.is_websocket else spdy_transports.offered_protocols(request)
         known = _PROTOCOLS[kind == "portforward", request.is_websocket]
         protocol = next((name for name in offered or known if name in known), "")
         if not protocol:
@@ -93,17 +93,17 @@ class StreamingServer:
         del self._tokens[token]
         if not request.is_websocket:
             return UpgradeResponse(
-                lambda stream: self._over_spdy(kind, message, carriers.RawCarrier(stream)),
-                carriers.upgrade_headers(protocol),
+                lambda stream: self._over_spdy(kind, message, spdy_transports.RawCarrier(stream)),
+                spdy_transports.upgrade_headers(protocol),
             )
-        if protocol == carriers.TUNNEL_PROTOCOL:
+        if protocol == spdy_transports.TUNNEL_PROTOCOL:
             return WebSocketResponse(
-                lambda tunnel: self._over_spdy(kind, message, carriers.WebSocketCarrier(tunnel)), protocol
+                lambda tunnel: self._over_spdy(kind, message, spdy_transports.WebSocketCarrier(tunnel)), protocol
             )
         ports = [int(p) for key in ("port", "ports") for text in request.query().get(key, []) for p in text.split(",")]
         return WebSocketResponse(partial(self._over_channels, kind, {**message, "queryPorts": ports}), protocol)
 
-    async def _over_spdy(self, kind: str, message: Message, carrier: carriers.Carrier) -> None:
+    async def _over_spdy(self, kind: str, message: Message, carrier: spdy_transports.Carrier) -> None:
         if kind == "portforward":
             sandbox = self._state.sandbox(str(message["podSandboxId"]))
             await SpdyForwarder(partial(self._connect, sandbox), sandbox.id).run(carrier)

@@ -5,7 +5,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 
-from sextant.cri.carriers import COMMAND_PROTOCOL, Carrier
+from sextant.cri.spdy_transports import COMMAND_PROTOCOL, Carrier
 from sextant.foundation.clock import Clock, timeout
 from sextant.wire.http.messages import WebSocket
 from sextant.wire.http.spdy import DataReceived, Event, GoneAway, SpdyError, SpdyServer, StreamOpened, StreamReset

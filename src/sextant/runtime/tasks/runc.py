@@ -8,7 +8,7 @@ import orjson
 from sextant.foundation.programs import run_program
 from sextant.images.oci.platform import Platform
 from sextant.runtime.errors import CRIError, InternalError, InvalidArgumentError, NotFoundError
-from sextant.runtime.system.keyed import KeyedLocks
+from sextant.runtime.system.keyed_lock import KeyedLocks
 
 
 class Runc:

@@ -1,6 +1,6 @@
 """The cluster as arrays with one slot per node: what plug-ins read."""
 
+from sextant.scheduler.columns.sparse_sums import Numbers
 from sextant.scheduler.columns.table import FIRST_CAPACITY, PODS, Columns, CsiState, Mask, NodeSlot
-from sextant.scheduler.columns.tally import Numbers
 
 __all__ = ["FIRST_CAPACITY", "PODS", "Columns", "CsiState", "Mask", "NodeSlot", "Numbers"]

@@ -14,13 +14,13 @@ from numpy.typing import NDArray
 
 from sextant.apimachinery.labels import Requirement
 from sextant.foundation.jsonio import JSONMapping
-from sextant.scheduler.columns.census import Census, NamespaceFinder
 from sextant.scheduler.columns.nodelabels import LabelColumn, ValueColumn, satisfying
-from sextant.scheduler.columns.tally import Numbers, Tally
+from sextant.scheduler.columns.pod_counts import Census, NamespaceFinder
+from sextant.scheduler.columns.sparse_sums import Numbers, Tally
 from sextant.scheduler.fields import values_at
 from sextant.scheduler.podinfo import HostPort, PodInfo, amount
 from sextant.scheduler.selectors import NodeTerm, Taint
-from sextant.scheduler.volumeneeds import CsiVolume
+from sextant.scheduler.volume_requirements import CsiVolume
 
 Mask = NDArray[np.bool_]
 

@@ -11,7 +11,7 @@ from msgspec import Meta
 
 from sextant.client.leaderelection import LeaseSettings
 from sextant.foundation.config import ConfigError, read_mapping
-from sextant.foundation.durations import parse_seconds
+from sextant.foundation.go.durations import parse_seconds
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.scheduler.config.arguments import Percent, Section
 from sextant.scheduler.podinfo import DEFAULT_NAME

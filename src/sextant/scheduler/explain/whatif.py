@@ -8,8 +8,8 @@ from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler.columns import CsiState
-from sextant.scheduler.explain.picture import Picture
-from sextant.scheduler.explain.rehearsal import Rehearsal
+from sextant.scheduler.explain.cluster_snapshot import Picture
+from sextant.scheduler.explain.simulated_pods import Rehearsal
 from sextant.scheduler.live.placer import Placer
 from sextant.scheduler.plugins.topology_spread import HOSTNAME
 from sextant.scheduler.podinfo import PodInfo

@@ -22,9 +22,9 @@ from sextant.scheduler.cycle import Decision, availability
 from sextant.scheduler.framework import Change, Event
 from sextant.scheduler.gangs import PodGroup, placed_count, placed_members
 from sextant.scheduler.live import metrics
+from sextant.scheduler.live.api_writer import API_ERRORS, Report, Writer
 from sextant.scheduler.live.extenders import ExtenderError
 from sextant.scheduler.live.placer import Placement, Placer
-from sextant.scheduler.live.writing import API_ERRORS, Report, Writer
 from sextant.scheduler.plugins.volume_binding import VolumeBinding
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.preemption import Victims

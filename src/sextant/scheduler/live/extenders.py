@@ -12,8 +12,8 @@ import numpy as np
 import orjson
 
 from sextant.foundation.clock import Clock
-from sextant.foundation.durations import parse_seconds
 from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.go.durations import parse_seconds
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.scheduler.columns import Columns, Mask, Numbers
 from sextant.scheduler.config.file import ExtenderConfig

@@ -21,7 +21,7 @@ from sextant.scheduler.plugins.node_affinity import NodeAffinity
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.preemption import Outcome, Search, Victims, importance
 from sextant.scheduler.profiles import Profile
-from sextant.scheduler.ranking import Ranker
+from sextant.scheduler.score_cache import Ranker
 from sextant.scheduler.thirdparty import PluginError
 
 _log = logging.getLogger("sextant.scheduler")

@@ -38,7 +38,7 @@ from sextant.scheduler.plugins.volume_binding import volumes_on
 from sextant.scheduler.podinfo import PodInfo, is_final
 from sextant.scheduler.preemption import Budget
 from sextant.scheduler.selectors import label_selector
-from sextant.scheduler.volumeneeds import VolumeNeeds
+from sextant.scheduler.volume_requirements import VolumeNeeds
 from sextant.scheduler.volumes.storage import Promise, Storage, claim_of
 
 SPREAD_OWNERS = {

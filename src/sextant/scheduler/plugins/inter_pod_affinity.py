@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 
 from sextant.scheduler.columns import Columns, Mask, Numbers
-from sextant.scheduler.columns.census import Question, question_of
 from sextant.scheduler.columns.nodelabels import MISSING
+from sextant.scheduler.columns.pod_counts import Question, question_of
 from sextant.scheduler.config.arguments import InterPodAffinityArgs
 from sextant.scheduler.framework import MAX_NODE_SCORE, Change, Event, Plugin, Rejection, Scope
 from sextant.scheduler.podinfo import PodInfo

@@ -11,8 +11,8 @@ import numpy as np
 
 from sextant.apimachinery.labels import Selector
 from sextant.scheduler.columns import Columns, Mask, Numbers
-from sextant.scheduler.columns.census import Question
 from sextant.scheduler.columns.nodelabels import MISSING
+from sextant.scheduler.columns.pod_counts import Question
 from sextant.scheduler.config.arguments import DefaultConstraint, PodTopologySpreadArgs
 from sextant.scheduler.framework import MAX_NODE_SCORE, Change, Event, Plugin, Rejection, Scope
 from sextant.scheduler.plugins.node_affinity import eligible

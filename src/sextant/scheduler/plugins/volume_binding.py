@@ -11,7 +11,7 @@ from sextant.scheduler.framework import Event, Plugin, Rejection, Scope
 from sextant.scheduler.plugins.scoring import shape_table, utilization
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.selectors import node_terms
-from sextant.scheduler.volumeneeds import Offer, UnboundClaim
+from sextant.scheduler.volume_requirements import Offer, UnboundClaim
 
 MOST_ROOM_LEFT = (ShapePoint(0, 10), ShapePoint(100, 0))
 NO_OFFER = -1

@@ -19,7 +19,7 @@ from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.requests import amount
 from sextant.scheduler.selectors import NodeTerm, label_selector, node_terms
-from sextant.scheduler.volumeneeds import CsiVolume, Offer, Place, UnboundClaim, VolumeNeeds
+from sextant.scheduler.volume_requirements import CsiVolume, Offer, Place, UnboundClaim, VolumeNeeds
 
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"

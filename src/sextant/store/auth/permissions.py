@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from enum import Enum
 from typing import NamedTuple
 
-from sextant.store.selection import TO_THE_END, KeyRanges
+from sextant.store.ranges import TO_THE_END, KeyRanges
 
 
 class PermissionType(Enum):

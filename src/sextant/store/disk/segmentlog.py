@@ -19,12 +19,12 @@ from typing import Final, NamedTuple
 
 from sextant.foundation.aio import DurableWriter
 from sextant.foundation.files import LockFile, fsync_dir, make_dir
-from sextant.store.disk.appending import FULL_DISK, Appender, settle_tail
+from sextant.store.disk.appender import FULL_DISK, Appender, settle_tail
+from sextant.store.disk.commit_mark import Mark
+from sextant.store.disk.compaction import NO_ROW, part_of, rewrite
 from sextant.store.disk.filesystems import overwrites_aside, refuse_network
 from sextant.store.disk.frame import decode_rows, encode_frame
 from sextant.store.disk.ledger import Ledger, LedgerChange, change_of, decode_change, encode_change, new_identity
-from sextant.store.disk.mark import Mark
-from sextant.store.disk.rewriting import NO_ROW, part_of, rewrite
 from sextant.store.disk.segment import (
     HEADER_BYTES,
     OLDER_STORE,
@@ -39,7 +39,7 @@ from sextant.store.engine import KeyValue
 from sextant.store.errors import CorruptLogError, DiskFullError, Reason, RefusedError
 from sextant.store.log import TOMBSTONE, Contents, LogBatch, LogSize, Row
 from sextant.store.mvcc import SUB_BITS
-from sextant.store.selection import is_in_range
+from sextant.store.ranges import is_in_range
 
 SEGMENT_BYTES: Final = 16 << 20
 """A file that has more is followed by a new one."""

@@ -19,13 +19,13 @@ from pathlib import Path
 from typing import Final
 
 from sextant.foundation.files import LockFile, fsync_dir
-from sextant.store.boot import load_state
+from sextant.store.disk.compaction import SealedFile
 from sextant.store.disk.ledger import Ledger
-from sextant.store.disk.rewriting import SealedFile
 from sextant.store.disk.segment import Header, new_salt, open_segment
 from sextant.store.errors import CorruptLogError
 from sextant.store.log import Row
 from sextant.store.mvcc import SUB_BITS, HistoryLimits
+from sextant.store.recovery import load_state
 
 SCHEMAS: Final = (1, 2, 3)
 _UNSEALED: Final = -1

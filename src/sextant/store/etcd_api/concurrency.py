@@ -7,7 +7,7 @@ from typing import Any
 from sextant.store.auth.access import Caller
 from sextant.store.engine import EventType, KeyValue, PutRequest, RangeRequest, TxnRequest, WatchRequest, prefix_end
 from sextant.store.errors import Code, CodedError
-from sextant.store.etcd_api import waiting
+from sextant.store.etcd_api import wait_queue
 from sextant.store.etcd_api.context import Answer, Api, Unary
 from sextant.store.etcd_proto import convert
 from sextant.wire.proto.codec import Fields
@@ -26,7 +26,7 @@ class Locks:
         prefix = fields.get("name", b"") + b"/"
         async with _Place(self._api, key, own.create_revision):
             if owner.create_revision != own.create_revision:
-                await waiting.wait_for_older(self._api.engine, prefix, own.create_revision)
+                await wait_queue.wait_for_older(self._api.engine, prefix, own.create_revision)
                 found = await self._api.engine.range(RangeRequest(key))
                 if not found.kvs:
                     raise CodedError(Code.UNKNOWN, "mutex: session is expired")
@@ -56,7 +56,7 @@ class Elections:
         async with _Place(self._api, key, own.create_revision):
             if own.value != value:
                 revision = await self._proclaim(caller, key, own.create_revision, own.lease, value)
-            await waiting.wait_for_older(self._api.engine, name + b"/", own.create_revision)
+            await wait_queue.wait_for_older(self._api.engine, name + b"/", own.create_revision)
         leader = {"name": name, "key": key, "rev": own.create_revision, "lease": own.lease}
         return {"header": self._api.header(revision), "leader": leader}
 
@@ -67,7 +67,7 @@ class Elections:
         return {"header": self._api.header(revision)}
 
     async def _proclaim(self, caller: Caller, key: bytes, create_revision: int, lease: int, value: bytes) -> int:
-        request = TxnRequest((waiting.is_unchanged(key, create_revision),), (PutRequest(key, value, lease),))
+        request = TxnRequest((wait_queue.is_unchanged(key, create_revision),), (PutRequest(key, value, lease),))
         self._api.require(caller, request)
         response = await self._api.engine.txn(request)
         if not response.succeeded:
@@ -75,7 +75,7 @@ class Elections:
         return response.revision
 
     async def leader(self, caller: Caller, fields: Fields) -> Answer:
-        request = waiting.oldest(fields.get("name", b"") + b"/")
+        request = wait_queue.oldest(fields.get("name", b"") + b"/")
         self._api.require(caller, request)
         found = await self._api.engine.range(request)
         if not found.kvs:
@@ -86,13 +86,13 @@ class Elections:
         leader = _leader_of(fields)
         key = leader.get("key", b"")
         self._api.require(caller, PutRequest(key))
-        revision = await waiting.leave(self._api.engine, key, leader.get("rev", 0))
+        revision = await wait_queue.leave(self._api.engine, key, leader.get("rev", 0))
         return {"header": self._api.header(revision)}
 
     async def observe(self, caller: Caller, fields: Fields) -> AsyncGenerator[Fields, None]:
         """Yield the leader's key whenever the leader or its value changes; the newest for certain."""
         prefix = fields.get("name", b"") + b"/"
-        request = waiting.oldest(prefix)
+        request = wait_queue.oldest(prefix)
         self._api.require(caller, request)
         engine = self._api.engine
         while True:
@@ -137,10 +137,10 @@ async def join(api: Api, caller: Caller, fields: Fields, value: bytes) -> tuple[
         lease = (await api.engine.lease_grant(SESSION_TTL)).id
     prefix = fields.get("name", b"") + b"/"
     key = prefix + b"%x" % lease
-    request = waiting.joining(prefix, key, value, lease)
+    request = wait_queue.joining(prefix, key, value, lease)
     api.require(caller, request)
     response = await api.engine.txn(request)
-    return key, *waiting.joined(response), response.revision
+    return key, *wait_queue.joined(response), response.revision
 
 
 def _leader_of(fields: Fields) -> Fields:
@@ -165,6 +165,6 @@ class _Place:
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if error is None:
             return
-        work: Coroutine[Any, Any, int] = waiting.leave(self._api.engine, self._key, self._create_revision)
+        work: Coroutine[Any, Any, int] = wait_queue.leave(self._api.engine, self._key, self._create_revision)
         # the caller may be gone; the key must go all the same
         await asyncio.shield(asyncio.ensure_future(work))

@@ -3,14 +3,14 @@
 from collections.abc import AsyncIterator, Awaitable
 
 from sextant.store.auth.access import Caller
-from sextant.store.checks import MAX_REQUEST_BYTES
 from sextant.store.engine import StoreError
 from sextant.store.etcd_api.context import Api, Unary
+from sextant.store.etcd_api.fast_path import QuickCalls
 from sextant.store.etcd_api.methods import Methods
-from sextant.store.etcd_api.quick import QuickCalls
 from sextant.store.etcd_api.status import status_of
 from sextant.store.etcd_proto.encode import reply
 from sextant.store.etcd_proto.messages import SCHEMA, messages_of
+from sextant.store.validation import MAX_REQUEST_BYTES
 from sextant.wire.grpc import AsyncCall, CallCallbacks, ServerCall, Services, StreamCall
 from sextant.wire.grpc.calls import UnaryHandler
 from sextant.wire.grpc.health import Health

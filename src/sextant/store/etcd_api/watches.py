@@ -17,7 +17,7 @@ from sextant.store.etcd_api.context import Api
 from sextant.store.etcd_proto import convert
 from sextant.store.etcd_proto.encode import Headers, event_field
 from sextant.store.etcd_proto.messages import SCHEMA
-from sextant.store.selection import TO_THE_END
+from sextant.store.ranges import TO_THE_END
 from sextant.store.watch import StoreWatch
 from sextant.wire.grpc import GrpcError, Status, StreamCall, frame
 from sextant.wire.proto.codec import Fields, ProtoError, encode_varint

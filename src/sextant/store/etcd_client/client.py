@@ -19,7 +19,7 @@ from sextant.store.engine import (
     WatchRequest,
     prefix_end,
 )
-from sextant.store.etcd_api import waiting
+from sextant.store.etcd_api import wait_queue
 from sextant.store.etcd_client.administration import Administration
 from sextant.store.etcd_client.calls import Calls, Credentials, Patience
 from sextant.store.etcd_client.concurrency import TTL, Leadership, Lock, observe
@@ -218,7 +218,7 @@ class EtcdClient(Granter, Keys, Administration):
 
     async def leader(self, name: bytes) -> KeyValue | None:
         """Return the leader's key, whose value is what it said of itself; None if nobody leads."""
-        found = await self.range(waiting.oldest(name + b"/"))
+        found = await self.range(wait_queue.oldest(name + b"/"))
         return found.kvs[0] if found.kvs else None
 
     def observe(self, name: bytes) -> AsyncIterator[KeyValue]:

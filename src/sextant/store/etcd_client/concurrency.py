@@ -27,7 +27,7 @@ from sextant.store.engine import (
     WatchRequest,
     prefix_end,
 )
-from sextant.store.etcd_api import waiting
+from sextant.store.etcd_api import wait_queue
 from sextant.store.etcd_client.errors import LeaseLostError
 from sextant.store.etcd_client.leases import Lease
 from sextant.store.etcd_client.tasks import finish
@@ -57,16 +57,16 @@ class Place:
 
     @property
     def is_held(self) -> Compare:
-        return waiting.is_unchanged(self.key, self.create_revision)
+        return wait_queue.is_unchanged(self.key, self.create_revision)
 
     async def take(self, value: bytes) -> KeyValue:
         """Join the queue and return the own key; whoever is interrupted has left it again."""
         self._lease.check()
-        request = waiting.joining(self._prefix, self.key, value, self._lease.id)
+        request = wait_queue.joining(self._prefix, self.key, value, self._lease.id)
         return await finish(self._join(request), undo=self.withdraw)
 
     async def _join(self, request: TxnRequest) -> KeyValue:
-        own, _ = waiting.joined(await self._store.txn(request, is_repeatable=True))
+        own, _ = wait_queue.joined(await self._store.txn(request, is_repeatable=True))
         self.create_revision = own.create_revision
         return own
 
@@ -79,7 +79,7 @@ class Place:
         """
         while True:
             try:
-                await waiting.wait_for_older(self._store, self._prefix, self.create_revision)
+                await wait_queue.wait_for_older(self._store, self._prefix, self.create_revision)
                 break
             except CompactedError:
                 continue  # the watch of the next older key was away for long; look again who is there
@@ -286,7 +286,7 @@ class Leadership(Holding):
 async def observe(engine: Engine, name: bytes) -> AsyncIterator[KeyValue]:
     """Yield the leader's key and value: now, if there is one, and whenever they are others."""
     prefix = name + b"/"
-    found = await engine.range(waiting.oldest(prefix))
+    found = await engine.range(wait_queue.oldest(prefix))
     watch = await engine.watch(WatchRequest(prefix, prefix_end(prefix), found.revision + 1))
     told: list[KeyValue] = []
     try:
@@ -295,6 +295,6 @@ async def observe(engine: Engine, name: bytes) -> AsyncIterator[KeyValue]:
                 told = found.kvs
                 yield told[0]
             await watch.next()
-            found = await engine.range(waiting.oldest(prefix))
+            found = await engine.range(wait_queue.oldest(prefix))
     finally:
         watch.cancel()

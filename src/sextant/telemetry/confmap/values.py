@@ -2,7 +2,7 @@
 
 from typing import Annotated, Final, TypeVar
 
-from sextant.foundation.durations import format_seconds, parse_seconds
+from sextant.foundation.go.durations import format_seconds, parse_seconds
 
 T = TypeVar("T")
 

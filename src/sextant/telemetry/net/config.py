@@ -9,7 +9,7 @@ import msgspec
 
 from sextant.telemetry.component import Config, Duration, NoConfig, Secret, Section
 from sextant.telemetry.confmap.documents import plain
-from sextant.telemetry.net.listening import host_and_port
+from sextant.telemetry.net.listeners import host_and_port
 from sextant.wire.grpc.server import GRPC_LIMITS
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.proxies import proxy_for

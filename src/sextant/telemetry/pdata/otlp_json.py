@@ -9,10 +9,10 @@ from typing import Any, Final
 import orjson
 from google.protobuf import json_format
 
-from sextant.telemetry.pdata.checking import TOO_MANY_MESSAGES, MalformedError
-from sextant.telemetry.pdata.expansion import json_explodes
+from sextant.telemetry.pdata.decode_limits import json_explodes
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.pdata.signal import Signal
+from sextant.telemetry.pdata.validation import TOO_MANY_MESSAGES, MalformedError
 
 _IDS: Final = frozenset(("traceId", "spanId", "parentSpanId", "trace_id", "span_id", "parent_span_id"))
 _WAY_TO_IDS: Final = frozenset(

@@ -15,7 +15,7 @@ from sextant.foundation.errors import SextantError, one_sentence
 from sextant.telemetry.component import ComponentID, Settings
 from sextant.telemetry.config import CollectorConfig, Configured
 from sextant.telemetry.pdata.signal import Signal
-from sextant.telemetry.pipeline.hosting import ComponentHost
+from sextant.telemetry.pipeline.host import ComponentHost
 from sextant.telemetry.pipeline.links import Link, Router
 from sextant.telemetry.pipeline.plan import Node, Plan, make_plan
 from sextant.telemetry.pipeline.wiring import Member, State, Wiring

@@ -9,7 +9,7 @@ from sextant.telemetry.config import Configured
 from sextant.telemetry.meter import Series
 from sextant.telemetry.pdata.payload import Payload
 from sextant.telemetry.pdata.signal import Level, Signal
-from sextant.telemetry.pipeline.hosting import ComponentHost
+from sextant.telemetry.pipeline.host import ComponentHost
 from sextant.telemetry.pipeline.links import Count, Link, Router
 from sextant.telemetry.pipeline.plan import Node, Plan
 

@@ -8,12 +8,12 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Level, Payload, Settings, Signal
 from sextant.telemetry.errors import RefusedError
 from sextant.telemetry.interfaces import Storage
-from sextant.telemetry.kept import Kept
-from sextant.telemetry.sending.channel import Channel, Counters
+from sextant.telemetry.reload_state import Kept
 from sextant.telemetry.sending.config import QueueConfig, RetryConfig
-from sextant.telemetry.sending.log import LogStore
+from sextant.telemetry.sending.persistent_queue import LogStore
 from sextant.telemetry.sending.queue import Queue
-from sextant.telemetry.sending.retry import Attempts
+from sextant.telemetry.sending.queue_sender import Channel, Counters
+from sextant.telemetry.sending.retry_sender import Attempts
 
 
 class Sending(Protocol):

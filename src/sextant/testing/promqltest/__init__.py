@@ -4,6 +4,6 @@
 at other times, and as a range.
 """
 
-from sextant.testing.promqltest.running import Failure, Outcome, run_script
+from sextant.testing.promqltest.runner import Failure, Outcome, run_script
 
 __all__ = ["Failure", "Outcome", "run_script"]

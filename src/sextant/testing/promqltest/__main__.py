@@ -4,7 +4,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from sextant.testing.promqltest.running import run_script
+from sextant.testing.promqltest.runner import run_script
 from sextant.testing.promqltest.script import ScriptError
 
 

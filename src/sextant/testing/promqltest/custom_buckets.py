@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql.histograms.buckets import without_empty
-from sextant.scrape.histogram import CUSTOM_BUCKETS, Histogram
-from sextant.scrape.labels import NAME, Labels, labels_of
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
+from sextant.prometheus.model.labels import NAME, Labels, labels_of
 from sextant.testing.promqltest.script import Series
 
 _SUFFIXES = ("_bucket", "_count", "_sum")

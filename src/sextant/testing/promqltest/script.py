@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 from sextant.foundation.regex import PatternError, Regex
-from sextant.metrics.promql.notation import (
+from sextant.metrics.promql.series_notation import (
     NotationError,
     Value,
     parse_metric,
@@ -13,7 +13,7 @@ from sextant.metrics.promql.notation import (
     parse_start_times,
 )
 from sextant.metrics.promql.syntax.text import parse_duration, unquote
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.labels import Labels
 
 _LOAD: Final = re.compile(r"load(?P<nhcb>_with_nhcb)?\s+(?P<step>\S+)", re.IGNORECASE)
 _INSTANT: Final = re.compile(r"eval(?:_(?P<mode>fail|warn|ordered|info))?\s+instant\s+at\s+(?P<at>\S+)\s+(?P<expr>.+)")

@@ -20,7 +20,7 @@ from sextant.wire.http.h2.stream import LOW_WATER, Stream
 from sextant.wire.http.hpack import Field, encode_plain
 from sextant.wire.http.messages import Headers, Peer
 from sextant.wire.http.observer import Served
-from sextant.wire.http.seam import StreamHost
+from sextant.wire.http.stream_handlers import StreamHost
 
 HEAD_FIELDS: Final[list[Field]] = [(b":status", b"200"), (b"content-type", b"application/grpc")]
 HEAD_BLOCK: Final = encode_plain(HEAD_FIELDS)

@@ -23,17 +23,17 @@ from sextant.wire.grpc.compression import ACCEPTED, chosen, is_known
 from sextant.wire.grpc.deadlines import Deadlines
 from sextant.wire.grpc.framing import MESSAGE_BYTES, Status
 from sextant.wire.grpc.methods import Method, exposition
-from sextant.wire.grpc.shapes import serve_stream_stream, serve_stream_unary, serve_unary_stream
+from sextant.wire.grpc.streaming import serve_stream_stream, serve_stream_unary, serve_unary_stream
 from sextant.wire.http.accept import TCPListener, UnixListener
+from sextant.wire.http.dispatch import plain
 from sextant.wire.http.h2.fields import RequestHead
 from sextant.wire.http.h2.frames import ErrorCode
 from sextant.wire.http.h2.stream import NOBODY, Stream
-from sextant.wire.http.handling import plain
 from sextant.wire.http.hpack import Field, encode_plain
 from sextant.wire.http.messages import Handler, Reply, Request
 from sextant.wire.http.observer import Observer, Served
-from sextant.wire.http.seam import StreamHost, StreamSink
 from sextant.wire.http.server import HttpServer
+from sextant.wire.http.stream_handlers import StreamHost, StreamSink
 from sextant.wire.limits import H2Limits, Limits
 
 GRPC_LIMITS: Final = Limits(h2=H2Limits(concurrent_streams=1000), idle_seconds=float("inf"))

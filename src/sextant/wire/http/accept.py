@@ -10,7 +10,7 @@ from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 
 from sextant.wire.http.connection import Connection
-from sextant.wire.http.h2.guard import Bucket
+from sextant.wire.http.h2.flood_limits import Bucket
 from sextant.wire.http.state import ServerState
 from sextant.wire.tls import ReloadingContext, ServerTLS
 

@@ -6,10 +6,10 @@ from typing import Literal
 from sextant.foundation.clock import Clock, SystemClock, timeout
 from sextant.wire.http import heads
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
+from sextant.wire.http.dispatch import open_websocket
 from sextant.wire.http.h1 import ResponseHead
 from sextant.wire.http.h2_pool import H2Pool, SpeaksHttp1Error
 from sextant.wire.http.h2_requests import H2ClientReply, H2Requests
-from sextant.wire.http.handling import open_websocket
 from sextant.wire.http.messages import (
     ClientResponse,
     ClientStream,

@@ -7,11 +7,11 @@ from enum import Enum
 from typing import Final, cast
 
 from sextant.wire.http import heads
+from sextant.wire.http.dispatch import plain
 from sextant.wire.http.exchange import Exchange
 from sextant.wire.http.h1 import END, End, ProtocolError, RequestHead, RequestParser
 from sextant.wire.http.h2.frames import PREFACE
 from sextant.wire.http.h2_server import H2ServerConnection
-from sextant.wire.http.handling import plain
 from sextant.wire.http.messages import BodyReadError, Peer
 from sextant.wire.http.outbound import Outbound
 from sextant.wire.http.raw import RawConnection

@@ -6,8 +6,7 @@ from typing import Final, Protocol
 
 from sextant.wire.http import heads, ws
 from sextant.wire.http.chunked import LAST_CHUNK, frame
-from sextant.wire.http.h1 import END, End, ProtocolError, RequestHead
-from sextant.wire.http.handling import (
+from sextant.wire.http.dispatch import (
     accept_websocket,
     failure_log,
     plain,
@@ -15,6 +14,7 @@ from sextant.wire.http.handling import (
     send_pieces,
     serve_websocket,
 )
+from sextant.wire.http.h1 import END, End, ProtocolError, RequestHead
 from sextant.wire.http.messages import (
     NO_BODY,
     BodyReadError,

@@ -13,9 +13,9 @@ from typing import Final
 import httptools
 
 from sextant.wire.http.chunked import END, Body, ChunkedBody, End, FixedBody, ProtocolError, UntilCloseBody
+from sextant.wire.http.head_cache import KeptFields
 from sextant.wire.http.heads import may_have_body
 from sextant.wire.http.messages import Headers
-from sextant.wire.http.repeats import KeptFields
 from sextant.wire.limits import HeadLimits
 
 __all__ = ["END", "End", "ProtocolError", "RequestHead", "RequestParser", "ResponseHead", "ResponseParser"]

@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final, Protocol
 
 from sextant.wire.http import heads
+from sextant.wire.http.dispatch import call, failure_log, plain, send_pieces
 from sextant.wire.http.h2.fields import RequestHead
 from sextant.wire.http.h2.frames import ErrorCode
 from sextant.wire.http.h2.stream import LOW_WATER, Stream, keep
-from sextant.wire.http.handling import call, failure_log, plain, send_pieces
 from sextant.wire.http.hpack import Field, encode_plain
 from sextant.wire.http.messages import (
     BodyReadError,

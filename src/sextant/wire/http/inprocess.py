@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from sextant.wire.http import heads, ws
-from sextant.wire.http.handling import (
+from sextant.wire.http.dispatch import (
     accept_websocket,
     call,
     closable,

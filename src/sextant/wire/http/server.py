@@ -9,8 +9,8 @@ from sextant.foundation.component import Host, Status
 from sextant.wire.http.accept import Acceptor, SocketFile, TCPListener, UnixListener, bind_tcp, bind_unix
 from sextant.wire.http.messages import Handler
 from sextant.wire.http.observer import Observer
-from sextant.wire.http.seam import StreamHandler
 from sextant.wire.http.state import Admission, ServerState, Stats
+from sextant.wire.http.stream_handlers import StreamHandler
 from sextant.wire.http.timers import TimerWheel
 from sextant.wire.limits import Limits
 from sextant.wire.tls import ReloadingContext

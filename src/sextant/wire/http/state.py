@@ -11,7 +11,7 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.exposition import family
 from sextant.wire.http.messages import Handler, Request
 from sextant.wire.http.observer import Observer, Served, Traffic
-from sextant.wire.http.seam import StreamHandler
+from sextant.wire.http.stream_handlers import StreamHandler
 from sextant.wire.http.tasks import WorkerTasks
 from sextant.wire.http.timers import TimerWheel
 from sextant.wire.limits import Limits

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 import orjson
 import pytest
 
-from sextant.apiserver.edges import Edges, EdgesConfig
+from sextant.apiserver.assembly import Edges, EdgesConfig
 from sextant.apiserver.server import ApiServer, ApiServerConfig
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import pytest
 
-from sextant.apiserver.edges import Edges, EdgesConfig
+from sextant.apiserver.assembly import Edges, EdgesConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServer, ApiServerConfig
 from sextant.foundation import yamlio

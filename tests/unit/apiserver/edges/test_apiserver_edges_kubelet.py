@@ -4,7 +4,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from sextant.apiserver.edges import Edges, EdgesConfig
+from sextant.apiserver.assembly import Edges, EdgesConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.proxy.kubelets import Kubelets
 from sextant.apiserver.server import ApiServer, ApiServerConfig

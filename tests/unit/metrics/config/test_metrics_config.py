@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from sextant.metrics.config.document import Config, all_scrape_configs, expand, parse, read
-from sextant.scrape.exposition.formats import PROTOBUF_FIRST
-from sextant.scrape.settings.declared import SettingsError
-from sextant.scrape.settings.encode import dump
+from sextant.prometheus.config.encode import dump
+from sextant.prometheus.config.fields import SettingsError
+from sextant.prometheus.textparse.formats import PROTOBUF_FIRST
 
 WHOLE = """
 global:

@@ -13,7 +13,7 @@ from sextant.metrics.notifier.manager import Notifier, NotifierOptions
 from sextant.metrics.rules.alerts import Alert, AlertState
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
-from waits import until
+from tests.support.waits import until
 
 
 class Receiver:

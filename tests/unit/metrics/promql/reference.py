@@ -18,7 +18,7 @@ from sextant.metrics.promql.syntax.ast import (
     Unary,
     VectorSelector,
 )
-from sextant.scrape.labels import matches_all
+from sextant.prometheus.model.labels import matches_all
 
 LOOKBACK = 300_000
 OPERATORS = {

@@ -20,7 +20,7 @@ from sextant.metrics.promql import (
     format_query,
     parse,
 )
-from sextant.metrics.promql.notation import parse_series
+from sextant.metrics.promql.series_notation import parse_series
 
 SERIES = """
     up{job="api"} 1+1x10

@@ -13,7 +13,7 @@ from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import Engine, QueryError
-from sextant.scrape.labels import labels_of
+from sextant.prometheus.model.labels import labels_of
 
 spec = importlib.util.spec_from_file_location("promql_reference", Path(__file__).with_name("reference.py"))
 reference = importlib.util.module_from_spec(spec)

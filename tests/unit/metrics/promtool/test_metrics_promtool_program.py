@@ -7,7 +7,7 @@ import pytest
 
 from sextant.distribution import BUILTIN_FACTORIES
 from sextant.foundation.registry import Registry
-from sextant.metrics.promtool.checking import check_metrics
+from sextant.metrics.promtool.check import check_metrics
 from sextant.metrics.promtool.program import Promtool
 
 

@@ -10,8 +10,8 @@ import pytest
 
 from sextant.foundation.clock import VirtualClock
 from sextant.metrics.promtool import tsdb, tsdb_analyze, tsdb_bench, tsdb_blocks
-from sextant.metrics.promtool.tsdb_texts import shown_bytes, shown_duration, shown_float
-from sextant.scrape.labels import labels_of
+from sextant.metrics.promtool.tsdb_format import shown_bytes, shown_duration, shown_float
+from sextant.prometheus.model.labels import labels_of
 
 PROMTOOL = shutil.which("promtool")
 START = 1_700_000_000

@@ -13,11 +13,11 @@ from sextant.metrics.config.document import parse
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import is_stale
 from sextant.metrics.model.storage import Sample
-from sextant.metrics.remote.otlp.receiving import OtlpReceiver, from_json
-from sextant.metrics.remote.otlp.translating import MOST_INFOS, translate
-from sextant.scrape.batch import Exemplar, Metadata
-from sextant.scrape.histogram import CUSTOM_BUCKETS, Histogram
-from sextant.scrape.labels import labels_of
+from sextant.metrics.remote.otlp.handler import OtlpReceiver, from_json
+from sextant.metrics.remote.otlp.translator import MOST_INFOS, translate
+from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
+from sextant.prometheus.model.labels import labels_of
 from sextant.wire.http.messages import Headers, Peer, Request, Response
 
 NOW = 1_700_000_000_000

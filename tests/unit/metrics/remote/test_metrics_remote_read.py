@@ -15,17 +15,17 @@ from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import ABSENT, STALE, SeriesGroup, is_absent
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import Engine
-from sextant.metrics.remote.answers import encode_result, read_result, read_stream, stream
-from sextant.metrics.remote.asking import JointStorage
-from sextant.metrics.remote.bodies import pack, unpack
-from sextant.metrics.remote.frames import FrameError, frame, frames
+from sextant.metrics.remote.chunked import FrameError, frame, frames
+from sextant.metrics.remote.compression import pack, unpack
 from sextant.metrics.remote.histograms import from_message, to_message
-from sextant.metrics.remote.messages import V1
-from sextant.metrics.remote.reading import ReadHandler
+from sextant.metrics.remote.read_client import JointStorage
+from sextant.metrics.remote.read_handler import ReadHandler
+from sextant.metrics.remote.read_response import encode_result, read_result, read_stream, stream
 from sextant.metrics.remote.rows import Row, grouped, row_of
 from sextant.metrics.web.form import FIRST, LAST
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import Labels, Matcher, MatchOp, labels_of
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import Labels, Matcher, MatchOp, labels_of
+from sextant.prometheus.prompb import V1
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.proto.codec import length_delimited

@@ -7,11 +7,11 @@ from hypothesis import strategies as st
 from sextant.foundation.clock import SystemClock
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.storage import Sample
-from sextant.metrics.remote.bodies import pack
-from sextant.metrics.remote.messages import V1, V2
-from sextant.metrics.remote.receiving import WriteReceiver, read_v1, read_v2
-from sextant.scrape.batch import Exemplar
-from sextant.scrape.labels import labels_of
+from sextant.metrics.remote.compression import pack
+from sextant.metrics.remote.write_handler import WriteReceiver, read_v1, read_v2
+from sextant.prometheus.model.batch import Exemplar
+from sextant.prometheus.model.labels import labels_of
+from sextant.prometheus.prompb import V1, V2
 from sextant.wire.http.messages import NO_BODY, Headers, Peer, Request, Response
 
 NOW = 1_700_000_000_000

@@ -12,15 +12,15 @@ from sextant.metrics.config.document import parse
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import STALE, STALE_BITS, is_stale
 from sextant.metrics.model.storage import Sample
-from sextant.metrics.remote.receiving import WriteReceiver
-from sextant.metrics.remote.subscription import HeardStorage
-from sextant.metrics.remote.writers import RemoteWriters
-from sextant.scrape.batch import Batch, Exemplar, Metadata
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import Labels, Matcher, MatchOp, labels_of
+from sextant.metrics.remote.fanout import HeardStorage
+from sextant.metrics.remote.write_handler import WriteReceiver
+from sextant.metrics.remote.write_storage import RemoteWriters
+from sextant.prometheus.model.batch import Batch, Exemplar, Metadata
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import Labels, Matcher, MatchOp, labels_of
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
-from waits import until
+from tests.support.waits import until
 
 V1, V2 = "prometheus.WriteRequest", "io.prometheus.write.v2.Request"
 NOW = 1_700_000_000_000

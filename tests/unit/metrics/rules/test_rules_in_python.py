@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.metrics.rules.loading import RulesError
+from sextant.metrics.rules.loader import RulesError
 from sextant.testing.rules import Rules
 
 RULES = """

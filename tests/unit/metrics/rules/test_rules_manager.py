@@ -13,10 +13,10 @@ from sextant.metrics.model.samples import is_stale
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import Engine
 from sextant.metrics.rules.alerts import AlertState
-from sextant.metrics.rules.loading import Defaults, load_groups
+from sextant.metrics.rules.loader import Defaults, load_groups
 from sextant.metrics.rules.manager import ManagerOptions, RuleManager
-from sextant.scrape.labels import Matcher, MatchOp, labels_of
-from waits import until
+from sextant.prometheus.model.labels import Matcher, MatchOp, labels_of
+from tests.support.waits import until
 
 START = 1_700_000_000.0
 ALERT = "{alert: Down, expr: up == 0, for: %s, labels: {severity: page}}"

@@ -4,7 +4,8 @@ import io
 
 import pytest
 
-from sextant.metrics.rules import checking, unittests
+from sextant.metrics.rules import check as checking
+from sextant.metrics.rules import unittest_command
 from sextant.metrics.rules.files import parse_rules
 
 RULES = """groups:
@@ -58,7 +59,7 @@ DIFFERENCE = """Processing test file: {path}
 
 def run(path):
     output = io.StringIO()
-    return unittests.run_tests([str(path)], unittests.RunOptions(), output, output), output.getvalue()
+    return unittest_command.run_tests([str(path)], unittest_command.RunOptions(), output, output), output.getvalue()
 
 
 def test_a_test_file_that_holds_succeeds(tmp_path):
@@ -147,8 +148,8 @@ def test_rules_that_stand_twice_are_a_lint_error():
 def test_differences_and_samples_are_shown_when_asked_for(tmp_path):
     (tmp_path / "rules.yml").write_text(RULES)
     (tmp_path / "tests.yml").write_text(TESTS % ("ticket", 0))
-    told, options = io.StringIO(), unittests.RunOptions(shows_diff=True, dumps_samples=True)
-    assert unittests.run_tests([str(tmp_path / "tests.yml")], options, told, told) == 1
+    told, options = io.StringIO(), unittest_command.RunOptions(shows_diff=True, dumps_samples=True)
+    assert unittest_command.run_tests([str(tmp_path / "tests.yml")], options, told, told) == 1
     text = " ".join(told.getvalue().split())
     assert '- "severity": "ticket" + "severity": "page"' in text
     assert '{__name__="job:up:sum", job="a"} => 0 @[0] 0 @[60000]' in text

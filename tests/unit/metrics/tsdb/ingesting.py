@@ -10,8 +10,8 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.metrics.tsdb import Options, Storage
 from sextant.metrics.tsdb.core.options import MINUTE
-from sextant.scrape.batch import Batch
-from sextant.scrape.labels import labels_of
+from sextant.prometheus.model.batch import Batch
+from sextant.prometheus.model.labels import labels_of
 
 SERIES = tuple(labels_of({"__name__": "killed_total", "instance": str(number)}) for number in range(500))
 OPTIONS = Options(retention_time=0, min_block_duration=2 * MINUTE, max_block_duration=10 * MINUTE)

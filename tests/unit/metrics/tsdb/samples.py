@@ -3,7 +3,7 @@
 import numpy as np
 
 from sextant.metrics.model.samples import is_absent, is_stale
-from sextant.scrape.labels import Matcher, MatchOp, labels_of
+from sextant.prometheus.model.labels import Matcher, MatchOp, labels_of
 
 START = 1_700_000_000_000
 

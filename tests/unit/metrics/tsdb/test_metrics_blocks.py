@@ -9,9 +9,9 @@ from sextant.foundation.clock import VirtualClock
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.tsdb import Options
 from sextant.metrics.tsdb.core.options import DAY, HOUR, MINUTE
-from sextant.scrape.batch import Batch
-from sextant.scrape.histogram import Histogram, ResetHint
-from sextant.scrape.labels import labels_of
+from sextant.prometheus.model.batch import Batch
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.labels import labels_of
 
 from .samples import START, layout, named, samples
 

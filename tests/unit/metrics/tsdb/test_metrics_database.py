@@ -10,8 +10,8 @@ import pytest
 from sextant.metrics import Database
 from sextant.metrics.tsdb.core.errors import DamagedError
 from sextant.metrics.tsdb.disk.ulids import new_ulid
-from sextant.metrics.tsdb.prometheus.writing import write_prometheus_block
-from sextant.scrape.batch import Batch
+from sextant.metrics.tsdb.prometheus.blockwriter import write_prometheus_block
+from sextant.prometheus.model.batch import Batch
 
 from .samples import START, layout
 

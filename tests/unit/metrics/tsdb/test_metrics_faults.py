@@ -10,14 +10,14 @@ import pytest
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.files import LockHeldError
 from sextant.metrics.model.storage import Sample
-from sextant.metrics.tsdb import Options, upkeep
+from sextant.metrics.tsdb import Options, compaction
 from sextant.metrics.tsdb.core.errors import LimitError
 from sextant.metrics.tsdb.disk import blocks
 from sextant.metrics.tsdb.wal.log import TORN
-from sextant.scrape.batch import Batch
-from sextant.scrape.labels import labels_of
+from sextant.prometheus.model.batch import Batch
+from sextant.prometheus.model.labels import labels_of
 from sextant.testing.faulty_disk import Fault, FaultKind, FaultyDisk
-from waits import until
+from tests.support.waits import until
 
 from .samples import START, layout, named, samples
 
@@ -232,7 +232,7 @@ async def test_a_disk_that_is_really_full(open_storage, small_disk):
 
 
 async def test_a_head_with_many_ended_series_is_written(open_storage, monkeypatch):
-    monkeypatch.setattr(upkeep, "CHURN_SERIES", 100)
+    monkeypatch.setattr(compaction, "CHURN_SERIES", 100)
     clock = VirtualClock(START / 1000)
     async with open_storage(clock=clock) as storage:
         target = storage.target(())

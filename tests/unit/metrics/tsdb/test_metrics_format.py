@@ -14,8 +14,8 @@ from sextant.metrics.tsdb.wal import frames
 from sextant.metrics.tsdb.wal.log import LogWriter
 from sextant.metrics.tsdb.wal.records import Kind
 from sextant.metrics.tsdb.wal.replay import replay
-from sextant.scrape.batch import Batch
-from sextant.scrape.histogram import Histogram
+from sextant.prometheus.model.batch import Batch
+from sextant.prometheus.model.histogram import Histogram
 
 from .samples import START, layout, samples
 

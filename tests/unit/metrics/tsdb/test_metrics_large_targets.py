@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 
 from sextant.metrics.tsdb.core.options import Options
-from sextant.metrics.tsdb.heads.head import Head
+from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.storage import Storage
-from sextant.scrape.batch import Batch, ForewarnedSink
-from sextant.scrape.labels import Labels, Matcher, MatchOp, labels_of
+from sextant.prometheus.model.batch import Batch, ForewarnedSink
+from sextant.prometheus.model.labels import Labels, Matcher, MatchOp, labels_of
 
 NOW = 1_700_000_000_000
 

@@ -6,7 +6,7 @@ from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.promql import Engine
 from sextant.metrics.tsdb import Options
 from sextant.metrics.tsdb.core.options import HOUR
-from sextant.scrape.histogram import Histogram
+from sextant.prometheus.model.histogram import Histogram
 
 from .samples import START, layout, named, samples
 

@@ -8,21 +8,21 @@ import numpy as np
 from sextant.foundation.crc32c import checksum
 from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Sample
-from sextant.metrics.tsdb.core.joining import answer
+from sextant.metrics.tsdb.core.merge import answer
 from sextant.metrics.tsdb.core.options import HOUR
 from sextant.metrics.tsdb.disk.meta import BlockMeta, encode_meta
 from sextant.metrics.tsdb.disk.ulids import new_ulid
-from sextant.metrics.tsdb.prometheus.bits import BitReader, BitWriter
+from sextant.metrics.tsdb.prometheus.bitstream import BitReader, BitWriter
 from sextant.metrics.tsdb.prometheus.blockfiles import read_block
+from sextant.metrics.tsdb.prometheus.blockwriter import write_prometheus_block
 from sextant.metrics.tsdb.prometheus.decoding import encode_uvarint, encode_varint
-from sextant.metrics.tsdb.prometheus.floats import decode_xor, decode_xor2
-from sextant.metrics.tsdb.prometheus.floatwriter import encode_xor
-from sextant.metrics.tsdb.prometheus.lanes import padded
-from sextant.metrics.tsdb.prometheus.takeover import ASIDE
-from sextant.metrics.tsdb.prometheus.writing import write_prometheus_block
-from sextant.scrape.batch import Batch
-from sextant.scrape.histogram import Histogram, ResetHint
-from sextant.scrape.labels import labels_of
+from sextant.metrics.tsdb.prometheus.migration import ASIDE
+from sextant.metrics.tsdb.prometheus.parallel_bitstreams import padded
+from sextant.metrics.tsdb.prometheus.xor_reader import decode_xor, decode_xor2
+from sextant.metrics.tsdb.prometheus.xor_writer import encode_xor
+from sextant.prometheus.model.batch import Batch
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.labels import labels_of
 
 from .samples import START, layout, named, samples
 

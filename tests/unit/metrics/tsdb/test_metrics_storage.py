@@ -5,9 +5,9 @@ import numpy as np
 from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.tsdb import Options
-from sextant.scrape.batch import Batch, Exemplar, Metadata
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import labels_of
+from sextant.prometheus.model.batch import Batch, Exemplar, Metadata
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import labels_of
 
 from .samples import START, layout, named, samples
 

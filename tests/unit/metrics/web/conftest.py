@@ -16,7 +16,7 @@ from sextant.foundation.registry import Registry
 from sextant.metrics.flags import parse
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.server import MetricsServer
-from sextant.scrape.labels import labels_of
+from sextant.prometheus.model.labels import labels_of
 from sextant.wire.http.client import HttpClient
 
 CONFIG = """\

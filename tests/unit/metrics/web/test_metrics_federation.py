@@ -5,11 +5,11 @@ from sextant.foundation.lifecycle import running
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.web.federation import Federation
-from sextant.scrape.config import ScrapeConfig
-from sextant.scrape.exposition.columns import read
-from sextant.scrape.exposition.protobuf import ProtobufReader
-from sextant.scrape.histogram import CUSTOM_BUCKETS, Histogram
-from sextant.scrape.http.client import WebClient
+from sextant.prometheus.httpclient.client import WebClient
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
+from sextant.prometheus.scrape.config import ScrapeConfig
+from sextant.prometheus.textparse.columns import read
+from sextant.prometheus.textparse.protobuf import ProtobufReader
 from sextant.wire.http.server import HttpServer, TCPListener
 
 PROTOBUF = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited"

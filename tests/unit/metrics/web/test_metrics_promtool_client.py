@@ -10,7 +10,7 @@ from sextant.distribution import BUILTIN_FACTORIES
 from sextant.foundation.registry import Registry
 from sextant.metrics import Database
 from sextant.metrics.promtool.program import Promtool
-from sextant.metrics.promtool.pushing import FORMS
+from sextant.metrics.promtool.push import FORMS
 
 
 @pytest.fixture

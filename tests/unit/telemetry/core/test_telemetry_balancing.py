@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from collectors import eventually
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.collector import collector
 from sextant.testing.ports import free_port
 from sextant.testing.telemetry import spans
+from tests.support.collectors import eventually
 
 BACKEND = """
 receivers: {otlp: {protocols: {grpc: {endpoint: "%s:%d"}}}}

@@ -28,8 +28,8 @@ from sextant.telemetry.component import (
     receiver,
 )
 from sextant.telemetry.config import CollectorConfig, CollectorConfigError, read_config
+from sextant.telemetry.config_loader import check_plan
 from sextant.telemetry.connectors.forward.factory import FACTORY as FORWARD
-from sextant.telemetry.loading import check_plan
 from sextant.telemetry.meter import Instruments
 from sextant.telemetry.pipeline.graph import StartError
 from sextant.testing.telemetry import counted, spans

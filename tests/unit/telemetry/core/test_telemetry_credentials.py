@@ -15,7 +15,7 @@ from sextant.telemetry.component import RefusedError
 from sextant.telemetry.confmap.decoding import decode
 from sextant.telemetry.extensions.oauth2client.extension import OAuth2Client, OAuth2Config
 from sextant.telemetry.net.config import GRPCClientConfig, HTTPClientConfig
-from sextant.telemetry.net.posting import Poster
+from sextant.telemetry.net.http_client import Poster
 from sextant.testing.telemetry import settings_for
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener

@@ -17,8 +17,8 @@ from sextant.telemetry.confmap.decoding import decode
 from sextant.telemetry.exporters.debug.exporter import DebugConfig, DebugExporter
 from sextant.telemetry.exporters.file.config import FileConfig
 from sextant.telemetry.exporters.file.exporter import FileExporter
-from sextant.telemetry.exporters.loadbalancing.parting import parts
-from sextant.telemetry.exporters.loadbalancing.ring import Ring
+from sextant.telemetry.exporters.loadbalancing.hash_ring import Ring
+from sextant.telemetry.exporters.loadbalancing.routing import parts
 from sextant.telemetry.pdata.batches import merged
 from sextant.testing.collector import collector
 from sextant.testing.telemetry import settings_for, spans

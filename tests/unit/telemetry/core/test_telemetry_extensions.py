@@ -13,9 +13,9 @@ import bcrypt
 import pytest
 
 from sextant.foundation.clock import SystemClock
-from sextant.telemetry.extensions.basicauth.passwords import apr1, is_right
+from sextant.telemetry.extensions.basicauth.htpasswd import apr1, is_right
 from sextant.testing.collector import RunningCollector, collector
-from waits import until
+from tests.support.waits import until
 
 PIPELINE = """
 exporters: {sink: }

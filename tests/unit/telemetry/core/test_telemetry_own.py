@@ -5,20 +5,20 @@ from pathlib import Path
 
 import pytest
 
-from collectors import backend
 from sextant.distribution import BUILTIN_FACTORIES
 from sextant.foundation.registry import Registry
 from sextant.telemetry.catalog import Catalog
 from sextant.telemetry.collector import dry_run
 from sextant.telemetry.component import Payload, Signal
 from sextant.telemetry.config import CollectorConfig
-from sextant.telemetry.gates import QUEUE_BATCHES, Gates
-from sextant.telemetry.loading import load_config
+from sextant.telemetry.config_loader import load_config
+from sextant.telemetry.feature_gates import QUEUE_BATCHES, Gates
 from sextant.telemetry.meter import Instruments
 from sextant.telemetry.pipeline.graph import StartError
 from sextant.testing.collector import collector
 from sextant.testing.telemetry import counted, settings_for, spans
 from sextant.testing.telemetry_data import exporter, items, resources
+from tests.support.collectors import backend
 
 IDLE = "{receivers: {nop: }, exporters: {nop: }, service: {pipelines: {logs: {receivers: [nop], exporters: [nop]}}}}"
 

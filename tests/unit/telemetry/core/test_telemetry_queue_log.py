@@ -13,9 +13,9 @@ from sextant.foundation.files import LockHeldError
 from sextant.telemetry.component import Payload, Signal
 from sextant.telemetry.errors import RefusedError
 from sextant.telemetry.pdata.payload import Client
-from sextant.telemetry.sending import log as log_module
+from sextant.telemetry.sending import persistent_queue as log_module
 from sextant.telemetry.sending.config import QueueConfig
-from sextant.telemetry.sending.log import LogStore
+from sextant.telemetry.sending.persistent_queue import LogStore
 from sextant.telemetry.sending.queue import Queue, entry_of
 from sextant.testing.telemetry import spans
 

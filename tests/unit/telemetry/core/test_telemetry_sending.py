@@ -20,7 +20,7 @@ from sextant.telemetry.meter import Instruments
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.sending.config import BatchConfig, PartitionConfig, QueueConfig, RetryConfig, SendingConfig
 from sextant.telemetry.sending.exporter import SendingExporter
-from sextant.telemetry.sending.retry import Attempts
+from sextant.telemetry.sending.retry_sender import Attempts
 from sextant.testing.telemetry import counted, settings_for, spans
 
 

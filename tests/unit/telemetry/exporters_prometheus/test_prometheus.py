@@ -9,8 +9,8 @@ from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric, Sum
 
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.scrape.exposition.columns import read
-from sextant.scrape.exposition.formats import media_type_of, reader_for
+from sextant.prometheus.textparse.columns import read
+from sextant.prometheus.textparse.formats import media_type_of, reader_for
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.exporters.prometheus.naming import Names

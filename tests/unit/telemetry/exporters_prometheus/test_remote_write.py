@@ -12,7 +12,7 @@ from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.errors import PermanentError, RefusedError
 from sextant.telemetry.exporters.prometheusremotewrite import encoding
 from sextant.telemetry.net.compression import decompress
-from sextant.testing.http_answers import answering
+from sextant.testing.http_stub import answering
 from sextant.testing.telemetry_data import configured, exporter, payload
 from sextant.wire.http.messages import Response
 

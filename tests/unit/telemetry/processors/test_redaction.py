@@ -7,13 +7,13 @@ import pytest
 
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
-from sextant.telemetry.processors.redaction.paths import sanitized
-from sextant.telemetry.processors.redaction.statements import (
+from sextant.telemetry.processors.redaction.db_sanitizer import (
     without_json_values,
     without_memcached_values,
     without_redis_values,
     without_sql_values,
 )
+from sextant.telemetry.processors.redaction.url_sanitizer import sanitized
 from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import items, payload, processor
 

@@ -11,7 +11,7 @@ from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.processors.resource_detection.detection import Detection, DetectionFailedError
 from sextant.telemetry.processors.resource_detection.processor import ResourceDetection
 from sextant.testing.cluster import Cluster, ClusterOptions
-from sextant.testing.http_answers import answering
+from sextant.testing.http_stub import answering
 from sextant.testing.telemetry import Sink, settings_for
 from sextant.testing.telemetry_data import configured, payload, resources
 

@@ -14,10 +14,10 @@ from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import RefusedError, Signal
 from sextant.telemetry.confmap.decoding import InvalidError
-from sextant.telemetry.pdata.checking import received
-from sextant.telemetry.receivers.file_log.matching import expanded, path_pattern
+from sextant.telemetry.pdata.validation import received
+from sextant.telemetry.receivers.file_log.matcher import expanded, path_pattern
 from sextant.telemetry.receivers.file_log.receiver import FileLog
-from sextant.telemetry.receivers.stanza.splitting import Multiline, Splitter
+from sextant.telemetry.receivers.stanza.splitter import Multiline, Splitter
 from sextant.testing.telemetry import Sink, settings_for
 from sextant.testing.telemetry_data import items, receiver
 

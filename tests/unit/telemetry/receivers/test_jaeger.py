@@ -19,7 +19,7 @@ from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import configured, items, receiver, resources
 from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.http.client import HttpClient
-from waits import delivered
+from tests.support.waits import delivered
 
 TRACE, SPAN, PARENT = "00000000000000010000000000000002", "0000000000000003", "0000000000000004"
 THERE = {

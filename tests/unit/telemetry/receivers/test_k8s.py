@@ -7,14 +7,13 @@ from typing import Any
 
 import pytest
 
-from collectors import eventually
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.lifecycle import running as started
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
-from sextant.telemetry.receivers.k8s_objects.following import Following
 from sextant.telemetry.receivers.k8s_objects.receiver import NoObjectsError
+from sextant.telemetry.receivers.k8s_objects.watch import Following
 from sextant.telemetry.receivers.receiver_creator import hints
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.collector import collector
@@ -22,6 +21,7 @@ from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import configured, items, receiver, resources
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
+from tests.support.collectors import eventually
 
 POD: dict[str, Any] = {
     "apiVersion": "v1",

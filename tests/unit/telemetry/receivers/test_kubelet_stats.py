@@ -8,7 +8,7 @@ import pytest
 from sextant.foundation.clock import VirtualClock
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
-from sextant.testing.http_answers import answering
+from sextant.testing.http_stub import answering
 from sextant.testing.telemetry import Sink, settings_for
 from sextant.testing.telemetry_data import configured, items, receiver, resources
 

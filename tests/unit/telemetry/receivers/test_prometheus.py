@@ -9,7 +9,7 @@ from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
-from sextant.testing.http_answers import Answers, answering
+from sextant.testing.http_stub import Answers, answering
 from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import configured, items, receiver, resources
 from sextant.wire.http.messages import Response

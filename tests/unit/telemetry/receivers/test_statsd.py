@@ -17,7 +17,7 @@ from sextant.telemetry.receivers.statsd.lines import LineError, parse
 from sextant.testing.ports import free_port
 from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import configured, items, receiver
-from waits import delivered
+from tests.support.waits import delivered
 
 
 @asynccontextmanager

@@ -13,7 +13,7 @@ from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.testing.ports import free_port
 from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import configured, items, receiver
-from waits import delivered
+from tests.support.waits import delivered
 
 NEW = "<34>1 2003-10-11T22:14:15.003Z host su - ID47 - hello"
 OLD = "<34>Oct 11 22:14:15 host su: hello"

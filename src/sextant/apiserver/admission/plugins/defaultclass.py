@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from sextant.apimachinery import meta
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 from sextant.foundation.jsonio import JSONObject
 
 _STORAGE_DEFAULTS = (

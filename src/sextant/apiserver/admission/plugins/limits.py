@@ -7,7 +7,7 @@ from sextant.api.podresources import ResourceList, container_resources, parse_li
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
 from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, PassivePlugin
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 
 ANNOTATION = "kubernetes.io/limit-ranger"
 

@@ -3,7 +3,7 @@
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apiserver.admission.chain import CREATE, DELETE, AdmissionRequest, PassivePlugin
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 
 IMMORTAL = frozenset({"default", "kube-system", "kube-public"})
 NAMESPACES = GroupResource("", "namespaces")

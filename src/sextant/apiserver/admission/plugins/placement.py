@@ -6,7 +6,7 @@ from sextant.api.podresources import parse_list, pod_resources
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import ZERO, Quantity
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 from sextant.apiserver.configfiles import Section, read_section
 from sextant.foundation.jsonio import JSONObject
 

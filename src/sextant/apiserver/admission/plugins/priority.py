@@ -5,7 +5,7 @@ from typing import Any
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, PassivePlugin
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 
 _GROUP, _PLURAL = "scheduling.k8s.io", "priorityclasses"
 # The classes of the system exist even before they are bootstrapped.

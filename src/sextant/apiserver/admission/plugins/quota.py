@@ -12,7 +12,7 @@ from sextant.api.usage import counted_kind, in_scope, missing_compute, usage_of
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
 from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, PassivePlugin
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 from sextant.apiserver.admission.plugins.running_usage import RunningUsage
 from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.foundation.clock import Clock

@@ -5,7 +5,7 @@ from typing import Any
 from sextant.api.podresources import parse_list
 from sextant.apimachinery import status
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 from sextant.foundation.jsonio import JSONObject
 
 _UNLIKE = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"

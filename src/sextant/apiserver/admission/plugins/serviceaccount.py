@@ -7,7 +7,7 @@ from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apimachinery.names import ALPHABET
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
-from sextant.apiserver.admission.live import LiveObjects
+from sextant.apiserver.admission.listers import LiveObjects
 from sextant.foundation.clock import Clock, SystemClock
 
 # Where every client library looks for its credentials.

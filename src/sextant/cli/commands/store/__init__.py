@@ -4,7 +4,7 @@ from typing import Any, ClassVar
 
 import click
 
-from sextant.cli.commands.store.refusals import telling
+from sextant.cli.commands.store.errors import telling
 from sextant.cli.commands.store.settings import Group
 from sextant.cli.lazy import LazyGroup, Sections
 
@@ -20,7 +20,7 @@ class StoreGroup(Group, LazyGroup):
             "put": ("keys:put", "Set a key."),
             "del": ("keys:delete", "Delete keys and print how many."),
             "txn": ("txn:txn", "Carry out several requests at once, under conditions."),
-            "watch": ("watching:watch", "Print changes as they happen."),
+            "watch": ("watch:watch", "Print changes as they happen."),
             "lease": ("leases:lease", "Grant, keep, show and revoke leases."),
         },
         "Several clients": {
@@ -28,20 +28,20 @@ class StoreGroup(Group, LazyGroup):
             "elect": ("concurrency:elect", "Take part in an election, or watch one."),
         },
         "Users": {
-            "auth": ("access:auth", "Ask users who they are, or do not."),
-            "user": ("access:user", "Add, change and delete users."),
-            "role": ("access:role", "Say what roles may read and write."),
+            "auth": ("auth:auth", "Ask users who they are, or do not."),
+            "user": ("auth:user", "Add, change and delete users."),
+            "role": ("auth:role", "Say what roles may read and write."),
         },
         "Servers": {
             "endpoint": ("endpoints:endpoint", "Health, status and hashes of servers."),
             "status": ("endpoints:status", "Print the status of servers: endpoint status."),
             "member": ("members:member", "List and change the members of a cluster."),
             "move-leader": ("members:move_leader", "Make another member the leader."),
-            "alarm": ("upkeep:alarm", "List and clear alarms."),
-            "compaction": ("upkeep:compaction", "Forget what was before a revision."),
-            "defrag": ("upkeep:defrag", "Give free space of the files back."),
+            "alarm": ("maintenance:alarm", "List and clear alarms."),
+            "compaction": ("maintenance:compaction", "Forget what was before a revision."),
+            "defrag": ("maintenance:defrag", "Give free space of the files back."),
             "check": ("check:check", "Measure whether a server is fast enough."),
-            "version": ("upkeep:version", "Print the version of this command."),
+            "version": ("maintenance:version", "Print the version of this command."),
         },
         "Copies": {
             "snapshot": ("snapshots:snapshot", "Save, examine and restore whole stores."),

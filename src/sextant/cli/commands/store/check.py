@@ -7,10 +7,10 @@ from typing import NamedTuple
 
 import click
 
-from sextant.cli import exit_codes
 from sextant.cli.commands.store.client import Client
-from sextant.cli.commands.store.refusals import INVALID_INPUT, CommandError
+from sextant.cli.commands.store.errors import INVALID_INPUT, CommandError
 from sextant.cli.commands.store.settings import Group, Settings
+from sextant.foundation import exit_codes
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, StoreError, prefix_end
 

@@ -1,6 +1,6 @@
 """The client of the commands."""
 
-from sextant.cli.commands.store.forms import Reply
+from sextant.cli.commands.store.printers import Reply
 from sextant.store.etcd_client import EtcdClient
 from sextant.store.etcd_proto.messages import messages_of
 from sextant.wire.proto.codec import Fields

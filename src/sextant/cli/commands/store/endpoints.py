@@ -6,12 +6,12 @@ from typing import Any, NamedTuple
 
 import click
 
-from sextant.cli import exit_codes
 from sextant.cli.commands.store.client import Client
-from sextant.cli.commands.store.forms import Line, field_lines, json_of
+from sextant.cli.commands.store.errors import CommandError
+from sextant.cli.commands.store.printers import Line, field_lines, json_of
 from sextant.cli.commands.store.quoting import quote
-from sextant.cli.commands.store.refusals import CommandError
 from sextant.cli.commands.store.settings import Command, Group, Settings, remember
+from sextant.foundation import exit_codes
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import RangeRequest, StoreError
 from sextant.store.errors import Reason, RefusedError

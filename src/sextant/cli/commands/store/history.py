@@ -7,16 +7,16 @@ from pathlib import Path
 
 import click
 
-from sextant.cli import exit_codes
-from sextant.cli.commands.store.forms import json_of, print_json
+from sextant.cli.commands.store.printers import json_of, print_json
 from sextant.cli.commands.store.settings import Command, Settings
-from sextant.cli.layout import Layout, default_data_dir
 from sextant.cli.tables import Columns
+from sextant.cluster.layout import Layout, default_data_dir
+from sextant.foundation import exit_codes
 from sextant.store.etcd_proto.convert import kv_fields
 from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.log import TOMBSTONE, Row
+from sextant.store.log_reader import read_rows
 from sextant.store.mvcc import MAX_SUB
-from sextant.store.reading import read_rows
 
 HEADER = ["REVISION", "PLACE", "KIND", "VERSION", "LEASE", "SIZE", "KEY"]
 # aligned with one another

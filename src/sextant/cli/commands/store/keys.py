@@ -8,12 +8,12 @@ from typing import Any
 import click
 
 from sextant.cli.commands.store.client import Client
-from sextant.cli.commands.store.forms import Line, Output
-from sextant.cli.commands.store.refusals import BAD_FEATURE, CommandError
+from sextant.cli.commands.store.errors import BAD_FEATURE, CommandError
+from sextant.cli.commands.store.printers import Line, Output
 from sextant.cli.commands.store.settings import Command, Settings
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, SortOrder, SortTarget, prefix_end
-from sextant.store.selection import TO_THE_END
+from sextant.store.ranges import TO_THE_END
 from sextant.wire.proto.codec import Fields
 
 REGRET_SECONDS = 2.0

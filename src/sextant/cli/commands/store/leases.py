@@ -6,9 +6,9 @@ from collections.abc import Iterator
 import click
 
 from sextant.cli.commands.store.client import Client
-from sextant.cli.commands.store.forms import Line, Reply
+from sextant.cli.commands.store.errors import BAD_CONNECTION, CommandError
 from sextant.cli.commands.store.keys import lease_id
-from sextant.cli.commands.store.refusals import BAD_CONNECTION, CommandError
+from sextant.cli.commands.store.printers import Line, Reply
 from sextant.cli.commands.store.settings import Group, Settings
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import LeaseStatus, StoreError

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 import click
 
 from sextant.cli.commands.store.client import Client
+from sextant.cli.commands.store.errors import BAD_ARGUMENTS, CommandError
 from sextant.cli.commands.store.quoting import quote
-from sextant.cli.commands.store.refusals import BAD_ARGUMENTS, CommandError
 from sextant.cli.commands.store.settings import Command, Group, Settings
 from sextant.wire.proto.codec import Fields
 

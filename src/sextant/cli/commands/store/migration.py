@@ -4,10 +4,10 @@ from pathlib import Path
 
 import click
 
-from sextant.cli import exit_codes
-from sextant.cli.commands.store.places import engine_of
+from sextant.cli.commands.store.locations import engine_of
 from sextant.cli.commands.store.settings import Command
-from sextant.cli.serve import run_loop
+from sextant.cluster.serve import run_loop
+from sextant.foundation import exit_codes
 from sextant.foundation.errors import SextantError
 from sextant.store.disk.segmentlog import holds_store
 from sextant.store.factory import SCHEME

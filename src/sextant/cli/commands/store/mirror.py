@@ -9,9 +9,9 @@ from typing import Any
 import click
 
 from sextant.cli.commands.store.client import Client
+from sextant.cli.commands.store.errors import CommandError
 from sextant.cli.commands.store.keys import key_range
 from sextant.cli.commands.store.processes import first_of
-from sextant.cli.commands.store.refusals import CommandError
 from sextant.cli.commands.store.settings import Command, Settings
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import (

@@ -6,7 +6,7 @@ import signal
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
-from sextant.cli.commands.store.refusals import CommandError
+from sextant.cli.commands.store.errors import CommandError
 
 
 @contextmanager

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import click
 
-from sextant.cli import exit_codes
-from sextant.cli.commands.store.forms import FORMS, Output
-from sextant.cli.commands.store.refusals import BAD_ARGUMENTS, CommandError
+from sextant.cli.commands.store.errors import BAD_ARGUMENTS, CommandError
+from sextant.cli.commands.store.printers import FORMS, Output
 from sextant.cli.durations import DURATION
 from sextant.cli.options import ResourceCommand
+from sextant.foundation import exit_codes
 
 if TYPE_CHECKING:
     from sextant.cli.commands.store.client import Client
@@ -89,7 +89,7 @@ class Settings:
 
     def run(self, work: Work) -> int:
         """Do ``work`` with a client and return the exit code."""
-        from sextant.cli.serve import run_loop
+        from sextant.cluster.serve import run_loop
 
         if self.debug:
             logging.basicConfig(level=logging.DEBUG)

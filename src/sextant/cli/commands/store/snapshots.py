@@ -7,17 +7,17 @@ from pathlib import Path
 
 import click
 
-from sextant.cli import exit_codes
 from sextant.cli.commands.store.client import Client
 from sextant.cli.commands.store.endpoints import size_text
-from sextant.cli.commands.store.places import engine_of
-from sextant.cli.commands.store.refusals import INTERRUPTED, CommandError
+from sextant.cli.commands.store.errors import INTERRUPTED, CommandError
+from sextant.cli.commands.store.locations import engine_of
 from sextant.cli.commands.store.settings import Group, Settings
-from sextant.cli.serve import run_loop
+from sextant.cluster.serve import run_loop
+from sextant.foundation import exit_codes
 from sextant.foundation.errors import SextantError
 from sextant.store.engine import StoreError
 from sextant.store.local import FileLog
-from sextant.store.reading import summarize
+from sextant.store.log_reader import summarize
 from sextant.store.snapshot import DIGEST_BYTES, move_on, restore
 
 

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import click
 
 from sextant.cli.commands.store.client import Client
-from sextant.cli.commands.store.forms import Line, Output
+from sextant.cli.commands.store.errors import INVALID_INPUT, CommandError
 from sextant.cli.commands.store.keys import (
     delete,
     delete_request,
@@ -22,8 +22,8 @@ from sextant.cli.commands.store.keys import (
     range_lines,
     range_request,
 )
+from sextant.cli.commands.store.printers import Line, Output
 from sextant.cli.commands.store.quoting import unquote, words_of
-from sextant.cli.commands.store.refusals import INVALID_INPUT, CommandError
 from sextant.cli.commands.store.settings import Command, Settings
 from sextant.store.engine import Compare, CompareResult, CompareTarget, Operation, TxnRequest
 from sextant.wire.proto.codec import Fields

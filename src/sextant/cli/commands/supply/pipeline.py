@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from sextant.cli import exit_codes
 from sextant.cli.options import Connection, connection_options
+from sextant.foundation import exit_codes
 
 if TYPE_CHECKING:
-    from sextant.cli.verbs.session import Session
+    from sextant.cli.kubectl.session import Session
 
 
 @click.group()
@@ -31,7 +31,7 @@ def catalogue(image: str) -> None:
     """Print the tasks that fetch, lint, test, build, describe, sign, verify and deploy, for 'sextant apply -f -'."""
     from sextant.images.oci.reference import parse_reference
 
-    text = resources.files("sextant.pipelines").joinpath("catalogue.yaml").read_text()
+    text = resources.files("sextant.addons.pipelines").joinpath("catalogue.yaml").read_text()
     click.echo(text.replace("TOOLS", json.dumps(str(parse_reference(image)))), nl=False)
 
 
@@ -40,10 +40,10 @@ def catalogue(image: str) -> None:
 @connection_options
 def logs(run: str, connection: Connection) -> int:
     """Print the logs of all steps until the run has ended; fails if the run does."""
-    from sextant.cli.verbs import session
-    from sextant.pipelines.logs import Follower
-    from sextant.pipelines.model.kinds import PIPELINERUNS, TASKRUNS
-    from sextant.pipelines.model.runs import condition_of, has_succeeded
+    from sextant.addons.pipelines.logs import Follower
+    from sextant.addons.pipelines.model.kinds import PIPELINERUNS, TASKRUNS
+    from sextant.addons.pipelines.model.runs import condition_of, has_succeeded
+    from sextant.cli.kubectl import session
 
     kind, _, name = run.rpartition("/")
     kinds = {"": PIPELINERUNS, "pr": PIPELINERUNS, "pipelinerun": PIPELINERUNS, "tr": TASKRUNS, "taskrun": TASKRUNS}

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from sextant.cli import exit_codes
+from sextant.foundation import exit_codes
 
 if TYPE_CHECKING:
     from sextant.images.content import ContentStore

@@ -131,8 +131,8 @@ async def verify(name: str, policy: tuple[Path, ...], output: str, access: "Acce
 @click.command("policy-crd")
 def policy_crd() -> None:
     """Print what a cluster needs to take ClusterImagePolicies, for 'sextant apply -f -'."""
+    from sextant.addons.imagepolicy.definition import manifests
     from sextant.foundation import yamlio
-    from sextant.imagepolicy.definition import manifests
 
     click.echo(yamlio.dump_all(manifests()), nl=False)
 

@@ -7,7 +7,7 @@ from typing import Final
 import numpy as np
 
 from sextant.metrics.promql.columns.reductions import Groups, extremes, means, quantiles, sums, variances
-from sextant.metrics.promql.evaluation.matching import metric_name
+from sextant.metrics.promql.evaluation.vector_matching import metric_name
 from sextant.metrics.promql.histograms.arithmetic import HistogramSum, IncompatibleHistogramsError, mean
 from sextant.metrics.promql.histograms.buckets import describe
 from sextant.metrics.promql.syntax.ast import Aggregation, StringLiteral
@@ -24,8 +24,8 @@ from sextant.metrics.promql.values.annotations import (
 )
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, Objects, drops_of, empty_frame
 from sextant.metrics.promql.values.grouping import dropping, grouped, keeping
-from sextant.scrape.histogram import Histogram, ResetHint
-from sextant.scrape.labels import Labels, labels_of
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.labels import Labels, labels_of
 
 _Reduction = Callable[[Groups, Frame, Ints, Floats | None], Floats]
 _REDUCTIONS: Final[dict[str, _Reduction]] = {

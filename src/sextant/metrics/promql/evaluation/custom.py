@@ -9,8 +9,8 @@ from sextant.metrics.promql.evaluation.ranges import Range
 from sextant.metrics.promql.syntax.functions import Body
 from sextant.metrics.promql.values.frames import Floats, Frame, Ints
 from sextant.metrics.promql.values.samples import Samples
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import Labels
 
 
 class VectorInput(NamedTuple):

@@ -6,16 +6,16 @@ from typing import ClassVar, Final, TypeAlias
 
 import numpy as np
 
-from sextant.metrics.promql.evaluation import aggregation, custom, instant, labeling, matching, ranges
-from sextant.metrics.promql.evaluation.classic import HistogramFunctions, check_quantile, quantile_label
+from sextant.metrics.promql.evaluation import aggregation, custom, instant, label_functions, ranges, vector_matching
 from sextant.metrics.promql.evaluation.dates import DATES
+from sextant.metrics.promql.evaluation.histogram_quantile import HistogramFunctions, check_quantile, quantile_label
 from sextant.metrics.promql.evaluation.info import InfoSelector, enriched
+from sextant.metrics.promql.evaluation.limit_ratio import limit_ratio
 from sextant.metrics.promql.evaluation.matrix import samples_in
 from sextant.metrics.promql.evaluation.operators import greater, lesser, of_scalars
 from sextant.metrics.promql.evaluation.plan import Constancy, common_shift
 from sextant.metrics.promql.evaluation.ranges import Range
-from sextant.metrics.promql.evaluation.sampling import limit_ratio
-from sextant.metrics.promql.evaluation.selection import Lookup, joined_lookups, last_samples, smoothed_samples
+from sextant.metrics.promql.evaluation.selectors import Lookup, joined_lookups, last_samples, smoothed_samples
 from sextant.metrics.promql.histograms.arithmetic import scaled
 from sextant.metrics.promql.syntax.ast import (
     SET_OPERATORS,
@@ -48,7 +48,7 @@ from sextant.metrics.promql.values.frames import (
 )
 from sextant.metrics.promql.values.samples import Samples, from_frame
 from sextant.metrics.promql.values.source import Reader
-from sextant.scrape.labels import Matcher
+from sextant.prometheus.model.labels import Matcher
 
 Value: TypeAlias = Frame | Floats
 """A vector, or the numbers of a scalar."""
@@ -168,13 +168,17 @@ class Evaluator:
         if isinstance(left, Frame) and isinstance(right, Frame):
             if node.op in SET_OPERATORS:
                 assert node.matching is not None
-                return matching.combine_sets(node.op, left, right, node.matching)
-            return matching.VectorOperation(node, self._notes, removes_names_late=late).evaluate(left, right)
+                return vector_matching.combine_sets(node.op, left, right, node.matching)
+            return vector_matching.VectorOperation(node, self._notes, removes_names_late=late).evaluate(left, right)
         if isinstance(left, Frame):
             assert isinstance(right, np.ndarray)
-            return matching.operate_with_scalar(node, left, right, self._notes, is_left=False, removes_names_late=late)
+            return vector_matching.operate_with_scalar(
+                node, left, right, self._notes, is_left=False, removes_names_late=late
+            )
         if isinstance(right, Frame):
-            return matching.operate_with_scalar(node, right, left, self._notes, is_left=True, removes_names_late=late)
+            return vector_matching.operate_with_scalar(
+                node, right, left, self._notes, is_left=True, removes_names_late=late
+            )
         return of_scalars(node.op, left, right)
 
     def _aggregation(self, expr: Aggregation) -> Frame:
@@ -244,7 +248,7 @@ class Evaluator:
     def _absent(self, expr: Call) -> Frame:
         argument = expr.arguments[0]
         missing = instant.absent([self.vector(argument)], self._grid.count)
-        labels = labeling.labels_of_matchers(argument.matchers) if isinstance(argument, VectorSelector) else ()
+        labels = label_functions.labels_of_matchers(argument.matchers) if isinstance(argument, VectorSelector) else ()
         return Frame([labels], np.ones((1, len(missing))), missing[np.newaxis, :]).without_empty_rows()
 
     def _sort(self, expr: Call) -> Frame:
@@ -258,14 +262,14 @@ class Evaluator:
                 return frame.floats_only().without_empty_rows()
             return instant.sorted_by_value(frame, is_descending=is_descending)
         names = list(map(_text, expr.arguments[1:]))
-        return labeling.sorted_by_labels(frame, names, is_descending=is_descending)
+        return label_functions.sorted_by_labels(frame, names, is_descending=is_descending)
 
     def _label_function(self, expr: Call) -> Frame:
         frame = self.vector(expr.arguments[0])
         target, *texts = map(_text, expr.arguments[1:])
         if expr.function.name == "label_join":
-            return labeling.joined(frame, target, texts[0], texts[1:])
-        return labeling.replaced(frame, target, *texts)
+            return label_functions.joined(frame, target, texts[0], texts[1:])
+        return label_functions.replaced(frame, target, *texts)
 
     def _histograms(self, argument: Expr) -> HistogramFunctions:
         late = self._options.removes_names_late
@@ -372,7 +376,7 @@ class Evaluator:
     def _absent_over_time(self, argument: Expr, frame: Frame) -> Frame:
         missing = instant.absent([frame], self._grid.count)
         selector = argument.selector if isinstance(argument, MatrixSelector) else None
-        labels = () if selector is None else labeling.labels_of_matchers(selector.matchers)
+        labels = () if selector is None else label_functions.labels_of_matchers(selector.matchers)
         return Frame([labels], np.ones((1, len(missing))), missing[np.newaxis, :]).without_empty_rows()
 
     def _note_odd_counters(self, frame: Frame, span: Span) -> None:

@@ -8,11 +8,11 @@ from typing import Final
 
 import numpy as np
 
-from sextant.metrics.promql.evaluation.matching import labels_text, metric_name
-from sextant.metrics.promql.evaluation.selection import Lookup
+from sextant.metrics.promql.evaluation.selectors import Lookup
+from sextant.metrics.promql.evaluation.vector_matching import labels_text, metric_name
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.frames import RESERVED, Floats, Frame, Objects, drops_of, empty_frame
-from sextant.scrape.labels import NAME, Labels, Matcher, MatchOp, labels_of
+from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp, labels_of
 
 IDENTIFYING: Final = ("instance", "job")
 _DEFAULT: Final = Matcher(NAME, MatchOp.EQUAL, "target_info")

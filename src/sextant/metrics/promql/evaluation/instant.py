@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from sextant.metrics.promql.evaluation.operators import greater, lesser
 from sextant.metrics.promql.histograms.quantiles import variance
 from sextant.metrics.promql.values.frames import Floats, Frame, map_histograms
-from sextant.scrape.histogram import Histogram
+from sextant.prometheus.model.histogram import Histogram
 
 _Float1 = Callable[[Floats], Any]
 ELEMENTWISE: Final[dict[str, _Float1]] = {

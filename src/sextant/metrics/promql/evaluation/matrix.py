@@ -5,7 +5,7 @@ from collections.abc import Iterable
 import numpy as np
 
 from sextant.metrics.promql.evaluation.ranges import Range
-from sextant.metrics.promql.evaluation.selection import series_of, window_of
+from sextant.metrics.promql.evaluation.selectors import series_of, window_of
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import Frame, Ints, Objects
@@ -13,8 +13,8 @@ from sextant.metrics.promql.values.samples import Samples
 from sextant.metrics.promql.windows.extended import left_edge, right_edge, used_points
 from sextant.metrics.promql.windows.overtime import points_of
 from sextant.metrics.promql.windows.window import Sample, Window
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import Labels
 
 
 def samples_in(batches: Iterable[Samples], windows: Range, notes: Annotations) -> tuple[Frame, Ints]:

@@ -22,7 +22,7 @@ from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.syntax.text import quote
 from sextant.metrics.promql.values.annotations import reconciled_bounds, reset_conflict
 from sextant.metrics.promql.values.frames import Bools, Floats, Objects
-from sextant.scrape.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 
 def _power(base: Floats, exponent: Floats) -> Floats:

@@ -6,12 +6,12 @@ from typing import Final
 
 import numpy as np
 
-from sextant.metrics.promql.columns.natives import Table
+from sextant.metrics.promql.columns.native_histograms import Table
 from sextant.metrics.promql.columns.overtime import COLUMN_FUNCTIONS
 from sextant.metrics.promql.columns.reductions import FEW_SAMPLES
 from sextant.metrics.promql.columns.windows import ColumnWindows
-from sextant.metrics.promql.evaluation.classic import check_quantile
-from sextant.metrics.promql.evaluation.selection import series_of, window_of
+from sextant.metrics.promql.evaluation.histogram_quantile import check_quantile
+from sextant.metrics.promql.evaluation.selectors import series_of, window_of
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import Annotations
@@ -20,7 +20,7 @@ from sextant.metrics.promql.values.samples import Block, MixedSeries, Samples, p
 from sextant.metrics.promql.windows.extended import EXTENDED
 from sextant.metrics.promql.windows.overtime import FUNCTIONS
 from sextant.metrics.promql.windows.rates import delta, idelta, increase, irate, rate
-from sextant.scrape.histogram import Histogram
+from sextant.prometheus.model.histogram import Histogram
 
 SAMPLE_FUNCTIONS: Final = {
     **FUNCTIONS,

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from sextant.metrics.promql.histograms.buckets import bound, exponential_bound, is_custom, without_empty
-from sextant.scrape.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 
 class IncompatibleHistogramsError(ValueError):

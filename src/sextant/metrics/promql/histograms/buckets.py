@@ -8,7 +8,7 @@ from functools import lru_cache
 from typing import Final
 
 from sextant.metrics.promql.syntax.text import format_general
-from sextant.scrape.histogram import CUSTOM_BUCKETS, Histogram
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 
 _LARGEST_EXPONENT: Final = 1024
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from sextant.metrics.promql.histograms.arithmetic import compensated
 from sextant.metrics.promql.histograms.buckets import Bucket, all_buckets, is_custom
-from sextant.scrape.histogram import Histogram
+from sextant.prometheus.model.histogram import Histogram
 
 
 class NanEffect(Enum):

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from sextant.metrics.promql.histograms.buckets import Bucket, bound, is_custom, without_empty
 from sextant.metrics.promql.histograms.quantiles import one_sided_zero
-from sextant.scrape.histogram import Histogram
+from sextant.prometheus.model.histogram import Histogram
 
 
 def trimmed(histogram: Histogram, limit: float, *, keeps_lower: bool) -> Histogram:

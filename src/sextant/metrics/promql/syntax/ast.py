@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 from sextant.metrics.promql.syntax.functions import Function, ValueType
 from sextant.metrics.promql.syntax.text import format_duration, format_float, format_general, quote
-from sextant.scrape.labels import NAME, Matcher, MatchOp
+from sextant.prometheus.model.labels import NAME, Matcher, MatchOp
 
 Span: TypeAlias = tuple[int, int]
 """Where a node stands in the query: first character, and the one behind the last."""

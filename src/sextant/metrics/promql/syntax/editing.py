@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from sextant.metrics.promql.syntax.ast import Expr, VectorSelector
 from sextant.metrics.promql.syntax.rewriting import each_selector
-from sextant.scrape.labels import Matcher, MatchOp
+from sextant.prometheus.model.labels import Matcher, MatchOp
 
 
 def with_matcher(expr: Expr, name: str, op: MatchOp, value: str) -> Expr:

@@ -34,11 +34,11 @@ from sextant.metrics.promql.syntax.functions import (
     ValueType,
 )
 from sextant.metrics.promql.syntax.lexer import Token
-from sextant.metrics.promql.syntax.patterns import go_fault
+from sextant.metrics.promql.syntax.regex_errors import go_fault
 from sextant.metrics.promql.syntax.text import is_label_name, quote, unquote
 from sextant.metrics.promql.syntax.tokens import TokenReader
 from sextant.metrics.promql.syntax.typecheck import Checker
-from sextant.scrape.labels import NAME, Matcher, MatchOp
+from sextant.prometheus.model.labels import NAME, Matcher, MatchOp
 
 MAX_QUERY: Final = 1 << 20
 """Characters of a query; longer ones are refused unread."""

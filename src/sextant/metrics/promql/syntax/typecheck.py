@@ -20,7 +20,7 @@ from sextant.metrics.promql.syntax.ast import (
 from sextant.metrics.promql.syntax.errors import ParseError
 from sextant.metrics.promql.syntax.functions import ValueType
 from sextant.metrics.promql.syntax.text import quote
-from sextant.scrape.labels import NAME
+from sextant.prometheus.model.labels import NAME
 
 _OPERANDS = (ValueType.SCALAR, ValueType.VECTOR)
 

@@ -8,8 +8,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.promql.syntax.errors import QueryError
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import NAME, Labels
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import NAME, Labels
 
 Floats: TypeAlias = NDArray[np.float64]
 Bools: TypeAlias = NDArray[np.bool_]

@@ -6,7 +6,7 @@ from typing import TypeAlias
 import numpy as np
 
 from sextant.metrics.promql.values.frames import RESERVED, Ints
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.labels import Labels
 
 Key: TypeAlias = Callable[[Labels], Labels]
 

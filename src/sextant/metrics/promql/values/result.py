@@ -8,8 +8,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.promql.syntax.functions import ValueType
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import Labels
 
 NO_HISTOGRAMS: Final[Mapping[int, Mapping[int, Histogram]]] = {}
 

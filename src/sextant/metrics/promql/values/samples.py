@@ -8,8 +8,8 @@ import numpy as np
 
 from sextant.metrics.model.samples import SeriesGroup, is_absent, is_stale
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints
-from sextant.scrape.histogram import Histogram, ResetHint
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.labels import Labels
 
 NEVER: Final = np.iinfo(np.int64).max
 """The time of the cells behind the last sample of a row."""

@@ -14,9 +14,9 @@ from sextant.metrics.promql.syntax.errors import (
     TooManySamplesError,
 )
 from sextant.metrics.promql.values.frames import Frame
+from sextant.metrics.promql.values.histogram_stats import drop_buckets
 from sextant.metrics.promql.values.samples import Samples, read
-from sextant.metrics.promql.values.totals import drop_buckets
-from sextant.scrape.labels import Matcher
+from sextant.prometheus.model.labels import Matcher
 
 BATCH: Final = 1 << 22
 """About how many stored samples are worked on at once."""

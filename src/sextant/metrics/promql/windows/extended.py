@@ -9,7 +9,7 @@ from sextant.metrics.promql.histograms.arithmetic import divided, is_reset, scal
 from sextant.metrics.promql.histograms.buckets import is_custom
 from sextant.metrics.promql.values.annotations import mixed_samples, mixed_schemas, not_a_counter, not_a_gauge
 from sextant.metrics.promql.windows.window import Floats, Points, Sample, Window, began_after, began_anew
-from sextant.scrape.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 
 class Edge(NamedTuple):

@@ -25,7 +25,7 @@ from sextant.metrics.promql.values.annotations import (
     reset_conflict,
 )
 from sextant.metrics.promql.windows.window import Sample, Window, began_anew
-from sextant.scrape.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 Point = tuple[int, int, Sample]
 """A sample with its time and when its counter began."""

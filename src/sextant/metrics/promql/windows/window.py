@@ -15,7 +15,7 @@ from sextant.metrics.promql.values.annotations import (
     mixed_schemas,
     reconciled_bounds,
 )
-from sextant.scrape.histogram import Histogram
+from sextant.prometheus.model.histogram import Histogram
 
 Sample: TypeAlias = float | Histogram
 

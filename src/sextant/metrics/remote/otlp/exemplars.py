@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from sextant.metrics.remote.otlp.values import texts
-from sextant.scrape.batch import Exemplar
-from sextant.scrape.labels import labels_of
+from sextant.prometheus.model.batch import Exemplar
+from sextant.prometheus.model.labels import labels_of
 
 MOST_CHARACTERS: Final = 128
 """Of all names and values together; beyond it only the trace is told."""

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from sextant.metrics.model.samples import STALE
-from sextant.scrape.histogram import CUSTOM_BUCKETS, Histogram
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 
 NO_VALUE: Final = 1
 """The flag of data points that only say that there is none."""

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from sextant.metrics.config.sections import Otlp
 from sextant.metrics.remote.otlp.values import text_of, texts
-from sextant.scrape.labels import NAME, Labels, labels_of
-from sextant.scrape.translation import Translation
+from sextant.prometheus.model.labels import NAME, Labels, labels_of
+from sextant.prometheus.otlptranslator.names import Translation
 
 IDENTITY: Final = ("service.namespace", "service.name", "service.instance.id")
 

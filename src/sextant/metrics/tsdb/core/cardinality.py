@@ -6,9 +6,9 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from sextant.metrics.tsdb.core.selection import ShapeView
+from sextant.metrics.tsdb.core.postings import ShapeView
 from sextant.metrics.tsdb.core.symbols import SymbolTable
-from sextant.scrape.labels import NAME
+from sextant.prometheus.model.labels import NAME
 
 Counts = Sequence[tuple[str, int]]
 """The largest first."""

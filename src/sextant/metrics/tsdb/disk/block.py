@@ -14,20 +14,20 @@ from numpy.typing import NDArray
 
 from sextant.foundation.files import write_atomic
 from sextant.metrics.model.samples import ABSENT
-from sextant.metrics.tsdb.core.deletions import Deletion, masked
 from sextant.metrics.tsdb.core.errors import Damage, DamagedError
-from sextant.metrics.tsdb.core.pieces import Histograms, Piece, Times, Values
-from sextant.metrics.tsdb.core.selection import ShapeView, Verdicts, label_names, label_values, select
+from sextant.metrics.tsdb.core.postings import ShapeView, Verdicts, label_names, label_values, select
+from sextant.metrics.tsdb.core.series_set import Histograms, Piece, Times, Values
 from sextant.metrics.tsdb.core.shapes import Ids, Refs
 from sextant.metrics.tsdb.core.symbols import hash_text
+from sextant.metrics.tsdb.core.tombstones import Deletion, masked
 from sextant.metrics.tsdb.disk import pages
 from sextant.metrics.tsdb.disk.blockwriter import HISTOGRAMS, PAGE, PANEL, SAMPLES_MAGIC, SERIES_MAGIC, VERSION
 from sextant.metrics.tsdb.disk.meta import read_meta
 from sextant.metrics.tsdb.disk.sections import Sections, check_head, map_file
-from sextant.metrics.tsdb.heads.loose import ranges
+from sextant.metrics.tsdb.head.sample_buffer import ranges
 from sextant.metrics.tsdb.wal.records import pack_numbers, unpack_numbers
-from sextant.scrape.histogram import Histogram
-from sextant.scrape.labels import Labels, Matcher
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import Labels, Matcher
 
 TOMBSTONES: Final = "tombstones"
 MOST_TIMES: Final = 4096

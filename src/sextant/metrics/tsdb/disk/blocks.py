@@ -14,7 +14,7 @@ from sextant.metrics.tsdb.disk.block import Block
 from sextant.metrics.tsdb.disk.blockwriter import UNFINISHED, remove_block, write_block
 from sextant.metrics.tsdb.disk.meta import Compaction
 from sextant.metrics.tsdb.disk.ulids import ULID, new_ulid
-from sextant.metrics.tsdb.heads.head import Head
+from sextant.metrics.tsdb.head.head import Head
 
 MOST_LATE_BLOCKS: Final = 8
 """So many small blocks may lie in the time of a large one before they are joined with it."""

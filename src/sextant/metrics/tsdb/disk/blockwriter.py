@@ -11,9 +11,9 @@ from numpy.typing import NDArray
 
 from sextant.foundation.files import fsync_dir, make_dir
 from sextant.metrics.model.samples import is_absent
-from sextant.metrics.tsdb.core.joining import Found, Joined
+from sextant.metrics.tsdb.core.merge import Found, Joined
 from sextant.metrics.tsdb.core.options import DAY
-from sextant.metrics.tsdb.core.pieces import Source
+from sextant.metrics.tsdb.core.series_set import Source
 from sextant.metrics.tsdb.disk.meta import BlockMeta, Compaction, Stats, encode_meta
 from sextant.metrics.tsdb.disk.pages import PAGE_VALUES, encode_histograms, encode_times, encode_values
 from sextant.metrics.tsdb.disk.sections import HEAD, create_file, sync_file, write_sections

@@ -15,8 +15,8 @@ from numpy.typing import NDArray
 from pcodec import ChunkConfig, standalone
 
 from sextant.metrics.model.samples import ABSENT, ABSENT_BITS, STALE, STALE_BITS
-from sextant.metrics.tsdb.core.pieces import Times, Values
-from sextant.scrape.histogram import Histogram, ResetHint
+from sextant.metrics.tsdb.core.series_set import Times, Values
+from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 PAGE_VALUES: Final = 4096
 """About how many samples a page has: fewer compress badly, of more too many are read in vain."""

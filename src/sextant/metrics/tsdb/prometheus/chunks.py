@@ -8,12 +8,12 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.tsdb.core.pieces import Times, Values
+from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs
-from sextant.metrics.tsdb.prometheus.floats import decode_xor, decode_xor2
 from sextant.metrics.tsdb.prometheus.histograms import decode_histograms
-from sextant.metrics.tsdb.prometheus.lanes import PADDING
-from sextant.scrape.histogram import Histogram
+from sextant.metrics.tsdb.prometheus.parallel_bitstreams import PADDING
+from sextant.metrics.tsdb.prometheus.xor_reader import decode_xor, decode_xor2
+from sextant.prometheus.model.histogram import Histogram
 
 OUT_OF_ORDER: Final = 0x80
 """Set in the encoding of chunks of the head that came out of order."""

@@ -3,7 +3,7 @@
 import struct
 from typing import Final
 
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.labels import Labels
 
 _FLOAT: Final = struct.Struct(">d")
 

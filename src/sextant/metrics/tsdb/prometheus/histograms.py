@@ -7,9 +7,9 @@ from itertools import accumulate
 from typing import Final
 
 from sextant.metrics.model.samples import STALE, STALE_BITS
-from sextant.metrics.tsdb.core.resets import continues
-from sextant.metrics.tsdb.prometheus.bits import BitReader, BitWriter
-from sextant.scrape.histogram import CUSTOM_BUCKETS, Histogram, ResetHint
+from sextant.metrics.tsdb.core.counter_resets import continues
+from sextant.metrics.tsdb.prometheus.bitstream import BitReader, BitWriter
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram, ResetHint
 
 Sample = tuple[int, Histogram | float]
 """A time, and a histogram or the stale marker."""

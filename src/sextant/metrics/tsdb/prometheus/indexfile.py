@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from sextant.metrics.tsdb.core.errors import DamagedError
 from sextant.metrics.tsdb.disk.sections import map_file
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.labels import Labels
 
 MAGIC: Final = 0xBAAAD700
 TOC_BYTES: Final = 52

@@ -11,7 +11,7 @@ from sextant.foundation.crc32c import checksum, checksums
 from sextant.metrics.tsdb.disk.sections import create_file, sync_file
 from sextant.metrics.tsdb.prometheus.decoding import encode_uvarint, encode_varint
 from sextant.metrics.tsdb.prometheus.indexfile import MAGIC, ChunkPlace
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.labels import Labels
 
 _ALIGNMENT: Final = 16
 

@@ -5,9 +5,9 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.tsdb.core.pieces import Times, Values
+from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
-from sextant.metrics.tsdb.prometheus.lanes import PADDING, Lanes
+from sextant.metrics.tsdb.prometheus.parallel_bitstreams import PADDING, Lanes
 
 _HEAD_BYTES = 17
 """The record's kind, then number and time of its first sample, from which the others are counted."""

@@ -10,17 +10,17 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.samples import ABSENT, STALE, STALE_BITS
-from sextant.metrics.tsdb.core.pieces import Times, Values
+from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs
-from sextant.metrics.tsdb.heads.head import Head
-from sextant.metrics.tsdb.heads.index import UNKNOWN
+from sextant.metrics.tsdb.head.head import Head
+from sextant.metrics.tsdb.head.index import UNKNOWN
 from sextant.metrics.tsdb.prometheus.blockfiles import PART_CHUNKS, add_samples
 from sextant.metrics.tsdb.prometheus.chunks import decode_chunks
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
 from sextant.metrics.tsdb.prometheus.samplerecords import Counter, decode_samples, decode_samples_2
-from sextant.scrape.batch import Exemplar, Metadata
-from sextant.scrape.histogram import CUSTOM_BUCKETS, Histogram, ResetHint
-from sextant.scrape.labels import NAME, Labels
+from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram, ResetHint
+from sextant.prometheus.model.labels import NAME, Labels
 
 MOST_WAITING_BYTES: Final = 32 << 20
 """Records of samples that are read at once."""

@@ -9,12 +9,12 @@ import numpy as np
 from cramjam import lz4
 from numpy.typing import NDArray
 
-from sextant.metrics.tsdb.core.pieces import Times, Values
+from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs
-from sextant.metrics.tsdb.heads.index import Addition
-from sextant.scrape.batch import Exemplar, Metadata
-from sextant.scrape.histogram import Histogram, ResetHint
-from sextant.scrape.labels import Labels
+from sextant.metrics.tsdb.head.index import Addition
+from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.labels import Labels
 
 
 class Kind(IntEnum):

@@ -10,14 +10,14 @@ import numpy as np
 
 from sextant.metrics.model.samples import ABSENT
 from sextant.metrics.tsdb.core.errors import Damage, DamagedError
-from sextant.metrics.tsdb.core.pieces import Values
-from sextant.metrics.tsdb.heads.head import Head
-from sextant.metrics.tsdb.heads.panel import KEY_ROWS
+from sextant.metrics.tsdb.core.series_set import Values
+from sextant.metrics.tsdb.head.column_block import KEY_ROWS
+from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.wal import records
 from sextant.metrics.tsdb.wal.log import read_log
 from sextant.metrics.tsdb.wal.records import Kind
-from sextant.scrape.batch import Exemplar, Metadata
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus.model.labels import Labels
 
 
 @dataclass

@@ -9,7 +9,7 @@ from sextant.telemetry.ottl.errors import ParseError
 from sextant.telemetry.ottl.signature import Environment
 from sextant.telemetry.ottl.statements import Condition, Parser
 from sextant.telemetry.processors.filter.functions import functions_for
-from sextant.telemetry.processors.surroundings import TIMELESS
+from sextant.telemetry.processors.ottl_environment import TIMELESS
 
 CONTEXTS: Final = {
     "spans": "span",

@@ -12,13 +12,13 @@ from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.count.config import CONTEXTS, CountConfig, MetricInfo
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.errors import OttlError
-from sextant.telemetry.ottl.paths.sender import SENDER
+from sextant.telemetry.ottl.paths.client_metadata import SENDER
 from sextant.telemetry.ottl.signature import Environment
 from sextant.telemetry.ottl.values import Map, Value, get_value
 from sextant.telemetry.ottl.walk import RESOURCES, contexts
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
-from sextant.telemetry.processors.surroundings import environment
+from sextant.telemetry.processors.ottl_environment import environment
 
 _SCOPE: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/connector/countconnector"
 _KINDS: Final = {

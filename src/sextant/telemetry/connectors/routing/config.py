@@ -11,7 +11,7 @@ from sextant.telemetry.ottl.errors import ParseError
 from sextant.telemetry.ottl.inference import infer
 from sextant.telemetry.ottl.signature import Environment
 from sextant.telemetry.ottl.statements import ErrorMode, Parser, Statement
-from sextant.telemetry.processors.surroundings import TIMELESS
+from sextant.telemetry.processors.ottl_environment import TIMELESS
 
 CONTEXTS: Final = ("resource", "span", "metric", "datapoint", "log", "otelcol")
 _REQUEST: Final = Regex(r'request\["([^"]+)"\]\s*(==|!=)\s*("(?:[^"\\]|\\.)*")')

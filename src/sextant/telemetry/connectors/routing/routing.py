@@ -8,14 +8,14 @@ from opentelemetry.proto.trace.v1.trace_pb2 import ResourceSpans
 from sextant.telemetry.component import Consumer, Outlets, Payload, PermanentError, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.routing.config import RoutingConfig
-from sextant.telemetry.connectors.routing.sorting import Sorter
+from sextant.telemetry.connectors.routing.splitter import Sorter
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.errors import OttlError
-from sextant.telemetry.ottl.paths.sender import SENDER
+from sextant.telemetry.ottl.paths.client_metadata import SENDER
 from sextant.telemetry.ottl.statements import ErrorMode, Statement
 from sextant.telemetry.ottl.walk import RESOURCES
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
-from sextant.telemetry.processors.surroundings import environment
+from sextant.telemetry.processors.ottl_environment import environment
 
 _NOTHING: Final = Context(ResourceSpans())
 """Statements about the sender look at no telemetry."""

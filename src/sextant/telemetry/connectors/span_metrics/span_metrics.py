@@ -21,7 +21,7 @@ from sextant.telemetry.connectors.span_metrics.selftime import self_times
 from sextant.telemetry.connectors.span_metrics.series import Counter, Key, Table
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 from sextant.telemetry.pdata.identity import identity
-from sextant.telemetry.processors.probabilistic_sampler.carriers import SpanCarrier
+from sextant.telemetry.processors.probabilistic_sampler.sampling_state import SpanCarrier
 from sextant.telemetry.processors.probabilistic_sampler.thresholds import SamplingError, probability_of
 
 _TEMPORALITIES: Final = {

@@ -7,10 +7,10 @@ from typing import Final
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Level, Payload, RefusedError, Settings, Signal
 from sextant.telemetry.exporters.explorer.config import ExplorerConfig
+from sextant.telemetry.exporters.explorer.router import Site
 from sextant.telemetry.exporters.explorer.rows import log_rows, span_rows
-from sextant.telemetry.exporters.explorer.site import Site
 from sextant.telemetry.exporters.explorer.store import Store, StoreError
-from sextant.telemetry.net.serving import HTTPEndpoint
+from sextant.telemetry.net.servers import HTTPEndpoint
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 
 _EXPIRY_SECONDS: Final = 60

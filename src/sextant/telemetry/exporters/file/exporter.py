@@ -6,9 +6,9 @@ import zstandard
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Level, Payload, Settings
-from sextant.telemetry.exporters.counting import ExportCounters
 from sextant.telemetry.exporters.file.config import FileConfig
 from sextant.telemetry.exporters.file.writer import RotatingFile
+from sextant.telemetry.exporters.obsreport import ExportCounters
 from sextant.telemetry.pdata.items import Attributes
 from sextant.telemetry.pdata.otlp_json import to_json
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES

@@ -3,7 +3,7 @@
 import msgspec
 
 from sextant.telemetry.component import Config, Duration, Section
-from sextant.telemetry.exporters.loadbalancing.parting import RoutingKey
+from sextant.telemetry.exporters.loadbalancing.routing import RoutingKey
 from sextant.telemetry.exporters.otlp.exporter import OTLPExporterConfig
 from sextant.telemetry.sending.config import QueueConfig, RetryConfig
 

@@ -10,7 +10,7 @@ from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONMapping
 from sextant.telemetry.cluster import ENDPOINTSLICES, ClusterAccess, EventHandler, InformerFactory, Selection
 from sextant.telemetry.exporters.loadbalancing.config import DNSConfig, KubernetesConfig, ResolverConfig
-from sextant.telemetry.net.resolving import addresses, joined
+from sextant.telemetry.net.dns_resolver import addresses, joined
 
 
 def resolve(config: ResolverConfig, host: Host) -> AsyncIterator[list[str]]:

@@ -10,7 +10,7 @@ from sextant.telemetry.exporters.prometheus.config import PrometheusExporterConf
 from sextant.telemetry.exporters.prometheus.families import Families
 from sextant.telemetry.exporters.prometheus.text import TextForm
 from sextant.telemetry.net.compression import compress
-from sextant.telemetry.net.serving import HTTPEndpoint, Incoming
+from sextant.telemetry.net.servers import HTTPEndpoint, Incoming
 from sextant.telemetry.sending.config import RetryConfig
 from sextant.telemetry.sending.exporter import SendingExporter
 from sextant.wire.http.messages import Headers, Response

@@ -4,8 +4,8 @@ import logging
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from sextant.scrape.exposition.protobuf import MESSAGES
-from sextant.scrape.translation import TranslationError
+from sextant.prometheus.otlptranslator.names import TranslationError
+from sextant.prometheus.textparse.protobuf import MESSAGES
 from sextant.telemetry.exporters.prometheus.accumulator import Series
 from sextant.telemetry.exporters.prometheus.config import PrometheusExporterConfig
 from sextant.telemetry.exporters.prometheus.naming import (

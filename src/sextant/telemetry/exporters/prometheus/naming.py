@@ -7,7 +7,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from sextant.scrape.translation import MetricKind, Translation
+from sextant.prometheus.otlptranslator.names import MetricKind, Translation
 from sextant.telemetry.component import Config
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
-from sextant.scrape.exposition.label_floats import format_float
+from sextant.prometheus.textparse.label_floats import format_float
 from sextant.telemetry.exporters.prometheus.points import COUNTER, GAUGE, HISTOGRAM, SUMMARY, UNTYPED
 
 _TYPES: Final = {COUNTER: "counter", GAUGE: "gauge", SUMMARY: "summary", UNTYPED: "untyped", HISTOGRAM: "histogram"}

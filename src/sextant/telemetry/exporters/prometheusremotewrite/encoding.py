@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any, Final
 
-from sextant.scrape.exposition.schema import messages
+from sextant.prometheus.textparse.schema import messages
 from sextant.telemetry.exporters.prometheusremotewrite.series import AllSeries, Labels, NativeHistogram, Series
 
 _HISTOGRAM: Final = (

@@ -10,13 +10,13 @@ from sextant.telemetry.errors import PermanentError, RefusedError, is_permanent
 from sextant.telemetry.exporters.prometheusremotewrite.config import V2, PrometheusRemoteWriteConfig
 from sextant.telemetry.exporters.prometheusremotewrite.encoding import requests_v1, requests_v2
 from sextant.telemetry.exporters.prometheusremotewrite.translation import Translator
-from sextant.telemetry.net.answers import error_of_http
 from sextant.telemetry.net.compression import compress
-from sextant.telemetry.net.posting import Poster
+from sextant.telemetry.net.http_client import Poster
+from sextant.telemetry.net.responses import error_of_http
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.sending.config import QueueConfig, RetryConfig
 from sextant.telemetry.sending.exporter import SendingExporter
-from sextant.telemetry.sending.retry import Attempts
+from sextant.telemetry.sending.retry_sender import Attempts
 
 _SERVER_ERRORS: Final = range(500, 600)
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, DataPointFlags
 
-from sextant.scrape.translation import TranslationError, unit_name
+from sextant.prometheus.otlptranslator.names import TranslationError, unit_name
 from sextant.telemetry.exporters.prometheus.naming import IDENTIFYING, Names, identifying_labels, texts
 from sextant.telemetry.exporters.prometheusremotewrite.config import PrometheusRemoteWriteConfig
 from sextant.telemetry.exporters.prometheusremotewrite.histograms import custom, exponential

@@ -10,8 +10,8 @@ from typing import Any
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Config, Secret, Settings
-from sextant.telemetry.extensions.basicauth.passwords import is_right, read_entries
-from sextant.telemetry.extensions.watched import WatchedFile
+from sextant.telemetry.extensions.basicauth.htpasswd import is_right, read_entries
+from sextant.telemetry.extensions.credentials_file import WatchedFile
 from sextant.telemetry.interfaces import UnauthenticatedError
 from sextant.wire.http.messages import Headers
 

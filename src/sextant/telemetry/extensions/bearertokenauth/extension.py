@@ -8,7 +8,7 @@ import msgspec
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Config, Secret, Settings
-from sextant.telemetry.extensions.watched import WatchedFile
+from sextant.telemetry.extensions.credentials_file import WatchedFile
 from sextant.telemetry.interfaces import UnauthenticatedError
 from sextant.wire.http.messages import Headers
 

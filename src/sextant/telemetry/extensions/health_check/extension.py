@@ -9,7 +9,7 @@ import orjson
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Config, Duration, Settings
 from sextant.telemetry.net.config import HTTPServerConfig
-from sextant.telemetry.net.serving import HTTPEndpoint, Incoming
+from sextant.telemetry.net.servers import HTTPEndpoint, Incoming
 from sextant.wire.http.messages import Response
 
 _NEVER: Final = "0001-01-01T00:00:00Z"

@@ -12,9 +12,9 @@ import msgspec
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Config, Duration, RefusedError, Secret, Settings
-from sextant.telemetry.extensions.watched import WatchedFile
+from sextant.telemetry.extensions.credentials_file import WatchedFile
 from sextant.telemetry.net.config import ClientTLSConfig, HTTPClientConfig
-from sextant.telemetry.net.posting import Poster
+from sextant.telemetry.net.http_client import Poster
 
 _HEADERS: Final = (("content-type", "application/x-www-form-urlencoded"), ("accept", "application/json"))
 

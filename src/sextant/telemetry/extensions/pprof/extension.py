@@ -7,7 +7,7 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Settings
 from sextant.telemetry.extensions.pprof.sampling import Sampler, encode
 from sextant.telemetry.net.config import HTTPServerConfig
-from sextant.telemetry.net.serving import HTTPEndpoint, Incoming
+from sextant.telemetry.net.servers import HTTPEndpoint, Incoming
 from sextant.wire.http.messages import Response
 
 MOST_SECONDS = 300.0

@@ -9,9 +9,9 @@ import msgspec
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Settings
+from sextant.telemetry.introspection import Overview
 from sextant.telemetry.net.config import HTTPServerConfig
-from sextant.telemetry.net.serving import HTTPEndpoint, Incoming
-from sextant.telemetry.overview import Overview
+from sextant.telemetry.net.servers import HTTPEndpoint, Incoming
 from sextant.wire.http.messages import Response
 
 _STYLE: Final = (

@@ -6,7 +6,7 @@ from typing import Final
 from urllib.parse import unquote, urlsplit
 
 from sextant.telemetry.ottl.errors import EvalError
-from sextant.telemetry.ottl.functions.separated import csv_fields, split_quoted
+from sextant.telemetry.ottl.functions.csv import csv_fields, split_quoted
 from sextant.telemetry.ottl.signature import ANY, MAP, PATTERN, STRING, Functions, Type, declare, one_of, optional
 from sextant.telemetry.ottl.values import Map, Value, raw, type_name
 

@@ -2,16 +2,16 @@
 
 from typing import Final
 
-from sextant.telemetry.ottl.functions.agents import AGENTS
 from sextant.telemetry.ottl.functions.collections import COLLECTIONS
 from sextant.telemetry.ottl.functions.conversions import CONVERSIONS, SPAN_FUNCTIONS
 from sextant.telemetry.ottl.functions.editors import EDITORS
 from sextant.telemetry.ottl.functions.grok import GROK
 from sextant.telemetry.ottl.functions.hashes import HASHES
 from sextant.telemetry.ottl.functions.parsing import PARSING
-from sextant.telemetry.ottl.functions.replacing import REPLACING
-from sextant.telemetry.ottl.functions.texts import TEXTS
+from sextant.telemetry.ottl.functions.replace import REPLACING
+from sextant.telemetry.ottl.functions.strings import TEXTS
 from sextant.telemetry.ottl.functions.times import TIMES
+from sextant.telemetry.ottl.functions.user_agent import AGENTS
 from sextant.telemetry.ottl.functions.xml import XML
 from sextant.telemetry.ottl.signature import Functions
 

@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from sextant.foundation.durations import parse_nanoseconds
+from sextant.foundation.go.durations import parse_nanoseconds
 from sextant.telemetry.ottl.context import Expression, Getter
 from sextant.telemetry.ottl.errors import EvalError
-from sextant.telemetry.ottl.functions.calendars import directives, format_time, parse_time, zone_named
+from sextant.telemetry.ottl.functions.strptime import directives, format_time, parse_time, zone_named
 from sextant.telemetry.ottl.signature import (
     DURATION,
     INT,

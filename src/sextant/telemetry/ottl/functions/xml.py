@@ -4,7 +4,7 @@ from collections import Counter
 from typing import Final
 
 from sextant.telemetry.ottl.errors import EvalError
-from sextant.telemetry.ottl.functions.markup import Kind, Node, parse_markup, write_markup
+from sextant.telemetry.ottl.functions.xml_tree import Kind, Node, parse_markup, write_markup
 from sextant.telemetry.ottl.functions.xpath import Attribute, compile_path, select
 from sextant.telemetry.ottl.signature import STRING, Functions, Type, declare
 from sextant.telemetry.ottl.values import Value

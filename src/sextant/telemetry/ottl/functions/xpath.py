@@ -6,7 +6,7 @@ from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
 from sextant.telemetry.ottl.errors import EvalError
-from sextant.telemetry.ottl.functions.markup import Kind, Node
+from sextant.telemetry.ottl.functions.xml_tree import Kind, Node
 
 MAX_NESTING: Final = 30
 _TESTS: Final = {

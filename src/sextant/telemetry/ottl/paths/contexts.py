@@ -7,10 +7,10 @@ from typing import Final, NoReturn
 from sextant.telemetry.ottl.context import Expression
 from sextant.telemetry.ottl.errors import GrammarError
 from sextant.telemetry.ottl.paths import fields
+from sextant.telemetry.ottl.paths.client_metadata import SENDER_PATHS
 from sextant.telemetry.ottl.paths.fields import CACHE, Entry
 from sextant.telemetry.ottl.paths.logs import LOG, LOG_ENUMS
 from sextant.telemetry.ottl.paths.metrics import DATA_POINT, EXEMPLAR, METRIC, METRIC_ENUMS, POINT_ENUMS
-from sextant.telemetry.ottl.paths.sender import SENDER_PATHS
 from sextant.telemetry.ottl.paths.traces import SPAN, SPAN_ENUMS, SPAN_EVENT
 from sextant.telemetry.ottl.syntax import Node, Path, Segment
 

@@ -13,7 +13,7 @@ from sextant.telemetry.ottl.statements import Condition, ErrorMode, Parser
 from sextant.telemetry.ottl.walk import CONTEXTS_OF
 from sextant.telemetry.processors.filter.functions import functions_for
 from sextant.telemetry.processors.matching import AttributeMatch, MatchProperties, RegexpOptions
-from sextant.telemetry.processors.surroundings import TIMELESS
+from sextant.telemetry.processors.ottl_environment import TIMELESS
 
 _LISTS: Final = ("trace_conditions", "metric_conditions", "log_conditions")
 _LEVELS: Final = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL")

@@ -6,13 +6,13 @@ from typing import Any, Final
 from sextant.telemetry.component import Consumer, Payload, PermanentError, Processor, Settings, Signal
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.errors import OttlError
-from sextant.telemetry.ottl.paths.sender import SENDER
+from sextant.telemetry.ottl.paths.client_metadata import SENDER
 from sextant.telemetry.ottl.statements import ConditionSequence
 from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES, points_of, remove_if
 from sextant.telemetry.processors.filter.config import FilterConfig
 from sextant.telemetry.processors.filter.properties import unwanted
 from sextant.telemetry.processors.matching import Predicate
-from sextant.telemetry.processors.surroundings import environment
+from sextant.telemetry.processors.ottl_environment import environment
 
 _COUNTERS: Final = {
     Signal.TRACES: ("spans", "spans"),

@@ -8,8 +8,8 @@ from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.signature import parse_float
 from sextant.telemetry.ottl.values import Map, Value, to_text
 from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES, remove_if
-from sextant.telemetry.processors.probabilistic_sampler.carriers import Carrier, RecordCarrier, SpanCarrier
 from sextant.telemetry.processors.probabilistic_sampler.config import SamplerConfig
+from sextant.telemetry.processors.probabilistic_sampler.sampling_state import Carrier, RecordCarrier, SpanCarrier
 from sextant.telemetry.processors.probabilistic_sampler.thresholds import (
     LEAST,
     NEVER,

@@ -6,8 +6,8 @@ from sextant.telemetry.component import Consumer, Payload, Processor, Signal
 from sextant.telemetry.ottl.values import Map, Slice, get_value, set_value, to_text
 from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES, points_of
 from sextant.telemetry.processors.redaction.config import RedactionConfig
+from sextant.telemetry.processors.redaction.masking import Masker, database_system
 from sextant.telemetry.processors.redaction.summary import KINDS, SUMMARY_KEYS, Found, Summary
-from sextant.telemetry.processors.redaction.values import Masker, database_system
 
 _DEEPEST: Final = 64
 

@@ -12,7 +12,7 @@ from sextant.foundation.errors import SextantError
 from sextant.telemetry.cluster import ClusterAccess, KubeconfigError, RestClient, StatusError
 from sextant.telemetry.component import Settings
 from sextant.telemetry.ottl.values import Value
-from sextant.telemetry.processors.resource_detection import environment, servers, system
+from sextant.telemetry.processors.resource_detection import environment, remote_detectors, system
 from sextant.telemetry.processors.resource_detection.config import ResourceDetectionConfig
 from sextant.telemetry.processors.resource_detection.environment import DetectionError
 from sextant.wire.http.client import HttpClient
@@ -114,8 +114,8 @@ class Detection:
         try:
             client = access.client(self._settings.clock, self._environ)
             if name == "kubeadm":
-                return await servers.kubeadm(client)
-            return await servers.kubernetes_node(client, node, self._config.wanted(name))
+                return await remote_detectors.kubeadm(client)
+            return await remote_detectors.kubernetes_node(client, node, self._config.wanted(name))
         except (KubeconfigError, StatusError, TransportError) as error:
             raise MissingError(str(error)) from error
         finally:
@@ -131,13 +131,13 @@ class Detection:
         if not endpoint:
             self._settings.logger.warning("the detector %s finds nothing until '%s::endpoint' is set", name, name)
             raise MissingError(f"'{name}::endpoint' is not set")
-        calls: dict[str, Callable[[servers.Ask], Awaitable[dict[str, Value]]]] = {
-            "docker": lambda ask: servers.docker(ask, config.wanted("docker")),
-            "ec2": lambda ask: servers.ec2(ask, config.ec2.tags),
-            "eks": lambda ask: servers.eks(ask, config.wanted("eks")),
-            "aks": servers.aks,
-            "gcp": servers.gcp,
-            "azure": lambda ask: servers.azure(ask, config.azure.tags),
+        calls: dict[str, Callable[[remote_detectors.Ask], Awaitable[dict[str, Value]]]] = {
+            "docker": lambda ask: remote_detectors.docker(ask, config.wanted("docker")),
+            "ec2": lambda ask: remote_detectors.ec2(ask, config.ec2.tags),
+            "eks": lambda ask: remote_detectors.eks(ask, config.wanted("eks")),
+            "aks": remote_detectors.aks,
+            "gcp": remote_detectors.gcp,
+            "azure": lambda ask: remote_detectors.azure(ask, config.azure.tags),
         }
         client = HttpClient(
             _origin(endpoint), limits=ClientLimits(response_bytes=_REPLY_BYTES), clock=self._settings.clock

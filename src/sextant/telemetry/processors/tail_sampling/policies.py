@@ -5,8 +5,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from sextant.foundation.clock import Clock
-from sextant.telemetry.processors.surroundings import environment
-from sextant.telemetry.processors.tail_sampling import conditions, limits
+from sextant.telemetry.processors.ottl_environment import environment
+from sextant.telemetry.processors.tail_sampling import conditions, rate_policies
 from sextant.telemetry.processors.tail_sampling.policy_config import (
     CompositePart,
     NegatablePolicy,
@@ -63,7 +63,7 @@ class PolicyReader:
             return _all([self._negatable(part) for part in config.drop.drop_sub_policy], Decision.DROPPED)
         if config.type == "composite":
             parts = {part.name: self._part(part) for part in config.composite.composite_sub_policy}
-            return limits.composite(config.composite, parts, self._clock.monotonic)
+            return rate_policies.composite(config.composite, parts, self._clock.monotonic)
         return self._negatable(config)
 
     def _part(self, config: CompositePart) -> Policy:
@@ -84,13 +84,13 @@ class PolicyReader:
             "always_sample": lambda: lambda _: Decision.SAMPLED,
             "latency": lambda: conditions.latency(config.latency),
             "numeric_attribute": lambda: conditions.numeric_attribute(config.numeric_attribute),
-            "probabilistic": lambda: limits.probabilistic(config.probabilistic),
+            "probabilistic": lambda: rate_policies.probabilistic(config.probabilistic),
             "status_code": lambda: conditions.status_code(config.status_code),
             "string_attribute": lambda: conditions.string_attribute(config.string_attribute),
-            "rate_limiting": lambda: limits.rate_limited(
+            "rate_limiting": lambda: rate_policies.rate_limited(
                 rate.spans_per_second, rate.burst_capacity, lambda trace: trace.span_count, monotonic
             ),
-            "bytes_limiting": lambda: limits.rate_limited(
+            "bytes_limiting": lambda: rate_policies.rate_limited(
                 size.bytes_per_second, size.burst_capacity, lambda trace: trace.size, monotonic
             ),
             "span_count": lambda: (

@@ -9,9 +9,9 @@ from sextant.foundation.errors import SextantError
 from sextant.telemetry.component import Consumer, Payload, Processor, Settings, Signal
 from sextant.telemetry.ottl.errors import OttlError
 from sextant.telemetry.processors.tail_sampling.config import TailSamplingConfig
+from sextant.telemetry.processors.tail_sampling.decision_cache import Decided, Decisions, Waiting, WaitingTraces
 from sextant.telemetry.processors.tail_sampling.fragments import Arrival, Fragment, joined, split
-from sextant.telemetry.processors.tail_sampling.measurements import Measurements
-from sextant.telemetry.processors.tail_sampling.memory import Decided, Decisions, Waiting, WaitingTraces
+from sextant.telemetry.processors.tail_sampling.metrics import Measurements
 from sextant.telemetry.processors.tail_sampling.policies import NamedPolicy, PolicyReader
 from sextant.telemetry.processors.tail_sampling.trace import Decision, Trace
 

@@ -11,7 +11,7 @@ from sextant.telemetry.ottl.inference import infer
 from sextant.telemetry.ottl.signature import Environment
 from sextant.telemetry.ottl.statements import Condition, ErrorMode, Parser, Statement
 from sextant.telemetry.ottl.walk import CONTEXTS_OF
-from sextant.telemetry.processors.surroundings import TIMELESS
+from sextant.telemetry.processors.ottl_environment import TIMELESS
 from sextant.telemetry.processors.transform.functions import functions_for
 
 _LISTS: Final = ("trace_statements", "metric_statements", "log_statements")

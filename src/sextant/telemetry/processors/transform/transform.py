@@ -7,11 +7,11 @@ from typing import Any
 from sextant.telemetry.component import Consumer, Payload, PermanentError, Processor, Settings, Signal
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.errors import OttlError
-from sextant.telemetry.ottl.paths.sender import SENDER
+from sextant.telemetry.ottl.paths.client_metadata import SENDER
 from sextant.telemetry.ottl.statements import ConditionSequence, StatementSequence
 from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.ottl.walk import contexts
-from sextant.telemetry.processors.surroundings import environment
+from sextant.telemetry.processors.ottl_environment import environment
 from sextant.telemetry.processors.transform.config import TransformConfig
 
 

@@ -7,7 +7,7 @@ import msgspec
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Consumer, Level, Payload, PermanentError, Processor, Settings, Signal
-from sextant.telemetry.pdata.checking import MalformedError, received
+from sextant.telemetry.pdata.validation import MalformedError, received
 from sextant.telemetry.processors.wasm.abi import HOST, OtelGuest
 from sextant.telemetry.processors.wasm.config import WasmConfig
 from sextant.wasm.errors import WasmError

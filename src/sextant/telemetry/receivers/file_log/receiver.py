@@ -12,14 +12,14 @@ from sextant.foundation.component import Host
 from sextant.foundation.regex import Regex
 from sextant.telemetry.component import Consumer, Settings, Signal
 from sextant.telemetry.interfaces import Storage
+from sextant.telemetry.receivers.file_log.checkpoints import Mark, Marks, load, save
 from sextant.telemetry.receivers.file_log.config import FileLogConfig
-from sextant.telemetry.receivers.file_log.matching import FileMatcher
-from sextant.telemetry.receivers.file_log.reading import LogFile, Record
-from sextant.telemetry.receivers.file_log.tracking import Mark, Marks, load, save
+from sextant.telemetry.receivers.file_log.matcher import FileMatcher
+from sextant.telemetry.receivers.file_log.reader import LogFile, Record
+from sextant.telemetry.receivers.stanza.emitter import LogSender
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import template
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
-from sextant.telemetry.receivers.stanza.sending import LogSender
 
 _FILE: Final = "known_files.json"
 

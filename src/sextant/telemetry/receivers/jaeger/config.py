@@ -4,7 +4,7 @@ from typing import Any
 
 from sextant.telemetry.component import Config, Section
 from sextant.telemetry.net.config import GRPCServerConfig, HTTPServerConfig
-from sextant.telemetry.net.listening import host_and_port
+from sextant.telemetry.net.listeners import host_and_port
 
 
 class GRPCProtocol(GRPCServerConfig, frozen=True):

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
-from sextant.scrape.exposition.schema import messages
+from sextant.prometheus.textparse.schema import messages
 from sextant.telemetry.receivers.thrift import Fields, ThriftError
 
 Tags = dict[str, Any]

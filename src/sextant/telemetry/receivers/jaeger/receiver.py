@@ -9,13 +9,13 @@ from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
-from sextant.telemetry.net.serving import GRPCEndpoint, HTTPEndpoint, Incoming
+from sextant.telemetry.net.servers import GRPCEndpoint, HTTPEndpoint, Incoming
 from sextant.telemetry.net.status import grpc_error
 from sextant.telemetry.pdata.payload import Client
-from sextant.telemetry.receivers.counting import ReceiverCounters
 from sextant.telemetry.receivers.jaeger.config import JaegerConfig, UDPProtocol
 from sextant.telemetry.receivers.jaeger.model import JaegerSpan, spans_of_protobuf, spans_of_thrift
 from sextant.telemetry.receivers.jaeger.translation import traces
+from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.sockets.datagrams import Datagrams
 from sextant.telemetry.receivers.thrift import BinaryReader, CompactReader, Fields, ThriftError
 from sextant.wire.grpc.calls import UnaryCall

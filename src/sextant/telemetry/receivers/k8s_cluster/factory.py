@@ -5,6 +5,6 @@ from functools import partial
 from sextant.telemetry.component import Signal, Stability, receiver
 from sextant.telemetry.receivers.k8s_cluster.config import K8sClusterConfig
 from sextant.telemetry.receivers.k8s_cluster.receiver import K8sCluster
-from sextant.telemetry.receivers.leading import elected
+from sextant.telemetry.receivers.leader_election import elected
 
 FACTORY = receiver("k8s_cluster", K8sClusterConfig, partial(elected, K8sCluster), {Signal.METRICS: Stability.BETA})

@@ -15,10 +15,10 @@ from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.cluster import NAMESPACES, Discovery, ResourceType, RestClient, Selection, StatusError
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.interfaces import Storage
-from sextant.telemetry.receivers.counting import ReceiverCounters
 from sextant.telemetry.receivers.k8s_objects.config import K8sObjectsConfig, ObjectConfig
-from sextant.telemetry.receivers.k8s_objects.following import Following
 from sextant.telemetry.receivers.k8s_objects.records import records
+from sextant.telemetry.receivers.k8s_objects.watch import Following
+from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.wire.http.messages import TransportError
 
 

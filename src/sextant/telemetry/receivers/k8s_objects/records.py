@@ -6,7 +6,7 @@ from typing import Any, Final
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
 from sextant.telemetry.ottl.values import set_value
-from sextant.telemetry.receivers.fitting import fitting
+from sextant.telemetry.receivers.sanitize import fitting
 
 _SCOPE: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/k8sobjectsreceiver"
 

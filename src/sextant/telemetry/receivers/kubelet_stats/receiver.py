@@ -6,10 +6,10 @@ from typing import Any, Final
 from sextant.foundation.component import Host
 from sextant.telemetry.cluster import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, RestClient
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
-from sextant.telemetry.receivers.kubelet_stats.collecting import Collection
+from sextant.telemetry.receivers.kubelet_stats.accumulator import Collection
 from sextant.telemetry.receivers.kubelet_stats.config import KubeletStatsConfig
-from sextant.telemetry.receivers.kubelet_stats.facts import CLAIM, Facts, Size, facts_of, size_of, volume_type
 from sextant.telemetry.receivers.kubelet_stats.kubelet import Kubelet
+from sextant.telemetry.receivers.kubelet_stats.pod_metadata import CLAIM, Facts, Size, facts_of, size_of, volume_type
 from sextant.telemetry.receivers.scraping.controller import Controller
 
 _NODE_SECONDS: Final = 300

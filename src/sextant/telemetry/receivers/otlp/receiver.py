@@ -5,7 +5,7 @@ from typing import Final
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import DONE, Consumer, Level, Settings, Signal
-from sextant.telemetry.net.serving import GRPCEndpoint, HTTPEndpoint, Incoming
+from sextant.telemetry.net.servers import GRPCEndpoint, HTTPEndpoint, Incoming
 from sextant.telemetry.net.status import (
     code_of_http,
     encode_status,
@@ -14,10 +14,10 @@ from sextant.telemetry.net.status import (
     http_code,
     retry_delay,
 )
-from sextant.telemetry.pdata.checking import MalformedError, received
 from sextant.telemetry.pdata.otlp_json import from_json
 from sextant.telemetry.pdata.payload import Client
-from sextant.telemetry.receivers.counting import ReceiverCounters
+from sextant.telemetry.pdata.validation import MalformedError, received
+from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.otlp.config import HTTPProtocol, OTLPConfig
 from sextant.wire.grpc.calls import UnaryCall
 from sextant.wire.grpc.framing import GrpcError, Status

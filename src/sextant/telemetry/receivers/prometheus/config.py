@@ -9,11 +9,11 @@ from urllib.parse import urlsplit
 import yaml
 
 from sextant.foundation.registry import Registry
-from sextant.scrape.config import ScrapeConfig, ScrapeFile, ScrapePart, inherit_all
-from sextant.scrape.discovery.catalog import BUILTIN, sections
-from sextant.scrape.exposition.formats import Protocol
-from sextant.scrape.settings.declared import SettingsError
-from sextant.scrape.settings.decode import load
+from sextant.prometheus.config.decode import load
+from sextant.prometheus.config.fields import SettingsError
+from sextant.prometheus.discovery.catalog import BUILTIN, sections
+from sextant.prometheus.scrape.config import ScrapeConfig, ScrapeFile, ScrapePart, inherit_all
+from sextant.prometheus.textparse.formats import Protocol
 from sextant.telemetry.component import Config, Duration, Section
 from sextant.telemetry.net.config import HTTPClientConfig
 

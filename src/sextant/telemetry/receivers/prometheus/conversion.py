@@ -5,8 +5,8 @@ from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, MetricsData
 
-from sextant.scrape.batch import Batch, Metadata
-from sextant.scrape.histogram import CUSTOM_BUCKETS
+from sextant.prometheus.model.batch import Batch, Metadata
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS
 from sextant.telemetry.receivers.prometheus.layout import SCOPE, Family, Layout, Planner, Scope
 from sextant.telemetry.receivers.prometheus.names import trimmed, unit_symbol
 from sextant.telemetry.receivers.prometheus.points import (

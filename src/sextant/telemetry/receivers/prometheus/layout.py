@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
 
-from sextant.scrape.batch import Metadata
-from sextant.scrape.labels import Labels
+from sextant.prometheus.model.batch import Metadata
+from sextant.prometheus.model.labels import Labels
 from sextant.telemetry.receivers.prometheus.names import OWN, without_suffix
 
 SCOPE: Final = "otel_scope_"

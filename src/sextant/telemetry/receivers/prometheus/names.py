@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from sextant.scrape.batch import Metadata
-from sextant.scrape.translation import PER_UNITS, UNITS
+from sextant.prometheus.model.batch import Metadata
+from sextant.prometheus.otlptranslator.names import PER_UNITS, UNITS
 
 _UNITS: Final = {word: unit for unit, word in UNITS.items() if word} | {"ratio": "1"}
 _PER_UNITS: Final = {word: unit for unit, word in PER_UNITS.items()}

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import DataPointFlags
 
-from sextant.scrape.batch import Batch, Exemplar
-from sextant.scrape.histogram import Histogram
+from sextant.prometheus.model.batch import Batch, Exemplar
+from sextant.prometheus.model.histogram import Histogram
 from sextant.telemetry.receivers.prometheus.layout import Group
 
 _NO_VALUE: Final = DataPointFlags.DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK

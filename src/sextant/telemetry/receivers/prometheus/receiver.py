@@ -7,15 +7,15 @@ from typing import Final
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.tasks import TaskSet
-from sextant.scrape.batch import Batch, Metadata
-from sextant.scrape.labels import Labels
-from sextant.scrape.loop import Options
-from sextant.scrape.manager import ScrapeManager
+from sextant.prometheus.model.batch import Batch, Metadata
+from sextant.prometheus.model.labels import Labels
+from sextant.prometheus.scrape.loop import Options
+from sextant.prometheus.scrape.manager import ScrapeManager
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
-from sextant.telemetry.receivers.counting import ReceiverCounters
-from sextant.telemetry.receivers.prometheus.allocation import Allocation
+from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.prometheus.config import PrometheusReceiverConfig, jobs_of, part_of
 from sextant.telemetry.receivers.prometheus.conversion import Conversion
+from sextant.telemetry.receivers.prometheus.target_allocator import Allocation
 
 MOST_WAITING: Final = 3
 """Batches of one target that the pipeline has not taken yet; further scrapes fail."""

@@ -7,7 +7,7 @@ from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
-from sextant.telemetry.receivers.counting import ReceiverCounters
+from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.scraping.settings import IntervalConfig
 
 Scrape = Callable[[], Awaitable[Payload | None]]

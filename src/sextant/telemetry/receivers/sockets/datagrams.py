@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from sextant.telemetry.component import Settings
-from sextant.telemetry.net.listening import host_and_port
+from sextant.telemetry.net.listeners import host_and_port
 
 Receive = Callable[[bytes, Any], None]
 """Takes a datagram and its sender's address: host and port, or a path."""

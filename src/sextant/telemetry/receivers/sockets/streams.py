@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from sextant.telemetry.component import Settings
-from sextant.telemetry.net.listening import KeptListener
+from sextant.telemetry.net.listeners import KeptListener
 from sextant.wire.tls import ServerTLS
 
 

@@ -8,7 +8,8 @@ from typing import Any, Final
 from sextant.telemetry.confmap.decoding import DecodingError, InvalidError, decode
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import Operator, OperatorConfig
-from sextant.telemetry.receivers.stanza.operators.blocks import (
+from sextant.telemetry.receivers.stanza.operators.container import Container, ContainerConfig
+from sextant.telemetry.receivers.stanza.operators.field_parsers import (
     ScopeNameParser,
     ScopeNameParserConfig,
     SeverityParser,
@@ -18,12 +19,11 @@ from sextant.telemetry.receivers.stanza.operators.blocks import (
     TraceParser,
     TraceParserConfig,
 )
-from sextant.telemetry.receivers.stanza.operators.changes import CHANGES
-from sextant.telemetry.receivers.stanza.operators.container import Container, ContainerConfig
 from sextant.telemetry.receivers.stanza.operators.routing import ROUTING, Router
 from sextant.telemetry.receivers.stanza.operators.self_log import SelfLog, SelfLogConfig
 from sextant.telemetry.receivers.stanza.operators.standard import PARSERS
 from sextant.telemetry.receivers.stanza.operators.syslog_parser import SyslogParser, SyslogParserConfig
+from sextant.telemetry.receivers.stanza.operators.transformers import CHANGES
 
 _TYPES: Final[dict[str, tuple[Any, Any]]] = {
     **PARSERS,

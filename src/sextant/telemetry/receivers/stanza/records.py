@@ -10,7 +10,7 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.values import Map, set_map, set_value
 from sextant.telemetry.pdata.identity import identity
-from sextant.telemetry.receivers.fitting import fitting
+from sextant.telemetry.receivers.sanitize import fitting
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.severity import TEXTS
 

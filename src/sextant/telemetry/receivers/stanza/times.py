@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 
 from sextant.foundation.regex import Regex
 from sextant.telemetry.ottl.errors import EvalError
-from sextant.telemetry.ottl.functions.calendars import directives, parse_time, zone_named
+from sextant.telemetry.ottl.functions.strptime import directives, parse_time, zone_named
 from sextant.telemetry.ottl.values import Time
 
 _SECOND: Final = 10**9

@@ -11,7 +11,7 @@ from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.pdata.payload import Client
-from sextant.telemetry.receivers.counting import ReceiverCounters
+from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.sockets.datagrams import Datagrams
 from sextant.telemetry.receivers.sockets.streams import Ends, Streams
 from sextant.telemetry.receivers.statsd.aggregation import Aggregator

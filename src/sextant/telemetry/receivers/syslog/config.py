@@ -8,12 +8,12 @@ import msgspec
 
 from sextant.telemetry.component import Config, Duration, Section
 from sextant.telemetry.net.config import ServerTLSConfig
-from sextant.telemetry.net.listening import host_and_port
+from sextant.telemetry.net.listeners import host_and_port
 from sextant.telemetry.receivers.stanza.operators.base import template
 from sextant.telemetry.receivers.stanza.operators.syslog_parser import SyslogSettings
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
 from sextant.telemetry.receivers.stanza.sizes import ByteSize
-from sextant.telemetry.receivers.stanza.splitting import Multiline, Splitter
+from sextant.telemetry.receivers.stanza.splitter import Multiline, Splitter
 from sextant.telemetry.sending.config import RetryConfig
 
 _LEAST_LOG_BYTES: Final = 64 << 10

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from sextant.telemetry.receivers.stanza.splitting import Splitter
+from sextant.telemetry.receivers.stanza.splitter import Splitter
 
 _LENGTH: Final = re.compile(rb"([1-9][0-9]{0,8})[ \t\r\n]")
 _LONGEST_LENGTH: Final = 10

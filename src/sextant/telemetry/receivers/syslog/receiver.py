@@ -12,9 +12,9 @@ from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Consumer, Settings, Signal
 from sextant.telemetry.receivers.sockets.datagrams import Datagrams
 from sextant.telemetry.receivers.sockets.streams import Ends, Streams
+from sextant.telemetry.receivers.stanza.emitter import LogSender
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import template
-from sextant.telemetry.receivers.stanza.sending import LogSender
 from sextant.telemetry.receivers.syslog.config import SyslogConfig
 from sextant.telemetry.receivers.syslog.framing import Framing
 

@@ -9,11 +9,11 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.errors import is_permanent
 from sextant.telemetry.net.config import HTTPServerConfig
-from sextant.telemetry.net.serving import HTTPEndpoint, Incoming
-from sextant.telemetry.receivers.counting import ReceiverCounters
-from sextant.telemetry.receivers.zipkin.first import traces_of_json, traces_of_thrift
+from sextant.telemetry.net.servers import HTTPEndpoint, Incoming
+from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.zipkin.model import SpanError, spans_of_json, spans_of_protobuf
 from sextant.telemetry.receivers.zipkin.translation import traces
+from sextant.telemetry.receivers.zipkin.v1 import traces_of_json, traces_of_thrift
 from sextant.wire.http.messages import Response
 
 _TRANSPORTS: Final = ("http_v1_thrift", "http_v1_json", "http_v2_json", "http_v2_proto")

@@ -40,9 +40,9 @@ from sextant.wire.http.h2.frames import (
     code_name,
     wrong_size,
 )
-from sextant.wire.http.h2.reading import DEPENDS_ON_ITSELF, REQUEST_SHARE, FrameReader, unpadded
-from sextant.wire.http.h2.sending import Sender
+from sextant.wire.http.h2.reader import DEPENDS_ON_ITSELF, REQUEST_SHARE, FrameReader, unpadded
 from sextant.wire.http.h2.stream import CLOSED, HALF_CLOSED_REMOTE, OPEN, Stream
+from sextant.wire.http.h2.writer import Sender
 from sextant.wire.limits import H2Limits
 
 DRAIN_PING: Final = b"draining"

@@ -4,7 +4,7 @@ from collections import deque
 from typing import Final, Protocol
 
 from sextant.wire.http.h2.frames import DATA, END_STREAM, FRAME_BYTES, HEAD, HEADERS, ErrorCode, window_update
-from sextant.wire.http.h2.sending import LOW_WATER, Outflow, Sender
+from sextant.wire.http.h2.writer import LOW_WATER, Outflow, Sender
 
 __all__ = [
     "CLOSED",

@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, urlsplit
 
 from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.ottl.errors import EvalError
-from sextant.telemetry.ottl.functions.separated import csv_fields, split_quoted
+from sextant.telemetry.ottl.functions.csv import csv_fields, split_quoted
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import OperatorError
 from sextant.telemetry.receivers.stanza.operators.parsers import ParserConfig, ParserOperator

@@ -1,0 +1,43 @@
+"""How the policy server is made: it requires an API server on the same machine."""
+
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from sextant.addons.admissionpolicy.controller import Policies
+from sextant.addons.admissionpolicy.webhook import Webhook
+from sextant.client.endpoint import client_for
+from sextant.client.rest import RestClient
+from sextant.foundation.component import Host
+from sextant.foundation.registry import Deps, Factory
+from sextant.wasm.engine import engine
+
+
+class PoliciesConfig(Struct, frozen=True, forbid_unknown_fields=True):
+    image_policy: Annotated[str, Meta(description="A file of ClusterImagePolicies that every module must pass.")] = ""
+
+
+class PolicyServer:
+    def __init__(self, client: RestClient, config: PoliciesConfig) -> None:
+        self._webhook = Webhook()
+        self._policies = Policies(client, self._webhook, config.image_policy)
+
+    async def start(self, host: Host) -> None:
+        engine()  # without its library the server would be ready, and could enforce nothing
+        try:
+            await self._webhook.start(host)
+            await self._policies.operator.start(host)
+        except BaseException:
+            await self.stop()
+            raise
+
+    async def stop(self) -> None:
+        await self._webhook.stop()
+
+
+def create(config: PoliciesConfig, requires: Deps) -> PolicyServer:
+    """Enforces Kubewarden's admission policies, which are WebAssembly modules."""
+    return PolicyServer(client_for(requires["apiserver"], "system:policies", ("system:masters",)), config)
+
+
+FACTORY = Factory("system", "policies", PoliciesConfig, create, ("apiserver",))

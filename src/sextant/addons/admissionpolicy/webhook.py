@@ -1,0 +1,77 @@
+"""Where the API server asks: TLS on loopback, below a secret path, with a key that lasts as long as the process."""
+
+import base64
+import logging
+import secrets
+from contextlib import AsyncExitStack
+from datetime import timedelta
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import msgspec
+
+from sextant.addons.admissionpolicy.evaluator import Evaluator
+from sextant.foundation.component import Host
+from sextant.foundation.jsonio import JSONObject
+from sextant.wasm.errors import WasmError
+from sextant.wire.http.messages import Request, Response
+from sextant.wire.http.pages import not_found, text_page
+from sextant.wire.http.server import HttpServer, TCPListener
+from sextant.wire.selfsigned import make_certificate
+from sextant.wire.tls import ServerTLS
+
+MAX_REVIEW_BYTES = 8 << 20
+
+logger = logging.getLogger("sextant.addons.admissionpolicy")
+
+
+class _Review(msgspec.Struct):
+    request: JSONObject
+
+
+class Webhook:
+    """A component. Once started, ``url`` and ``ca_bundle`` are what a webhook configuration needs."""
+
+    url: str
+    ca_bundle: str
+
+    def __init__(self) -> None:
+        self.evaluators: dict[str, Evaluator] = {}
+        self._prefix = f"/validate/{secrets.token_hex(16)}"
+        self._closing = AsyncExitStack()
+
+    async def start(self, host: Host) -> None:
+        keys = Path(self._closing.enter_context(TemporaryDirectory(prefix="sextant-policies-")))
+        certificate, key = keys / "tls.crt", keys / "tls.key"
+        make_certificate(
+            certificate, key, ["127.0.0.1"], host.clock.now() - 60, owner="policies", valid=timedelta(days=3650)
+        )
+        tls = ServerTLS(str(certificate), str(key))
+        self.ca_bundle = base64.b64encode(certificate.read_bytes()).decode()
+        server = HttpServer(self._handle, [TCPListener(tls=tls)], clock=host.clock)
+        await server.start(host)
+        self._closing.push_async_callback(server.stop)
+        self.url = f"https://127.0.0.1:{server.addresses[0][1]}{self._prefix}"
+
+    async def stop(self) -> None:
+        await self._closing.aclose()
+
+    async def _handle(self, request: Request) -> Response:
+        prefix, _, name = request.path.rpartition("/")
+        evaluator = self.evaluators.get(name)
+        if evaluator is None or not secrets.compare_digest(prefix.encode(), self._prefix.encode()):
+            return not_found()
+        try:
+            asked = msgspec.json.decode(await request.body(MAX_REVIEW_BYTES), type=_Review).request
+            response = await evaluator.review(asked)
+        except msgspec.DecodeError as error:
+            return text_page(400, f"not an AdmissionReview: {error}")
+        except WasmError as error:
+            logger.warning("%s failed: %r", name, str(error))
+            return text_page(500, str(error))
+        review = {
+            "apiVersion": "admission.k8s.io/v1",
+            "kind": "AdmissionReview",
+            "response": {"uid": asked.get("uid"), **response},
+        }
+        return Response(200, [("content-type", "application/json")], msgspec.json.encode(review))

@@ -1,0 +1,159 @@
+"""Admission: one rule pins tags to digests, a second verifies what stands there after every mutation."""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from sextant.addons.imagepolicy.definition import POLICIES
+from sextant.apimachinery.admission import DeniedError, Review, admission_rule
+from sextant.foundation.clock import timeout
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.errors import CodedError
+from sextant.images.oci.reference import Reference, parse_reference
+from sextant.images.policy.model import Policy, parse_policy
+from sextant.images.policy.verifier import verify_image
+from sextant.images.remote.access import Access, secret_credentials
+
+INCLUDE_LABEL = "policy.sigstore.dev/include"
+REGISTRY_SECONDS = 10.0
+REMEMBERED_SECONDS = 60.0
+_IMAGE_ID = re.compile(r"sha256:[0-9a-f]+|[0-9a-f]{12,64}")
+_TEMPLATE = ("spec", "template", "spec")
+_POD_SPECS = {
+    "pods": ("spec",),
+    "pods/ephemeralcontainers": ("spec",),
+    "cronjobs.batch": ("spec", "jobTemplate", *_TEMPLATE),
+    **dict.fromkeys(
+        ("daemonsets.apps", "deployments.apps", "replicasets.apps", "statefulsets.apps", "jobs.batch"), _TEMPLATE
+    ),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class _Use:
+    """A place in a pod that names an image."""
+
+    place: str
+    holder: JSONObject
+    key: str
+
+    @property
+    def text(self) -> str:
+        return str(self.holder[self.key])
+
+
+@admission_rule(POLICIES.group_resource, name="image-policy-syntax")
+def check_policy(review: Review[object]) -> None:
+    if review.old is None or review.old.get("spec") != review.object.get("spec"):
+        _parsed(review.object)
+
+
+@admission_rule(*_POD_SPECS, name="image-policy-digests", mutating=True, timeout_seconds=30)
+async def pin_digests(review: Review[object]) -> None:
+    """Append the digest to each tag whose verdict depends on it."""
+    policies = await _policies(review)
+    for use, image in _new_images(review) if policies else ():
+        asking = [one for one in policies if not image.digest and one.needs_digest(image)]
+        if not asking:
+            continue
+        try:
+            async with timeout(review.clock, REGISTRY_SECONDS), (await _access(review)).open(image) as repository:
+                use.holder[use.key] = f"{use.text}@{(await repository.resolve()).digest}"
+        except (CodedError, TimeoutError) as problem:
+            _object_to(review, use, problem, asking)
+
+
+@admission_rule(*_POD_SPECS, name="image-policy", timeout_seconds=30)
+async def verify_images(review: Review[object]) -> None:
+    """In a namespace with the include label, an image that no policy covers is refused too."""
+    policies = await _policies(review)
+    namespace = await review.objects.find("", "namespaces", "", review.namespace)
+    is_strict = namespace is not None and (namespace["metadata"].get("labels") or {}).get(INCLUDE_LABEL) == "true"
+    for use, image in _new_images(review) if policies or is_strict else ():
+        passed = _recently_passed(review, policies)
+        if (review.namespace, image) in passed:
+            continue
+        try:
+            async with timeout(review.clock, REGISTRY_SECONDS), (await _access(review)).open(image) as repository:
+                verdict = await verify_image(image, repository, policies, must_be_covered=is_strict)
+        except CodedError as problem:
+            raise DeniedError(f"{use.place}: {problem}") from problem
+        except TimeoutError as problem:
+            _object_to(review, use, problem, [one for one in policies if one.covers(image)])
+            continue
+        for warning in verdict.warnings:
+            review.warn(warning)
+        if verdict.passed and not verdict.warnings:
+            passed.add((review.namespace, image))
+
+
+def _object_to(review: Review[object], use: _Use, problem: Exception, policies: list[Policy]) -> None:
+    text = f"{use.place}: {use.text} cannot be verified: {str(problem) or 'its registry does not answer'}"
+    if not policies or any(one.spec.mode == "enforce" for one in policies):
+        raise DeniedError(text) from problem
+    review.warn(text)
+
+
+def _recently_passed(review: Review[object], policies: list[Policy]) -> set[tuple[str, Reference]]:
+    """The replicas of a workload ask the registry once. Any change of the policies forgets it all."""
+    epoch = (policies, review.clock.monotonic() // REMEMBERED_SECONDS)
+    if review.state.get("epoch") != epoch:
+        review.state.update(epoch=epoch, passed=set())
+    passed: set[tuple[str, Reference]] = review.state["passed"]
+    return passed
+
+
+async def _policies(review: Review[object]) -> list[Policy]:
+    return [_parsed(one) for one in await review.objects.list(POLICIES.group, POLICIES.plural, fresh=True)]
+
+
+def _parsed(document: JSONObject) -> Policy:
+    try:
+        return parse_policy(document)
+    except CodedError as problem:
+        raise DeniedError(str(problem)) from problem
+
+
+def _pod_spec(resource: str, document: JSONObject) -> JSONObject:
+    for key in _POD_SPECS[resource]:
+        document = document.get(key) or {}
+    return document
+
+
+def _uses(spec: JSONObject) -> Iterator[_Use]:
+    for group in ("initContainers", "containers", "ephemeralContainers"):
+        yield from (
+            _Use(f"container {one.get('name')}", one, "image") for one in spec.get(group) or () if one.get("image")
+        )
+    for volume in spec.get("volumes") or ():
+        if (volume.get("image") or {}).get("reference"):
+            yield _Use(f"volume {volume.get('name')}", volume["image"], "reference")
+
+
+def _new_images(review: Review[object]) -> Iterator[tuple[_Use, Reference]]:
+    """Yield what this request brings in, so that objects from before a policy can still be scaled and deleted.
+
+    A workload that a controller owns must keep its owner's template; its pods are judged like all others.
+    """
+    owners = review.object["metadata"].get("ownerReferences") or ()
+    if not review.resource.startswith("pods") and any(one.get("controller") for one in owners):
+        return
+    before = {(use.place, use.text) for use in _uses(_pod_spec(review.resource, review.old or {}))}
+    for use in _uses(_pod_spec(review.resource, review.object)):
+        if (use.place, use.text) in before:
+            continue
+        if _IMAGE_ID.fullmatch(use.text):
+            raise DeniedError(f"{use.place}: {use.text} is an image id, which no policy can judge: name its repository")
+        try:
+            yield use, parse_reference(use.text)
+        except CodedError as problem:
+            raise DeniedError(f"{use.place}: {problem}") from problem
+
+
+async def _access(review: Review[object]) -> Access:
+    """Reach registries with the pull secrets that the pod will have."""
+    spec, find = _pod_spec(review.resource, review.object), review.objects.find
+    account = await find("", "serviceaccounts", review.namespace, spec.get("serviceAccountName") or "default")
+    names = spec.get("imagePullSecrets") or (account or {}).get("imagePullSecrets") or ()
+    secrets = [await find("", "secrets", review.namespace, one.get("name", "")) for one in names]
+    return Access(secret_credentials(secrets), clock=review.clock)

@@ -1,0 +1,93 @@
+"""At pull: a node copies the cluster's policies to a file, and its runtime, which knows no cluster, obeys that file.
+
+The copy stays in force while the API server is away.
+"""
+
+import asyncio
+import logging
+from dataclasses import dataclass
+from pathlib import Path
+
+import orjson
+
+from sextant.addons.imagepolicy.definition import POLICIES
+from sextant.apimachinery.status import StatusError
+from sextant.client.endpoint import client_for
+from sextant.client.response_status import is_not_found
+from sextant.client.rest import RestClient, Selection
+from sextant.foundation.clock import timeout
+from sextant.foundation.component import Host
+from sextant.foundation.config import ConfigError
+from sextant.foundation.files import write_atomic
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.registry import Deps, Factory
+from sextant.wire.http.messages import TransportError
+
+PAUSE_SECONDS = 5.0
+_WATCH_SECONDS = 300
+
+logger = logging.getLogger("sextant.addons.imagepolicy")
+
+
+@dataclass(frozen=True, slots=True)
+class MirrorConfig:
+    file: str = ""
+
+
+class PolicyMirror:
+    def __init__(self, client: RestClient, file: Path) -> None:
+        self._client = client
+        self._file = file
+
+    async def start(self, host: Host) -> None:
+        host.spawn(self._run(), name="image-policy")
+
+    async def stop(self) -> None:
+        await self._client.close()
+
+    async def _run(self) -> None:
+        told = ""
+        while True:
+            try:
+                while await self._copy_and_wait():
+                    told = ""
+            except (StatusError, TransportError, OSError) as problem:
+                if told != (told := str(problem)):
+                    logger.info("the last image policies stay in force: %s", problem)
+            await self._client.clock.sleep(PAUSE_SECONDS)
+
+    async def _copy_and_wait(self) -> bool:
+        """Return whether the policies have changed since they were copied."""
+        try:
+            # discovery is open to a node before it has been given the right to list
+            await self._client.call("GET", f"/apis/{POLICIES.api_version}")
+        except StatusError as problem:
+            if not is_not_found(problem):
+                raise
+            await asyncio.to_thread(self._write, [])
+            return False
+        listed = await self._client.list(POLICIES)
+        await asyncio.to_thread(self._write, listed["items"])
+        since = Selection(resource_version=listed["metadata"]["resourceVersion"])
+        watch = await self._client.watch(POLICIES, selection=since, bookmarks=False, timeout_seconds=_WATCH_SECONDS)
+        try:
+            async with timeout(self._client.clock, _WATCH_SECONDS + 30):
+                return bool(await anext(watch.batches(), None))
+        finally:
+            await watch.close()
+
+    def _write(self, policies: list[JSONObject]) -> None:
+        if policies:
+            write_atomic(self._file, orjson.dumps({"apiVersion": "v1", "kind": "List", "items": policies}))
+        else:
+            self._file.unlink(missing_ok=True)
+
+
+def create(config: MirrorConfig, requires: Deps) -> PolicyMirror:
+    """Keep the cluster's ClusterImagePolicies in a file; 'sextant run node' does so for its runtime."""
+    if not config.file:
+        raise ConfigError("image-policy needs --file, the place for its copy")
+    return PolicyMirror(client_for(requires["apiserver"], "system:image-policy", ("system:nodes",)), Path(config.file))
+
+
+FACTORY = Factory("system", "image-policy", MirrorConfig, create, ("apiserver",))

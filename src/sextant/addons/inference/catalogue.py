@@ -1,0 +1,101 @@
+"""The models that are served, and which version answers a request."""
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from sextant.addons.inference.errors import DroppedError, InferenceError, UnknownModelError
+from sextant.addons.inference.model import Model
+from sextant.addons.inference.stats import Figures
+from sextant.addons.inference.tensors import Tensor
+from sextant.addons.inference.workers import Runners
+from sextant.foundation.clock import Clock
+
+
+class Version(NamedTuple):
+    name: str
+    model: Model
+    figures: Figures
+
+
+class Prediction(NamedTuple):
+    version: str
+    outputs: dict[str, Tensor]
+
+
+@dataclass(slots=True)
+class Rollout:
+    """A model's versions, oldest first. The newest gets ``percent`` of what names no version, the one before it the rest."""
+
+    versions: list[Version]
+    percent: int
+    _credit: int = 0
+
+    def next(self) -> Version:
+        """The share is exact in every hundred requests."""
+        is_due, self._credit = divmod(self._credit + self.percent, 100)
+        return self.versions[-1 if is_due else -2]
+
+    def share(self, version: Version) -> int:
+        age = self.versions[::-1].index(version)
+        return {0: self.percent, 1: 100 - self.percent}.get(age, 0)
+
+
+class Catalogue:
+    """Changes are atomic and drain: a request that was accepted ends on the version that it was given."""
+
+    def __init__(self, runners: Runners, clock: Clock) -> None:
+        self.runners = runners
+        self.clock = clock
+        self.rollouts: dict[str, Rollout] = {}
+        self.problems: dict[str, str] = {}
+        """Why a model, or its newest version, is not served."""
+
+    def serve(self, name: str, models: Mapping[str, Model], percent: int = 100) -> None:
+        kept = {one.name: one.figures for one in self.rollouts[name].versions} if name in self.rollouts else {}
+        versions = [Version(key, model, kept.get(key) or Figures(self.clock)) for key, model in models.items()]
+        self.rollouts[name] = Rollout(versions, percent if len(versions) > 1 else 100)
+        self.problems.pop(name, None)
+
+    def withdraw(self, name: str) -> None:
+        self.rollouts.pop(name, None)
+        self.problems.pop(name, None)
+
+    def find(self, name: str, version: str = "") -> Version:
+        """Return that version, or the newest."""
+        if name not in self.rollouts:
+            cause = f"is unavailable: {self.problems[name]}" if name in self.problems else "is not found"
+            raise UnknownModelError(f"Request for unknown model: '{name[:200]}' {cause}")
+        for one in reversed(self.rollouts[name].versions):
+            if version in ("", one.name):
+                return one
+        raise UnknownModelError(f"Request for unknown model: '{name}' version {version[:40]} is not found")
+
+    def choose(self, name: str, version: str = "") -> Version:
+        """Return that version, or the one whose turn it is."""
+        found = self.find(name, version)
+        return found if version else self.rollouts[name].next()
+
+    async def infer(
+        self,
+        version: Version,
+        inputs: Mapping[str, Tensor],
+        outputs: Sequence[str] = (),
+        *,
+        arrival: float | None = None,
+        max_wait: float = math.inf,
+    ) -> Prediction:
+        """Run a model unless the request has waited ``max_wait`` seconds since ``arrival``, which is now by default."""
+        arrival = self.clock.monotonic() if arrival is None else arrival
+        try:
+            version.model.check(inputs, outputs)
+            results = await self.runners.run(version.model, inputs, outputs, arrival + max_wait)
+        except DroppedError:
+            version.figures.dropped += 1
+            raise
+        except InferenceError:
+            version.figures.failed += 1
+            raise
+        version.figures.count_served(arrival)
+        return Prediction(version.name, results)

@@ -1,0 +1,13 @@
+"""How the inference server is made."""
+
+from sextant.addons.inference.config import InferenceConfig
+from sextant.addons.inference.server import InferenceServer
+from sextant.foundation.registry import Deps, Factory
+
+
+def create(config: InferenceConfig, _requires: Deps) -> InferenceServer:
+    """Serves ONNX models by the Open Inference Protocol, over HTTP and gRPC."""
+    return InferenceServer(config)
+
+
+FACTORY = Factory("system", "inference", InferenceConfig, create)

@@ -1,0 +1,102 @@
+"""One version of one model, loaded and warm. The only module that uses onnxruntime."""
+
+import logging
+import math
+import os
+from collections.abc import Mapping, Sequence
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from sextant.addons.inference.errors import InferenceError
+from sextant.addons.inference.tensors import DTYPES, Tensor, TensorType
+from sextant.foundation.extras import import_extra
+
+PLATFORM = "onnxruntime_onnx"
+WARM_UP_ELEMENTS = 1 << 26
+_DATATYPES = {"float16": "FP16", "float": "FP32", "double": "FP64", "string": "BYTES"}
+_FATAL = 4
+
+logger = logging.getLogger("sextant.addons.inference")
+
+
+@cache
+def load_library() -> Any:
+    os.environ.setdefault("ORT_DISABLE_TELEMETRY", "1")  # read at import: it would report its use to its makers
+    library = import_extra("onnxruntime", "inference")
+    library.disable_telemetry_events()
+    return library
+
+
+def open_session(source: Path | bytes) -> Any:
+    """Return a session that computes in its caller's thread: on processors, several of these beat one that has many."""
+    library = load_library()
+    options = library.SessionOptions()
+    options.intra_op_num_threads = options.inter_op_num_threads = 1
+    options.log_severity_level = _FATAL
+    try:
+        return library.InferenceSession(source, options, providers=["CPUExecutionProvider"])
+    except Exception as error:  # its errors have no common base
+        raise InferenceError(f"cannot load the model: {error}") from error
+
+
+class Model:
+    """Making one blocks until it has run once. ``run`` may be called from several threads."""
+
+    def __init__(self, source: Path | bytes) -> None:
+        self._session = open_session(source)
+        self.inputs = {one.name: _declared(one) for one in self._session.get_inputs()}
+        # the protocol has no form for sequences and maps, which classifiers give beside their tensors
+        self.outputs = {
+            one.name: _declared(one) for one in self._session.get_outputs() if one.type.startswith("tensor")
+        }
+        if not self.outputs:
+            raise InferenceError("cannot load the model: none of its outputs is a tensor")
+        self._warm_up()
+
+    def _warm_up(self) -> None:
+        if sum(abs(math.prod(one.shape)) for one in self.inputs.values()) > WARM_UP_ELEMENTS:
+            return
+        zeros = {
+            name: np.full([abs(size) for size in shape], "" if datatype == "BYTES" else 0, DTYPES[datatype])
+            for name, datatype, shape in self.inputs.values()
+        }
+        try:
+            self.run(zeros)
+        except InferenceError as error:
+            logger.info("a model does not take the smallest input of zeros and stays cold: %s", error)
+
+    def check(self, inputs: Mapping[str, Tensor], outputs: Sequence[str]) -> None:
+        """Refuse what does not fit the model, with the tensor's name."""
+        if inputs.keys() != self.inputs.keys():
+            raise InferenceError(f"expected the inputs {list(self.inputs)}, got {list(inputs)!r:.400}")
+        if unknown := [name for name in outputs if name not in self.outputs]:
+            raise InferenceError(f"unknown output {unknown[0]!r:.200} (valid values: {list(self.outputs)})")
+        for name, tensor in inputs.items():
+            wanted, given = self.inputs[name], TensorType.of(name, tensor)
+            if given.datatype != wanted.datatype:
+                raise given.refusal(f"expected datatype {wanted.datatype}, got {given.datatype}")
+            if not _fits(wanted.shape, given.shape):
+                raise given.refusal(f"expected shape {list(wanted.shape)}, got {list(given.shape)}")
+
+    def run(self, inputs: Mapping[str, Tensor], outputs: Sequence[str] = ()) -> dict[str, Tensor]:
+        names = list(dict.fromkeys(outputs or self.outputs))
+        try:
+            return dict(zip(names, self._session.run(names, inputs), strict=True))
+        except Exception as error:
+            raise InferenceError(f"the model failed: {error}") from error
+
+
+def _fits(wanted: tuple[int, ...], given: tuple[int, ...]) -> bool:
+    """An empty shape may be a scalar's or unknown; onnxruntime tells them apart."""
+    return not wanted or (len(wanted) == len(given) and all(a in (-1, b) for a, b in zip(wanted, given, strict=True)))
+
+
+def _declared(argument: Any) -> TensorType:
+    element = argument.type.removeprefix("tensor(").removesuffix(")")
+    datatype = _DATATYPES.get(element, element.upper())
+    if datatype not in DTYPES:
+        raise InferenceError(f"cannot load the model: '{argument.name}' has the unsupported type {argument.type}")
+    return TensorType(argument.name, datatype, tuple(size if isinstance(size, int) else -1 for size in argument.shape))

@@ -1,0 +1,193 @@
+"""The protocol over HTTP: JSON, which raw tensors may follow."""
+
+import json
+import re
+import zlib
+from typing import Annotated, Any, TypeVar
+from urllib.parse import unquote
+
+import msgspec
+import numpy as np
+from msgspec import Meta, Struct
+
+from sextant.addons.inference.catalogue import Prediction
+from sextant.addons.inference.errors import InferenceError
+from sextant.addons.inference.protocol.calls import MAX_TENSORS, SERVER, Calls, check_parameters
+from sextant.addons.inference.tensors import Tensor, TensorType, from_raw, from_values, to_raw
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import BodyTooLargeError, Request, Response
+
+JSON_LENGTH = "inference-header-content-length"
+_MODEL = re.compile(r"/v2/(repository/)?models/([^/]+)(?:/versions/([^/]+))?(?:/([a-z]+))?")
+_GZIP_OR_ZLIB = 47
+T = TypeVar("T")
+
+
+class _Input(Struct):
+    name: str
+    datatype: str
+    shape: tuple[int, ...]
+    data: list[Any] | None = None
+    parameters: JSONObject | None = None
+
+
+class _Output(Struct):
+    name: str
+    parameters: JSONObject | None = None
+
+
+class _Parameters(Struct):
+    binary_data_output: bool = False
+    timeout: Annotated[int, Meta(ge=0, lt=1 << 62)] = 0
+
+
+class _Infer(Struct):
+    inputs: Annotated[list[_Input], Meta(max_length=MAX_TENSORS)]
+    outputs: Annotated[list[_Output], Meta(max_length=MAX_TENSORS)] | None = None
+    id: str | None = None
+    parameters: _Parameters | None = None
+
+
+class _Control(Struct):
+    ready: bool = False
+    parameters: JSONObject | None = None
+
+
+class HttpProtocol:
+    """The handler of everything below ``/v2``."""
+
+    def __init__(self, calls: Calls, max_request_bytes: int) -> None:
+        self._calls = calls
+        self._limit = max_request_bytes
+
+    async def __call__(self, request: Request) -> Response:
+        try:
+            return await self._route(request)
+        except InferenceError as error:
+            return json_reply({"error": str(error)}, error.http_status)
+        except BodyTooLargeError:
+            return json_reply({"error": f"the request has more than {self._limit} bytes"}, 413)
+
+    async def _route(self, request: Request) -> Response:
+        path = request.path.rstrip("/")
+        match request.method, path:
+            case "POST", _ if request.headers.get("sec-fetch-site") in ("cross-site", "same-site"):
+                return json_reply({"error": "requests from other sites' pages are refused"}, 403)
+            case "GET", "/v2":
+                return json_reply(SERVER)
+            case "GET", "/v2/health/live":
+                return json_reply({"live": True})
+            case "GET", "/v2/health/ready":
+                is_ready = self._calls.are_all_ready()
+                return json_reply({"ready": is_ready}, 200 if is_ready else 400)
+            case "GET", "/v2/models/stats":
+                return json_reply(self._calls.statistics("", ""))
+            case "POST", "/v2/repository/index":
+                return json_reply(self._calls.index(only_ready=_parse(await self._body(request), _Control).ready))
+        if found := _MODEL.fullmatch(path):
+            prefix, name, version, verb = map(unquote, found.groups(""))
+            match request.method, prefix + verb:
+                case "POST", "infer":
+                    return await self._infer(request, name, version)
+                case "GET", "":
+                    return json_reply(self._calls.metadata(name, version))
+                case "GET", "ready":
+                    return json_reply({"name": name, "ready": bool(self._calls.catalogue.find(name, version))})
+                case "GET", "config":
+                    return json_reply(self._calls.config(name, version))
+                case "GET", "stats":
+                    return json_reply(self._calls.statistics(name, version))
+                case "POST", "repository/load" | "repository/unload":
+                    await self._calls.control(verb, name, _parse(await self._body(request), _Control).parameters or ())
+                    return Response()
+        return json_reply({"error": f"{request.method} {path} is not served"}, 404)
+
+    async def _body(self, request: Request) -> bytes:
+        body = await request.body(self._limit)
+        encoding = request.headers.get("content-encoding", "identity").lower()
+        if encoding == "identity":
+            return body
+        if encoding not in ("gzip", "deflate"):
+            raise InferenceError(f"unknown Content-Encoding {encoding!r} (valid values: gzip, deflate)")
+        inflater = zlib.decompressobj(_GZIP_OR_ZLIB)
+        try:
+            body = inflater.decompress(body, self._limit + 1)
+        except zlib.error as error:
+            raise InferenceError(f"the body is not {encoding}: {error}") from error
+        if len(body) > self._limit:
+            raise BodyTooLargeError(self._limit)
+        if not inflater.eof:
+            raise InferenceError(f"the {encoding} body is cut short")
+        return body
+
+    async def _infer(self, request: Request, name: str, version: str) -> Response:
+        body = await self._body(request)
+        length = request.headers.get(JSON_LENGTH, str(len(body)))
+        if not re.fullmatch("[0-9]{1,12}", length) or int(length) > len(body):
+            raise InferenceError(f"Inference-Header-Content-Length is {length!r:.40}, the body has {len(body)} bytes")
+        asked = _parse(body[: int(length)], _Infer)
+        parameters = asked.parameters or _Parameters()
+        wishes = {one.name: one.parameters or {} for one in asked.outputs or ()}
+        check_parameters(key for wish in wishes.values() for key in wish)
+        inputs = _inputs(asked.inputs, memoryview(body)[int(length) :])
+        prediction = await self._calls.infer(name, version, inputs, list(wishes), parameters.timeout)
+        binary = {
+            key for key in prediction.outputs if wishes.get(key, {}).get("binary_data", parameters.binary_data_output)
+        }
+        return _answer({"model_name": name, **({"id": asked.id} if asked.id else {})}, prediction, binary)
+
+
+def _parse(text: bytes, kind: type[T]) -> T:
+    try:
+        try:
+            return msgspec.json.decode(text or b"{}", type=kind)
+        except msgspec.ValidationError:
+            raise
+        except msgspec.DecodeError:  # the slower parser takes NaN, byte order marks and UTF-16
+            return msgspec.convert(json.loads(text), kind)
+    except (ValueError, msgspec.DecodeError, RecursionError) as error:
+        raise InferenceError(f"invalid request: {error}") from error
+
+
+def _inputs(given: list[_Input], raw: memoryview) -> list[tuple[str, Tensor]]:
+    tensors = []
+    for one in given:
+        check_parameters(one.parameters or ())
+        declared = TensorType(one.name, one.datatype, one.shape)
+        size = (one.parameters or {}).get("binary_data_size")
+        if (size is None) == (one.data is None):
+            raise declared.refusal("it must have either data or a binary_data_size")
+        if one.data is not None:
+            tensors.append((one.name, from_values(declared, one.data)))
+        elif type(size) is int and 0 <= size <= len(raw):
+            tensors.append((one.name, from_raw(declared, raw[:size])))
+            raw = raw[size:]
+        else:
+            raise declared.refusal(f"binary_data_size is {size!r:.40}, {len(raw)} bytes are left in the body")
+    if raw:
+        raise InferenceError(f"{len(raw)} bytes of the body belong to no input")
+    return tensors
+
+
+def _answer(head: JSONObject, prediction: Prediction, binary: set[str]) -> Response:
+    outputs, pieces, is_finite = [], [], True
+    for name, tensor in prediction.outputs.items():
+        described = TensorType.of(name, tensor)._asdict()
+        if name in binary:
+            pieces.append(to_raw(tensor))
+            described["parameters"] = {"binary_data_size": len(pieces[-1])}
+        else:
+            described["data"] = tensor.ravel().tolist()
+            is_finite &= tensor.dtype.kind != "f" or bool(np.isfinite(tensor).all())
+        outputs.append(described)
+    document = {**head, "model_version": prediction.version, "outputs": outputs}
+    text = msgspec.json.encode(document) if is_finite else json.dumps(document).encode()  # NaN must not become null
+    if not pieces:
+        return Response(200, [("content-type", "application/json")], text)
+    return Response(
+        200, [("content-type", "application/octet-stream"), (JSON_LENGTH, str(len(text)))], b"".join([text, *pieces])
+    )
+
+
+def json_reply(document: object, status: int = 200) -> Response:
+    return Response(status, [("content-type", "application/json")], json.dumps(document).encode())

@@ -1,0 +1,70 @@
+"""A source of frames: a program, such as ffmpeg, that writes them raw to its standard output."""
+
+import asyncio
+import contextlib
+import os
+import signal
+from collections.abc import AsyncIterator
+
+import orjson
+
+from sextant.addons.inference.catalogue import Catalogue, Prediction
+from sextant.addons.inference.config import Source
+from sextant.addons.inference.errors import InferenceError
+from sextant.addons.inference.frames import FrameQueue
+from sextant.addons.inference.tensors import TensorType, from_raw
+
+
+async def run_source(source: Source, catalogue: Catalogue) -> None:
+    """Feed the model until the program ends; raise if it fails or ends within a frame."""
+    declared = frame_type(source, catalogue)
+    dtype, count = declared.layout()
+    size = count * dtype.itemsize
+    with os.fdopen(os.open(source.results, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "wb") as results:
+
+        def deliver(number: int, prediction: Prediction) -> None:
+            outputs = {name: tensor.tolist() for name, tensor in prediction.outputs.items()}
+            line = {"frame": number, "time": catalogue.clock.now(), "version": prediction.version, "outputs": outputs}
+            results.write(orjson.dumps(line, option=orjson.OPT_APPEND_NEWLINE))
+            results.flush()
+
+        frames = FrameQueue(
+            catalogue, source.model, deliver, size=source.queue, deadline_seconds=source.deadline_ms / 1000
+        )
+        async with _running(source.command, size) as process, asyncio.TaskGroup() as group:
+            assert process.stdout is not None
+            worker = group.create_task(frames.run())
+            try:
+                while True:
+                    frames.offer({declared.name: from_raw(declared, await process.stdout.readexactly(size))})
+            except asyncio.IncompleteReadError as end:
+                left = len(end.partial)
+            await frames.drain()
+            worker.cancel()
+            code = await process.wait()
+    if code or left:
+        raise InferenceError(f"{source.command[0]} ended with code {code}, {left} bytes into a frame of {size}")
+
+
+def frame_type(source: Source, catalogue: Catalogue) -> TensorType:
+    declared, *others = catalogue.find(source.model).model.inputs.values()
+    if others or declared.datatype == "BYTES":
+        raise InferenceError(f"model {source.model} cannot take frames: it must have one input, of numbers")
+    if not source.shape and -1 in declared.shape[1:]:
+        raise InferenceError(f"the source of model {source.model} needs a shape: its input is {list(declared.shape)}")
+    return declared._replace(shape=source.shape or tuple(map(abs, declared.shape)))
+
+
+@contextlib.asynccontextmanager
+async def _running(command: tuple[str, ...], frame_bytes: int) -> AsyncIterator[asyncio.subprocess.Process]:
+    pipes = asyncio.subprocess
+    process = await asyncio.create_subprocess_exec(
+        *command, stdin=pipes.DEVNULL, stdout=pipes.PIPE, limit=frame_bytes, start_new_session=True
+    )
+    try:
+        yield process
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            if process.returncode is None:
+                os.killpg(process.pid, signal.SIGKILL)
+        await process.communicate()

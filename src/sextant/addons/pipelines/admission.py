@@ -1,0 +1,28 @@
+"""Refusing what could never run, and changes to a run that its provenance would misreport."""
+
+from sextant.addons.pipelines.model.kinds import MANAGED_BY, MANAGER, PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
+from sextant.addons.pipelines.model.runs import RunError, is_same_work
+from sextant.addons.pipelines.model.validation import check_pipeline, check_run, check_task
+from sextant.apimachinery.admission import DeniedError, Review, admission_rule
+
+
+@admission_rule(*(one.group_resource for one in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS)), name="pipelines")
+async def validate(review: Review[object]) -> None:
+    """Where Tekton itself has defined the kinds, its own webhook judges them."""
+    defined = await review.objects.find("apiextensions.k8s.io", "customresourcedefinitions", "", review.resource)
+    if defined is None or (defined["metadata"].get("labels") or {}).get(MANAGED_BY) != MANAGER:
+        return
+    spec, old = review.object["spec"], review.old
+    if old and old.get("status", {}).get("startTime"):
+        if not is_same_work(old["spec"], spec) or spec.get("status", "").endswith("Pending"):
+            raise DeniedError("once a run has started, it can only be cancelled or stopped by spec.status")
+        return
+    try:
+        if review.resource == TASKS.group_resource:
+            check_task(spec)
+        elif review.resource == PIPELINES.group_resource:
+            check_pipeline(spec)
+        else:
+            check_run(review.object)
+    except RunError as problem:
+        raise DeniedError(str(problem)) from problem

@@ -1,0 +1,107 @@
+"""SLSA provenance v1 of a run, from the results and parameters that Tekton Chains calls type hints."""
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from sextant.addons.pipelines.model.kinds import KINDS
+from sextant.addons.pipelines.model.params import as_value, values_of
+from sextant.addons.pipelines.model.runs import source_of
+from sextant.addons.pipelines.model.variables import Value
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.errors import InvalidArgumentError
+from sextant.images.oci.reference import Reference, parse_reference
+from sextant.images.signing.dsse import PREDICATE_TYPES, Statement, Subject
+
+BUILD_TYPE = "https://tekton.dev/chains/v2/slsa"
+MAX_IMAGES = 100
+_USER_INFO = re.compile(r"(https?://)[^/?#\s]*@", re.IGNORECASE)
+
+
+def built_images(run: JSONObject) -> list[Reference]:
+    """Return the images in the results ``*IMAGE_URL`` with ``*IMAGE_DIGEST``, ``IMAGES`` and ``*ARTIFACT_OUTPUTS``."""
+    results = values_of(run["status"].get("results"))
+    names: list[str] = []
+    for name, value in results.items():
+        if name == "IMAGES":
+            names += re.findall(r"[^\s,]+", value) if isinstance(value, str) else list(value)
+        elif name.endswith("IMAGE_URL") and (digest := results.get(name.removesuffix("URL") + "DIGEST")):
+            names.append(f"{str(value).strip().partition('@')[0]}@{str(digest).strip()}")
+        elif name.endswith("ARTIFACT_OUTPUTS") and isinstance(value, dict) and value.get("isBuildArtifact") == "true":
+            names.append(f"{value.get('uri', '').removeprefix('oci://')}@{value.get('digest')}")
+    images = [parse_reference(name) for name in names]
+    if len(images) > MAX_IMAGES or not all(one.digest for one in images):
+        raise InvalidArgumentError(f"the results must name at most {MAX_IMAGES} images, each with its digest")
+    return list(dict.fromkeys(one.with_digest(one.digest) for one in images))
+
+
+def builder_id(run: JSONObject) -> str:
+    """Name the Task or Pipeline if it is stored in the run's own namespace, else only the run."""
+    namespace, source = run["metadata"]["namespace"], source_of(run)
+    definition = KINDS[run["kind"].removesuffix("Run")]
+    if source and source["uri"] == definition.path(namespace, source["entryPoint"]):
+        return f"urn:tekton:{definition.kind.lower()}:{namespace}/{source['entryPoint']}"
+    return f"urn:tekton:{run['kind'].lower()}:{namespace}/{run['metadata']['name']}"
+
+
+def provenance(run: JSONObject, whole: JSONObject, parts: list[JSONObject]) -> Statement:
+    """Describe ``run``. ``whole`` is its PipelineRun or the run itself, ``parts`` the finished children of that."""
+    status, found = run["status"], (one for part in (whole, *parts) for one in _dependencies(part))
+    predicate = {
+        "buildDefinition": {
+            "buildType": BUILD_TYPE,
+            "externalParameters": {"runSpec": whole["spec"]},
+            "internalParameters": {} if run is whole else {"taskRunSpec": run["spec"]},
+            "resolvedDependencies": list({str(one): one for one in found}.values()),
+        },
+        "runDetails": {
+            "builder": {"id": builder_id(whole)},
+            "metadata": {
+                "invocationId": run["metadata"]["uid"],
+                "startedOn": status["startTime"],
+                "finishedOn": status["completionTime"],
+            },
+        },
+    }
+    return Statement(
+        subject=[Subject.of(one) for one in built_images(run)],
+        predicate_type=PREDICATE_TYPES["slsaprovenance1"],
+        predicate=without_credentials(predicate),
+    )
+
+
+def without_credentials(value: Any) -> Any:
+    """Take passwords and tokens out of URLs: provenance is read by all who may pull the image."""
+    if isinstance(value, dict):
+        return {key: without_credentials(inner) for key, inner in value.items()}
+    if isinstance(value, list):
+        return list(map(without_credentials, value))
+    return _USER_INFO.sub(r"\1", value) if isinstance(value, str) else value
+
+
+def _dependencies(run: JSONObject) -> Iterator[JSONObject]:
+    if source := source_of(run):
+        yield {"name": run["kind"].removesuffix("Run").lower(), "uri": source["uri"], "digest": source["digest"]}
+    for container in (*run["status"].get("steps", ()), *run["status"].get("sidecars", ())):
+        name, _, digest = container.get("imageID", "").rpartition("://")[2].rpartition("@")
+        if digest:
+            yield {"digest": _digest_set(digest)} | ({"uri": f"oci://{name}"} if name else {})
+    hints = _declared_params(run) | values_of(run["status"].get("results"))
+    url, commit = (str(hints.get(f"CHAINS-GIT_{part}", "")).strip() for part in ("URL", "COMMIT"))
+    if url and commit:
+        yield {"name": "inputs/result", "uri": f"git+{url.removeprefix('git+')}", "digest": {"sha1": commit}}
+    for hint, value in hints.items():
+        if hint.endswith("ARTIFACT_INPUTS") and isinstance(value, dict) and {"uri", "digest"} <= value.keys():
+            yield {"name": "inputs/result", "uri": value["uri"], "digest": _digest_set(value["digest"])}
+
+
+def _declared_params(run: JSONObject) -> dict[str, Value]:
+    """A run may bring any further parameter. It has no effect on the build, so it is no evidence of the source."""
+    status, given = run["status"], values_of(run["spec"].get("params"))
+    declared = (status.get("taskSpec") or status["pipelineSpec"]).get("params", ())
+    return {one["name"]: given.get(one["name"], as_value(one.get("default", ""))) for one in declared}
+
+
+def _digest_set(digest: str) -> dict[str, str]:
+    algorithm, _, value = digest.partition(":")
+    return {algorithm: value}

@@ -1,0 +1,98 @@
+"""Signing with the builder's key, which lies in a namespace of its own and reaches no step."""
+
+import asyncio
+import base64
+import copy
+import functools
+
+from sextant.addons.pipelines.chains.provenance import built_images, provenance
+from sextant.addons.pipelines.cluster import Cluster
+from sextant.addons.pipelines.model.kinds import PIPELINERUNS, TASKRUNS
+from sextant.addons.pipelines.model.runs import RunError, has_succeeded, owner_of
+from sextant.addons.pipelines.pipelinerun.plan import Plan
+from sextant.apimachinery.meta import parse_rfc3339
+from sextant.client.controller.runner import Result
+from sextant.client.resources import SECRETS, ResourceType
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.errors import CodedError, UnavailableError, VerificationError
+from sextant.images.signing.attach import Form, attest, sign
+from sextant.images.signing.keys import PrivateKey, load_private_key
+
+SIGNED = "chains.tekton.dev/signed"
+PATIENCE_SECONDS = 600.0
+"""For how long after a run's end a registry, or the key, may be away."""
+
+_PAUSE = Result(5.0)
+
+
+class Signer:
+    """``secret`` is ``NAMESPACE/NAME``."""
+
+    def __init__(self, cluster: Cluster, secret: str, form: Form) -> None:
+        self._cluster = cluster
+        self._secret = secret
+        self._form: Form = form
+        self._load_key = functools.lru_cache(maxsize=1)(load_private_key)
+        self._attaching = asyncio.Lock()  # a tag of signatures is read, extended and written
+
+    async def reconcile(self, resource: ResourceType, key: str) -> Result | None:
+        run = self._cluster.caches[resource].store.get(key)
+        if run is None or not has_succeeded(run) or SIGNED in (run["metadata"].get("annotations") or {}):
+            return None
+        is_recent = self._cluster.now() < parse_rfc3339(run["status"]["completionTime"]) + PATIENCE_SECONDS
+        outcome = "true"
+        try:
+            if not built_images(run):
+                return None
+            if (signing_key := await self._key()) is None:
+                self._cluster.events.normal(run, "NotSigned", f"no provenance: there is no secret {self._secret}")
+                return _PAUSE if is_recent else None
+            await self._attest(run, signing_key)
+        except (CodedError, RunError) as problem:
+            self._cluster.events.warning(run, "SigningFailed", str(problem))
+            if isinstance(problem, UnavailableError) and is_recent:
+                return _PAUSE
+            outcome = "failed"
+        await self._cluster.patch(resource, run, {"metadata": {"annotations": {SIGNED: outcome}}})
+        return None
+
+    async def _key(self) -> PrivateKey | None:
+        namespace, _, name = self._secret.partition("/")
+        if (secret := await self._cluster.find(SECRETS, name, namespace)) is None:
+            return None
+        data = {key: base64.b64decode(text) for key, text in (secret.get("data") or {}).items()}
+        pem, place = (
+            data.get("x509.pem") or data.get("cosign.key", b""),
+            f"cosign.key or x509.pem of secret {self._secret}",
+        )
+        return await asyncio.to_thread(self._load_key, pem, data.get("cosign.password", b""), place)
+
+    async def _attest(self, run: JSONObject, key: PrivateKey) -> None:
+        whole = self._pipeline_run(run) or run
+        if whole["kind"] == PIPELINERUNS.kind:
+            plan = Plan(copy.deepcopy(whole), self._cluster.children_of(whole), self._cluster.now())
+            planned = plan.planned_children()
+            if others := [one["metadata"]["name"] for one in self._members(whole) if one not in planned]:
+                raise VerificationError(f"the run {others[0]!r} is not what its pipeline asks for")
+        ended = run["status"]["completionTime"]
+        parts = [one for one in self._members(whole) if has_succeeded(one) and one["status"]["completionTime"] <= ended]
+        statement, access = provenance(run, whole, parts), await self._cluster.access_of(run)
+        for image in built_images(run):
+            async with self._attaching, access.open(image) as repository:
+                top = await repository.resolve()
+                await sign(repository, top, key, self._form)
+                await attest(repository, top, key, statement, self._form)
+
+    def _pipeline_run(self, run: JSONObject) -> JSONObject | None:
+        """Return the PipelineRun of a TaskRun. Naming it as the owner is not enough: it must list the TaskRun too."""
+        parent = self._cluster.caches[PIPELINERUNS].store.get(
+            f"{run['metadata']['namespace']}/{owner_of(run).get('name')}"
+        )
+        members = {one["metadata"]["uid"] for one in self._members(parent)} if parent else set()
+        return parent if run["kind"] == TASKRUNS.kind and run["metadata"]["uid"] in members else None
+
+    def _members(self, run: JSONObject) -> list[JSONObject]:
+        children = {one["metadata"]["name"]: one for one in self._cluster.children_of(run)}
+        return [
+            children[one["name"]] for one in run.get("status", {}).get("childReferences", ()) if one["name"] in children
+        ]

@@ -1,0 +1,140 @@
+"""What the reconcilers do to the cluster. Each write is in the caches before it returns, so none is made twice."""
+
+import copy
+import math
+from collections.abc import Awaitable, Callable
+
+from sextant.addons.pipelines.model.credentials import DOCKER_CONFIG, credential_files
+from sextant.addons.pipelines.model.kinds import PIPELINERUNS, TASKRUNS
+from sextant.addons.pipelines.model.runs import RunError, condition_of, is_done, mark, owner_of
+from sextant.apimachinery.meta import rfc3339
+from sextant.apimachinery.status import StatusError
+from sextant.client.cache.informer import SharedInformer
+from sextant.client.controller.runner import Result
+from sextant.client.events import EventRecorder
+from sextant.client.resources import SECRETS, SERVICEACCOUNTS, ResourceType
+from sextant.client.response_status import is_already_exists, is_not_found
+from sextant.client.rest import RestClient
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.errors import CodedError
+from sextant.images.remote.access import Access, parse_docker_config
+
+BY_OWNER = "owner"
+_RETRY_SECONDS = 2.0
+# refusals that pass by themselves
+_TRANSIENT = ("exceeded quota", "status unknown for quota", 'serviceaccount "default" not found')
+
+
+class Cluster:
+    def __init__(self, client: RestClient, caches: dict[ResourceType, SharedInformer], events: EventRecorder) -> None:
+        self.client = client
+        self.caches = caches
+        self.events = events
+        self.now = client.clock.now
+
+    def children_of(self, run: JSONObject) -> list[JSONObject]:
+        """Return the runs that a PipelineRun owns."""
+        stores = (self.caches[resource].store for resource in (TASKRUNS, PIPELINERUNS))
+        return [
+            one
+            for store in stores
+            for one in store.by_index(BY_OWNER, f"{run['metadata']['namespace']}/{run['metadata']['uid']}")
+        ]
+
+    async def find(self, resource: ResourceType, name: str, namespace: str) -> JSONObject | None:
+        """Ask the server itself."""
+        try:
+            return await self.client.get(resource, name, namespace) if name else None
+        except StatusError as problem:
+            if not is_not_found(problem):
+                raise
+        return None
+
+    async def create(self, resource: ResourceType, child: JSONObject, reason: str) -> JSONObject:
+        """Make something that a run owns, unless it is there. A lasting refusal is a ``RunError`` of ``reason``."""
+        name, namespace = child["metadata"]["name"], child["metadata"]["namespace"]
+        try:
+            made = await self.client.create(
+                resource, {"apiVersion": resource.api_version, "kind": resource.kind, **child}, namespace
+            )
+        except StatusError as problem:
+            if is_already_exists(problem):
+                made = await self.client.get(resource, name, namespace)
+                if owner_of(made).get("uid") == owner_of(child)["uid"]:
+                    return made
+                if owner_of(made).get("name") == owner_of(child)["name"]:
+                    raise  # left by a deleted run of this name, and about to be collected
+            elif problem.code not in (400, 403, 413, 422) or any(text in str(problem) for text in _TRANSIENT):
+                raise
+            raise RunError(f"failed to create {resource.kind} {name!r}: {problem}", reason) from problem
+        return await self._cached(resource, made)
+
+    async def patch(self, resource: ResourceType, target: JSONObject, change: JSONObject) -> JSONObject:
+        own = target["metadata"]
+        return await self._cached(resource, await self.client.patch(resource, own["name"], change, own["namespace"]))
+
+    async def secrets_of(self, run: JSONObject, *lists: str) -> list[JSONObject]:
+        """Return the secrets in these lists of the run's service account and pod template."""
+        namespace, spec = run["metadata"]["namespace"], run["spec"].get("taskRunTemplate", run["spec"])
+        account = await self.find(SERVICEACCOUNTS, spec.get("serviceAccountName") or "default", namespace) or {}
+        names = [
+            one.get("name", "")
+            for key in lists
+            for holder in (spec.get("podTemplate", {}), account)
+            for one in holder.get(key) or ()
+        ]
+        return [secret for name in names if (secret := await self.find(SECRETS, name, namespace))]
+
+    async def access_of(self, run: JSONObject) -> Access:
+        """Reach registries as the run's steps do."""
+        files = credential_files(await self.secrets_of(run, "secrets", "imagePullSecrets"))
+        return Access(parse_docker_config(files.get(DOCKER_CONFIG, "{}").encode(), "secrets"), clock=self.client.clock)
+
+    async def advance(
+        self, resource: ResourceType, key: str, step: Callable[[JSONObject], Awaitable[float]]
+    ) -> Result | None:
+        """Let ``step`` change a copy of an unfinished run and store it; ``step`` returns when it wants to be called again."""
+        seen = self.caches[resource].store.get(key)
+        if seen is None or is_done(seen) or seen["metadata"].get("deletionTimestamp"):
+            return None
+        run: JSONObject = {"kind": resource.kind, "status": {}, **copy.deepcopy(seen)}
+        wake = math.inf
+        if run["spec"].get("status") == f"{resource.kind}Pending":
+            mark(
+                run, None, run["spec"]["status"], f'{resource.kind} "{run["metadata"]["name"]}" is pending', self.now()
+            )
+        else:
+            run["status"].setdefault("startTime", rfc3339(self.now()))
+            wake = await self._attempt(run, step)
+        await self._store(resource, seen, run)
+        return None if is_done(run) or wake == math.inf else Result(max(wake - self.now(), 0.01))
+
+    async def _attempt(self, run: JSONObject, step: Callable[[JSONObject], Awaitable[float]]) -> float:
+        """A passing hindrance is shown in the condition, and the run's time goes on."""
+        try:
+            return await step(run)
+        except (StatusError, CodedError) as problem:
+            run["status"].pop("completionTime", None)
+            mark(
+                run,
+                None,
+                "ExceededResourceQuota" if "exceeded quota" in str(problem) else "Pending",
+                str(problem),
+                self.now(),
+            )
+            return self.now() + _RETRY_SECONDS
+
+    async def _store(self, resource: ResourceType, seen: JSONObject, run: JSONObject) -> None:
+        if run["metadata"] != seen["metadata"]:
+            change = {key: run["metadata"].get(key) for key in ("resourceVersion", "labels", "annotations")}
+            run["metadata"] = (await self.patch(resource, seen, {"metadata": change}))["metadata"]
+        if run["status"] != seen.get("status"):
+            await self._cached(resource, await self.client.update_status(resource, run))
+        if (condition := condition_of(run))["reason"] != condition_of(seen)["reason"]:
+            tell = self.events.warning if condition["status"] == "False" else self.events.normal
+            tell(run, condition["reason"], condition["message"])
+
+    async def _cached(self, resource: ResourceType, written: JSONObject) -> JSONObject:
+        if resource in self.caches:
+            await self.caches[resource].wait_for(written["metadata"]["resourceVersion"])
+        return written

@@ -1,0 +1,95 @@
+"""The pipelines as a system: its configuration, its caches and its work queues."""
+
+import asyncio
+from functools import partial
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta
+
+from sextant.addons.pipelines.chains.signer import Signer
+from sextant.addons.pipelines.cluster import BY_OWNER, Cluster
+from sextant.addons.pipelines.model.kinds import KINDS, MANAGED_BY, MANAGER, PIPELINERUNS, TASKRUNS, definition
+from sextant.addons.pipelines.model.runs import owner_of
+from sextant.addons.pipelines.pipelinerun.reconciler import PipelineRuns
+from sextant.addons.pipelines.taskrun.pod import RUN_LABEL
+from sextant.addons.pipelines.taskrun.reconciler import TaskRuns
+from sextant.client.cache.informer import SharedInformer
+from sextant.client.controller.operator import install_definitions
+from sextant.client.controller.runner import Reconcile, Runner, controller_key
+from sextant.client.endpoint import client_for
+from sextant.client.events import EventRecorder
+from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
+from sextant.client.rest import RestClient, Selection
+from sextant.foundation.component import Host
+from sextant.foundation.config import ConfigError
+from sextant.foundation.registry import Deps, Factory
+
+_WORKERS = 4
+
+
+class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    signing_secret: Annotated[
+        str,
+        Meta(pattern="^[^/]+/[^/]+$", description="NAMESPACE/NAME of the secret with the key that signs provenance."),
+    ] = "tekton-chains/signing-secrets"  # noqa: S105 - its name
+    signature_tags: Annotated[
+        bool, Meta(description="Store provenance under tags, as cosign 2 does, not as referrers.")
+    ] = False
+    shell_image: Annotated[
+        str, Meta(description="An image with sh and base64, to read the results of tasks that have no shell.")
+    ] = ""
+
+
+class Pipelines:
+    def __init__(self, client: RestClient, config: PipelinesConfig) -> None:
+        self._config = config
+        by_owner = {BY_OWNER: lambda run: [f"{run['metadata']['namespace']}/{owner_of(run).get('uid')}"]}
+        caches = {one: SharedInformer(client, one, indexers=by_owner) for one in (TASKRUNS, PIPELINERUNS)}
+        caches[PODS] = SharedInformer(client, PODS, selection=Selection(labels=RUN_LABEL))
+        self._cluster = Cluster(client, caches, EventRecorder(client, MANAGER))
+
+    async def start(self, host: Host) -> None:
+        cluster = self._cluster
+        present = await cluster.find(CUSTOMRESOURCEDEFINITIONS, TASKRUNS.group_resource, "")
+        if present and (present["metadata"].get("labels") or {}).get(MANAGED_BY) != MANAGER:
+            raise ConfigError(
+                f"{TASKRUNS.group_resource} is defined by another controller, which would run the same tasks"
+            )
+        await install_definitions(cluster.client, [definition(one) for one in KINDS.values()], MANAGER)
+        for resource, cache in cluster.caches.items():
+            host.spawn(cache.run(), name=f"pipelines.{resource.plural}")
+        await asyncio.gather(*(cache.wait_synced() for cache in cluster.caches.values()))
+        host.spawn(cluster.events.run(), name="pipelines.events")
+        for runner in self._runners():
+            host.spawn(runner.run(), name=f"pipelines.{runner.name}")
+
+    async def stop(self) -> None:
+        await self._cluster.client.close()
+
+    def _runners(self) -> list[Runner]:
+        cluster, config = self._cluster, self._config
+
+        def runner(name: str, reconcile: Reconcile, resource: ResourceType, *owned: ResourceType) -> Runner:
+            made = Runner(name, reconcile, cluster.client.clock, concurrency=_WORKERS)
+            made.watch(cluster.caches[resource])
+            for one in owned:
+                made.watch(cluster.caches[one], controller_key(resource.kind))
+            return made
+
+        tasks = partial(cluster.advance, TASKRUNS, step=TaskRuns(cluster, config.shell_image).step)
+        pipelines = partial(cluster.advance, PIPELINERUNS, step=PipelineRuns(cluster).step)
+        signer = Signer(cluster, config.signing_secret, "tag" if config.signature_tags else "referrers")
+        return [
+            runner("taskrun", tasks, TASKRUNS, PODS),
+            runner("pipelinerun", pipelines, PIPELINERUNS, TASKRUNS, PIPELINERUNS),
+            *(runner(f"chains-{one.plural}", partial(signer.reconcile, one), one) for one in (TASKRUNS, PIPELINERUNS)),
+        ]
+
+
+def create(config: PipelinesConfig, requires: Deps) -> Pipelines:
+    """Run Tekton's tasks and pipelines, and sign the provenance of the images that they build."""
+    return Pipelines(client_for(requires["apiserver"], MANAGER, ("system:masters",)), config)
+
+
+FACTORY = Factory("system", "pipelines", PipelinesConfig, create, ("apiserver",))

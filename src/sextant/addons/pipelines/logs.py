@@ -1,0 +1,72 @@
+"""The logs of a run while it runs: tasks side by side, the steps of each in their order."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from sextant.addons.pipelines.model.kinds import KINDS
+from sextant.addons.pipelines.model.runs import condition_of, has_succeeded, is_done
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import PODS, ResourceType
+from sextant.client.rest import RestClient
+from sextant.foundation.jsonio import JSONObject
+
+_POLL_SECONDS = 0.5
+_LINE_BYTES = 1 << 16
+
+
+@dataclass(frozen=True, slots=True)
+class Follower:
+    client: RestClient
+    namespace: str
+    show: Callable[[bytes], None]
+
+    async def follow(self, resource: ResourceType, name: str, label: str = "") -> JSONObject:
+        """Show each line as ``[TASK : STEP] LINE`` and return the finished run."""
+        run, seen = await self.client.get(resource, name, self.namespace), set[tuple[str, str]]()
+        async with asyncio.TaskGroup() as group:
+            while True:
+                status = run.get("status", {})
+                for child in status.get("childReferences", ()):
+                    if (key := (child["kind"], child["name"])) not in seen:
+                        seen.add(key)
+                        group.create_task(self._child(child, label + child["name"].removeprefix(f"{name}-")))
+                for attempt in (*status.get("retriesStatus", ()), status):
+                    for step in filter(_has_started, attempt.get("steps", ())):
+                        if (key := (attempt["podName"], step["container"])) not in seen:
+                            seen.add(key)
+                            await self._step(*key, f"[{label}{step['name']}] ".encode())
+                if is_done(run):
+                    return run
+                await self.client.clock.sleep(_POLL_SECONDS)
+                run = await self.client.get(resource, name, self.namespace)
+
+    async def _child(self, child: JSONObject, label: str) -> None:
+        try:
+            ended = await self.follow(KINDS[child["kind"]], child["name"], f"{label} : ")
+        except StatusError as problem:
+            self.show(f"[{label}] {problem}".encode())
+        else:
+            if not has_succeeded(ended):
+                self.show(f"[{label}] {condition_of(ended)['message']}".encode())
+
+    async def _step(self, pod: str, container: str, prefix: bytes) -> None:
+        query, rest = [("container", container), ("follow", "true")], b""
+        try:
+            stream = await self.client.stream("GET", PODS.path(self.namespace, pod, "log"), query, accept="*/*")
+        except StatusError as problem:
+            self.show(prefix + f"no log: {problem}".encode())
+            return
+        try:
+            while piece := await stream.read():
+                *lines, rest = (rest + piece + (b"\n" if len(rest) > _LINE_BYTES else b"")).split(b"\n")
+                for line in lines:
+                    self.show(prefix + line)
+        finally:
+            await stream.close()
+        if rest:
+            self.show(prefix + rest)
+
+
+def _has_started(step: JSONObject) -> bool:
+    return "waiting" not in step and step.get("terminationReason") != "Skipped"

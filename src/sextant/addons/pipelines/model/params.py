@@ -1,0 +1,105 @@
+"""Giving declared parameters their values, and deciding ``when``."""
+
+import graphlib
+import json
+from collections.abc import Iterable
+from typing import Any
+
+from sextant.addons.pipelines.model.runs import RunError
+from sextant.addons.pipelines.model.variables import Value, Variables, names_in, substitute, substitute_value
+from sextant.apimachinery import cel
+from sextant.foundation.jsonio import JSONObject
+
+
+def as_value(given: Any) -> Value:
+    """Numbers and booleans that YAML made of unquoted words are strings again."""
+
+    def text(item: Any) -> str:
+        return item if isinstance(item, str) else json.dumps(item)
+
+    if isinstance(given, dict):
+        return {key: text(item) for key, item in given.items()}
+    return [text(item) for item in given] if isinstance(given, list) else text(given)
+
+
+def type_of(value: Any) -> str:
+    return "array" if isinstance(value, list) else "object" if isinstance(value, dict) else "string"
+
+
+def declared_type(declared: JSONObject) -> str:
+    return declared.get("type") or type_of(declared.get("properties", declared.get("default")))
+
+
+def values_of(pairs: Iterable[JSONObject] | None) -> dict[str, Value]:
+    return {one["name"]: as_value(one["value"]) for one in pairs or ()}
+
+
+def as_pairs(values: Variables) -> list[JSONObject]:
+    return [{"name": name, "value": value} for name, value in values.items()]
+
+
+def bind(declared: Iterable[JSONObject], given: Variables, context: Variables) -> dict[str, Value]:
+    """Return ``context`` and the ``params.…``. Values may use the context, and defaults other parameters as well."""
+    variables = {**context, **{f"params.{name}": substitute_value(value, context) for name, value in given.items()}}
+    for one in _in_order(declared, given):
+        name, key = one["name"], f"params.{one['name']}"
+        default = substitute_value(as_value(one["default"]), variables) if "default" in one else None
+        if (value := variables.get(key, default)) is None:
+            raise RunError(f"missing value for param {name!r}, which has no default", "ParameterMissing")
+        variables[key] = value = default | value if isinstance(default, dict) and isinstance(value, dict) else value
+        if type_of(value) != declared_type(one):
+            raise RunError(
+                f"param {name!r} is of type {declared_type(one)}, but its value is of type {type_of(value)}",
+                "ParameterTypeMismatch",
+            )
+        if missing := [part for part in one.get("properties", ()) if part not in value]:
+            raise RunError(f"param {name!r} lacks the keys {missing}", "ObjectParameterMissKeys")
+        if one.get("enum") and value not in one["enum"]:
+            raise RunError(
+                f"param {name!r} is {value!r}, which is not in the enum list {one['enum']}", "InvalidParamValue"
+            )
+    return variables
+
+
+def _in_order(declared: Iterable[JSONObject], given: Variables) -> list[JSONObject]:
+    """Return the parameters, each after those that its default waits for.
+
+    The default of a step action may name its task's parameter of the same name, which is no circle.
+    """
+    named = {f"params.{one['name']}": one for one in declared}
+    waiting = {key for key, one in named.items() if one["name"] not in given}
+    graph = {
+        key: sorted(
+            {whole for use in names_in(one) for whole in (use, use.rpartition(".")[0]) if whole != key} & waiting
+        )
+        for key, one in named.items()
+    }
+    try:
+        return [named[key] for key in graphlib.TopologicalSorter(graph).static_order()]
+    except graphlib.CycleError as problem:
+        raise RunError(f"circular dependency of defaults: {' -> '.join(problem.args[1])}") from problem
+
+
+def holds(when: JSONObject, variables: Variables) -> bool:
+    """Decide one ``when`` expression. In CEL a value cannot end the string literal that it stands in."""
+    if not when.get("cel"):
+        when = substitute(when, variables)
+        return (when.get("input", "") in when["values"]) == bool(when["operator"] == "in")
+    source = substitute({"cel": when["cel"]}, {name: _escaped(value) for name, value in variables.items()})["cel"]
+    try:
+        verdict = cel.compile_expression(source, {}).evaluate({})
+    except (cel.CompileError, cel.EvaluationError) as problem:
+        raise RunError(f"CEL {source!r}: {problem}", "CELEvaluationFailed") from problem
+    if not isinstance(verdict, bool):
+        raise RunError(f"CEL {source!r} is not true or false", "CELEvaluationFailed")
+    return verdict
+
+
+def _escaped(value: Any) -> Any:
+    if isinstance(value, str):
+        return json.dumps(value, ensure_ascii=False)[1:-1].replace("'", "\\'")
+    return (
+        [_escaped(one) for one in value]
+        if isinstance(value, list)
+        else {key: _escaped(one) for key, one in value.items()}
+    )

@@ -1,0 +1,138 @@
+"""What every run has: one condition, times, and objects that it owns."""
+
+import hashlib
+import math
+
+import orjson
+
+from sextant.addons.pipelines.model.kinds import GROUP
+from sextant.apimachinery.meta import parse_rfc3339, rfc3339
+from sextant.foundation.errors import SextantError
+from sextant.foundation.go.durations import parse_seconds
+from sextant.foundation.jsonio import JSONObject
+
+DEFAULT_TIMEOUT = "1h0m0s"
+ON_ERROR = "pipeline.tekton.dev/pipeline-task-on-error"
+MAX_RUN_BYTES = 1400 << 10
+"""Leaves room for a last condition below the store's limit for one object."""
+
+_CHANGEABLE = {"status": "", "statusMessage": ""}
+_NOT_INHERITED = ("kubectl.kubernetes.io/", "chains.tekton.dev/")
+
+
+class RunError(SextantError):
+    """A run cannot go on. ``reason`` is that of its condition, empty for its kind's failed validation."""
+
+    def __init__(self, message: str, reason: str = "") -> None:
+        super().__init__(message)
+        self.reason = reason
+
+
+def condition_of(run: JSONObject) -> JSONObject:
+    found: JSONObject = (run.get("status", {}).get("conditions") or [{"status": "Unknown", "reason": ""}])[0]
+    return found
+
+
+def is_done(run: JSONObject) -> bool:
+    return bool(condition_of(run)["status"] != "Unknown")
+
+
+def has_succeeded(run: JSONObject) -> bool:
+    return bool(condition_of(run)["status"] == "True")
+
+
+def mark(run: JSONObject, succeeded: bool | None, reason: str, message: str, now: float) -> None:
+    """Set the condition; anything but None ends the run."""
+    status = "Unknown" if succeeded is None else str(succeeded)
+    fresh = {"type": "Succeeded", "status": status, "reason": reason, "message": message}
+    if not fresh.items() <= condition_of(run).items():
+        run["status"]["conditions"] = [fresh | {"lastTransitionTime": rfc3339(now)}]
+    if succeeded is not None:
+        run["status"]["completionTime"] = rfc3339(now)
+
+
+def check_storable(run: JSONObject, reason: str) -> None:
+    """A run whose status cannot be stored would never end, so it loses its results and fails."""
+    if (size := len(orjson.dumps(run))) <= MAX_RUN_BYTES:
+        return
+    status = run["status"]
+    for part in (status, *(one for key in ("steps", "childReferences", "skippedTasks") for one in status.get(key, ()))):
+        part.pop("results", None)
+        part.pop("whenExpressions", None)
+    raise RunError(f"with its results the run has {size} bytes, the limit is {MAX_RUN_BYTES}", reason)
+
+
+def is_same_work(spec: JSONObject, other: JSONObject) -> bool:
+    """Whether the specs of two runs differ at most in a request to stop."""
+    return spec | _CHANGEABLE == other | _CHANGEABLE
+
+
+def seconds_of(timeout: object) -> float:
+    """Return a timeout in whole seconds, as the API's times have them; zero means none."""
+    try:
+        seconds = parse_seconds(str(timeout))
+    except ValueError as problem:
+        raise RunError(f"timeout {timeout!r} is not a duration such as 1h30m") from problem
+    if seconds < 0:
+        raise RunError(f"timeout {timeout!r} should be >= 0")
+    return math.ceil(seconds) or math.inf
+
+
+def deadline(start: str, seconds: float) -> float:
+    """``start`` has lost its fraction of a second, and nothing may be ended early."""
+    return parse_rfc3339(start) + seconds + 1
+
+
+def by_name(items: list[JSONObject] | None) -> dict[str, JSONObject]:
+    return {one["name"]: one for one in items or ()}
+
+
+def child_name(name: str) -> str:
+    """Shorten a name to what a label can hold, keeping different names apart."""
+    return name if len(name) <= 63 else name[:47] + hashlib.sha256(name.encode()).hexdigest()[:16]
+
+
+def child_metadata(run: JSONObject, name: str, *additions: JSONObject) -> JSONObject:
+    """Return the metadata of something that ``run`` owns: its labels and annotations, then those of ``additions``."""
+    own = run["metadata"]
+    owner = {
+        "apiVersion": f"{GROUP}/v1",
+        "kind": run["kind"],
+        "name": own["name"],
+        "uid": own["uid"],
+        "controller": True,
+        "blockOwnerDeletion": True,
+    }
+    metadata = {"name": child_name(name), "namespace": own["namespace"], "ownerReferences": [owner]}
+    for part in ("labels", "annotations"):
+        pairs = (pair for source in (own, *additions) for pair in (source.get(part) or {}).items())
+        metadata[part] = {key: value for key, value in pairs if not key.startswith(_NOT_INHERITED)}
+    return metadata
+
+
+def owner_of(child: JSONObject) -> JSONObject:
+    """Return the reference to an object's controller, empty without one."""
+    return next((one for one in child["metadata"].get("ownerReferences") or () if one.get("controller")), {})
+
+
+def with_claims(run: JSONObject, bindings: list[JSONObject]) -> tuple[list[JSONObject], list[JSONObject]]:
+    """Return workspace bindings in which each claim template has become a claim, and the claims to create."""
+    bound, claims = [dict(one) for one in bindings], []
+    for binding in bound:
+        if template := binding.pop("volumeClaimTemplate", None):
+            given = template.get("metadata", {})
+            suffix = hashlib.sha256(f"{run['metadata']['uid']} {binding['name']}".encode()).hexdigest()[:10]
+            metadata = child_metadata(run, f"{given.get('name') or 'pvc'}-{suffix}", given)
+            claims.append({"metadata": metadata, "spec": template["spec"]})
+            binding["persistentVolumeClaim"] = {"claimName": metadata["name"]}
+    return bound, claims
+
+
+def source_of(run: JSONObject) -> JSONObject:
+    """Return ``uri``, ``entryPoint`` and ``digest`` of the task or pipeline that a run refers to; empty if it is embedded."""
+    source: JSONObject = run.get("status", {}).get("provenance", {}).get("refSource", {})
+    return source
+
+
+def definition_name(run: JSONObject) -> str:
+    return str(source_of(run).get("entryPoint") or run["metadata"]["name"])

@@ -1,0 +1,40 @@
+"""The combinations of parameters that a matrix stands for."""
+
+import math
+
+from sextant.addons.pipelines.model.params import values_of
+from sextant.addons.pipelines.model.runs import RunError
+from sextant.addons.pipelines.model.variables import Value
+from sextant.foundation.jsonio import JSONObject
+
+MAX_COMBINATIONS = 256
+
+
+def combinations(matrix: JSONObject) -> list[dict[str, Value]]:
+    """Return them with the first parameter changing fastest: one for no matrix, none if an array is empty.
+
+    An ``include`` extends each combination that it agrees with, and is one more if it shares no value with any.
+    """
+    axes, included = (
+        values_of(matrix.get("params")),
+        [values_of(one.get("params")) for one in matrix.get("include", ())],
+    )
+    if wrong := [name for name, values in axes.items() if not isinstance(values, list)]:
+        raise RunError(f"matrix param {wrong[0]!r} is not an array", "InvalidMatrixParameterTypes")
+    if (count := math.prod(map(len, axes.values())) if axes else len(included)) > MAX_COMBINATIONS:
+        raise RunError(f"the matrix has {count} combinations, the limit is {MAX_COMBINATIONS}")
+    if not axes:
+        return included or [{}]
+    if not count:
+        return []
+    found: list[dict[str, Value]] = [{}]
+    for name, values in axes.items():
+        found = [one | {name: value} for value in values for one in found]
+    for extra in included:
+        for one in found:
+            if all(one.get(name, value) == value for name, value in extra.items()):
+                one.update(extra)
+    for extra in filter(None, included):
+        if not any(one.get(name) == value for one in found for name, value in extra.items()):
+            found.append(extra)
+    return found

@@ -1,0 +1,316 @@
+"""What a PipelineRun does next: a function of the run, its children and the time."""
+
+import math
+from collections import Counter, defaultdict
+from dataclasses import dataclass, field
+from enum import Enum, StrEnum, auto
+
+from sextant.addons.pipelines.model.kinds import TASKRUNS
+from sextant.addons.pipelines.model.params import as_value, bind, holds, values_of
+from sextant.addons.pipelines.model.runs import (
+    DEFAULT_TIMEOUT,
+    RunError,
+    by_name,
+    check_storable,
+    condition_of,
+    deadline,
+    definition_name,
+    has_succeeded,
+    is_done,
+    is_same_work,
+    mark,
+    seconds_of,
+)
+from sextant.addons.pipelines.model.validation import dependencies, in_order, task_variables
+from sextant.addons.pipelines.model.variables import Value, look_up, names_in, substitute, substitute_value
+from sextant.addons.pipelines.pipelinerun.children import children_of
+from sextant.apimachinery.meta import parse_rfc3339, rfc3339
+from sextant.foundation.jsonio import JSONObject
+
+BY_CANCELLATION = "TaskRun cancelled as the PipelineRun it belongs to has been cancelled."
+BY_TIMEOUT = "TaskRun cancelled as the PipelineRun it belongs to has timed out."
+
+
+class Phase(Enum):
+    INCOMPLETE = auto()
+    SUCCEEDED = auto()
+    FAILED = auto()
+    IGNORED = auto()
+    CANCELLED = auto()
+    INVALID = auto()
+
+
+class Skip(StrEnum):
+    WHEN = "When Expressions evaluated to false"
+    PARENT = "Parent Tasks were skipped"
+    STOPPING = "PipelineRun was stopping"
+    CANCELLED = "PipelineRun was gracefully cancelled"
+    STOPPED = "PipelineRun was gracefully stopped"
+    RESULTS = "Results were missing"
+    TIMEOUT = "PipelineRun timeout has been reached"
+    TASKS_TIMEOUT = "PipelineRun Tasks timeout has been reached"
+    FINALLY_TIMEOUT = "PipelineRun Finally timeout has been reached"
+    EMPTY_MATRIX = "Matrix Parameters have an empty array"
+
+
+_REQUESTED = {"Cancelled": Skip.STOPPING, "CancelledRunFinally": Skip.CANCELLED, "StoppedRunFinally": Skip.STOPPED}
+
+
+@dataclass(slots=True)
+class _Task:
+    """A pipeline task: the children that it has, and those that it should have."""
+
+    spec: JSONObject
+    present: list[JSONObject]
+    wanted: list[JSONObject] = field(default_factory=list)
+    state: Phase | Skip = Phase.INCOMPLETE
+
+    @property
+    def absent(self) -> list[JSONObject]:
+        names = {one["metadata"]["name"] for one in self.present}
+        return [one for one in self.wanted if one["metadata"]["name"] not in names]
+
+
+def pipeline_variables(run: JSONObject, pipeline: JSONObject) -> dict[str, Value]:
+    context = {f"context.pipelineRun.{key}": run["metadata"][key] for key in ("name", "namespace", "uid")}
+    context["context.pipeline.name"] = definition_name(run)
+    context |= {f"workspaces.{name}.bound": "false" for name in by_name(pipeline.get("workspaces"))}
+    context |= {f"workspaces.{name}.bound": "true" for name in by_name(run["spec"].get("workspaces"))}
+    return bind(pipeline.get("params", ()), values_of(run["spec"].get("params")), context)
+
+
+class Plan:
+    """Making it brings the run's status up to date. ``create`` and ``cancel`` are to be done; ``wake`` is the next deadline."""
+
+    def __init__(self, run: JSONObject, children: list[JSONObject], now: float) -> None:
+        self.create: list[JSONObject] = []
+        self.cancel: list[tuple[JSONObject, str]] = []
+        self.wake = math.inf
+        self._run, self._status, self._now = run, run["status"], now
+        self._request = run["spec"].get("status", "")
+        self._pipeline = self._status["pipelineSpec"]
+        self._variables = pipeline_variables(run, self._pipeline)
+        self._problems: list[RunError] = []
+        self._timeouts = {"pipeline": DEFAULT_TIMEOUT} | run["spec"].get("timeouts", {})
+        owned = defaultdict(list)
+        for child in children:
+            owned[(child["metadata"].get("labels") or {}).get("tekton.dev/pipelineTask")].append(child)
+        self._main = {one["name"]: _Task(one, owned[one["name"]]) for one in in_order(self._pipeline["tasks"])}
+        self._final = {one["name"]: _Task(one, owned[one["name"]]) for one in self._pipeline.get("finally", ())}
+        self._is_late = self._has_expired("pipeline", "startTime", "completionTime")
+        self._are_tasks_late = self._has_expired("tasks", "startTime", "finallyStartTime")
+        self._plan_tasks()
+        self._plan_finally()
+        self._report()
+        names = Counter((one["kind"], one["name"]) for one in self._status["childReferences"])
+        if shared := [name for (_, name), count in names.items() if count > 1]:
+            raise RunError(f"two tasks would have a run named {shared[0]!r}: rename one of them")
+        check_storable(run, "CouldntGetPipelineResult")
+
+    def planned_children(self) -> list[JSONObject]:
+        """Return the children that this plan would have made itself. Anybody can name a PipelineRun as an owner."""
+        planned = []
+        for name, task in (self._main | self._final).items():
+            parents = {self._main[one].state for one in dependencies(task.spec) if name in self._main}
+            if task.present and Phase.INCOMPLETE not in parents and not self._skip(task.spec, parents):
+                specs = {one["metadata"]["name"]: one["spec"] for one in task.wanted}
+                planned += [
+                    one for one in task.present if is_same_work(one["spec"], specs.get(one["metadata"]["name"], {}))
+                ]
+        return planned
+
+    def _has_expired(self, part: str, start: str, stop: str) -> bool:
+        """``tasks`` and ``finally`` have what the other leaves of the pipeline's time, unless they say otherwise."""
+        limits = {name: seconds_of(text) for name, text in self._timeouts.items()}
+        other = limits.get("finally" if part == "tasks" else "tasks", math.inf)
+        end = deadline(
+            self._status[start], limits.get(part, limits["pipeline"] - other if other < math.inf else math.inf)
+        )
+        if stop in self._status:
+            return parse_rfc3339(self._status[stop]) >= end
+        if self._now < end:
+            self.wake = min(self.wake, end)
+        return self._now >= end
+
+    def _plan_tasks(self) -> None:
+        for task in self._main.values():
+            parents = {self._main[name].state for name in dependencies(task.spec)}
+            if task.present or Phase.INCOMPLETE not in parents:
+                self._examine(task, parents)
+        stopping = [one for one in self._main.values() if one.state in (Phase.FAILED, Phase.CANCELLED, Phase.INVALID)]
+        halt = _REQUESTED.get(self._request) or (Skip.STOPPING if stopping else None)
+        cause = BY_CANCELLATION if self._request.startswith("Cancelled") else ""
+        if self._is_late or self._are_tasks_late:
+            halt, cause = Skip.TIMEOUT if self._is_late else Skip.TASKS_TIMEOUT, BY_TIMEOUT
+        self._act(self._main, halt, cause)
+
+    def _plan_finally(self) -> None:
+        states = {task.state for task in self._main.values()}
+        is_late = self._is_late
+        if self._final and Phase.INCOMPLETE not in states:
+            self._status.setdefault("finallyStartTime", rfc3339(self._now))
+            is_late |= self._has_expired("finally", "finallyStartTime", "completionTime")
+            for name, task in self._main.items():
+                worst = min(task.present, key=has_succeeded, default=None)
+                has_failed = worst and not has_succeeded(worst)
+                self._variables[f"tasks.{name}.status"] = (
+                    "Succeeded" if task.state == Phase.SUCCEEDED else "Failed" if has_failed else "None"
+                )
+                self._variables[f"tasks.{name}.reason"] = condition_of(worst or {})["reason"]
+            overall = "Succeeded" if states == {Phase.SUCCEEDED} else "Completed"
+            self._variables["tasks.status"] = "Failed" if states - {Phase.SUCCEEDED, *Skip} else overall
+            for task in self._final.values():
+                self._examine(task, set())
+        if self._request == "Cancelled":
+            self._act(self._final, Skip.STOPPING, BY_CANCELLATION)
+        elif is_late:
+            self._act(self._final, Skip.TIMEOUT if self._is_late else Skip.FINALLY_TIMEOUT, BY_TIMEOUT)
+        else:
+            self._act(self._final, None, "")
+
+    def _examine(self, task: _Task, parents: set[Phase | Skip]) -> None:
+        """Find the state of a task whose parents have ended, and publish its results."""
+        try:
+            if not task.present and (skip := self._skip(task.spec, parents)):
+                task.state = skip
+                return
+            task.wanted = children_of(self._run, task.spec, self._variables)
+        except RunError as problem:
+            task.state = Phase.INVALID
+            self._problems.append(problem)
+            return
+        if not task.wanted:
+            task.state = Skip.EMPTY_MATRIX
+        elif not task.absent and all(map(is_done, task.present)):
+            task.state = self._outcome(task)
+            self._publish(task)
+
+    def _skip(self, spec: JSONObject, parents: set[Phase | Skip]) -> Skip | None:
+        if parents & {Phase.FAILED, Phase.CANCELLED, Phase.INVALID, Skip.STOPPING}:
+            return _REQUESTED.get(self._request, Skip.STOPPING)
+        if parents & (set(Skip) - {Skip.WHEN}):
+            return Skip.PARENT
+        missing = [name for name in task_variables(spec) if look_up(name, self._variables) is None]
+        decidable = (when for when in spec.get("when", ()) if not set(names_in(when)) & set(missing))
+        if not all(holds(when, self._variables) for when in decidable):
+            return Skip.WHEN
+        if not missing:
+            return None
+        is_excused = any(self._main[name.split(".")[1]].state == Skip.WHEN for name in missing)
+        if is_excused or spec["name"] in self._final or self._continues(spec):
+            return Skip.RESULTS
+        raise RunError(f"task {spec['name']!r} uses $({missing[0]}), which was not produced")
+
+    def _continues(self, spec: JSONObject) -> bool:
+        return bool(substitute(spec.get("onError"), self._variables) == "continue")
+
+    def _outcome(self, task: _Task) -> Phase:
+        failed = [one for one in task.present if not has_succeeded(one)]
+        if not failed:
+            return Phase.CANCELLED if task.absent else Phase.SUCCEEDED
+        if any(one["spec"].get("statusMessage") == BY_TIMEOUT for one in failed):
+            return Phase.FAILED
+        if any(condition_of(one)["reason"].endswith("Cancelled") for one in failed):
+            return Phase.CANCELLED
+        return Phase.IGNORED if self._continues(task.spec) else Phase.FAILED
+
+    def _publish(self, task: _Task) -> None:
+        """The string results of a matrix become arrays, in the order of its combinations."""
+        present = {one["metadata"]["name"]: values_of(one["status"].get("results")) for one in task.present}
+        results = [present[one["metadata"]["name"]] for one in task.wanted]
+        found = {f"results.{name}": value for name, value in results[0].items()}
+        if task.spec.get("matrix"):
+            found = {"matrix.length": str(len(results))}
+            for name in {name for one in results for name in one}:
+                values = [value for one in results if isinstance(value := one.get(name), str)]
+                found |= {f"results.{name}": values, f"matrix.{name}.length": str(len(values))}
+        for group in ("tasks", "finally") if task.spec["name"] in self._final else ("tasks",):
+            self._variables |= {f"{group}.{task.spec['name']}.{name}": value for name, value in found.items()}
+
+    def _act(self, tasks: dict[str, _Task], halt: Skip | None, cause: str) -> None:
+        """Start what is ready or, with ``halt``, skip what has not started; with a ``cause``, cancel what runs."""
+        for task in (one for one in tasks.values() if one.state == Phase.INCOMPLETE):
+            running = [one for one in task.present if not is_done(one)]
+            if halt is None:
+                self.create += [{key: one[key] for key in ("kind", "metadata", "spec")} for one in task.absent]
+                continue
+            if not running:
+                task.state = self._outcome(task) if task.present else halt
+            absent = task.absent
+            task.wanted = [one for one in task.wanted if one not in absent]
+            self.cancel += [(one, cause) for one in running if cause]
+
+    def _report(self) -> None:
+        tasks = self._main | self._final
+        self._status["childReferences"], self._status["skippedTasks"] = [], []
+        for name, task in tasks.items():
+            is_decided = (
+                task.spec.get("when") and task.state != Phase.INVALID and (task.wanted or task.state == Skip.WHEN)
+            )
+            when = {"whenExpressions": substitute(task.spec["when"], self._variables)} if is_decided else {}
+            if isinstance(task.state, Skip):
+                self._status["skippedTasks"].append({"name": name, "reason": task.state.value, **when})
+            for child in task.wanted:
+                place = {"apiVersion": TASKRUNS.api_version, "kind": child["kind"], "name": child["metadata"]["name"]}
+                shown = {"displayName": child["displayName"]} if child["displayName"] else {}
+                self._status["childReferences"].append({**place, "pipelineTaskName": name, **shown, **when})
+        succeeded, reason, message = self._verdict(Counter(task.state for task in tasks.values()))
+        if succeeded is not None and (lost := self._record_results(tasks)) and succeeded:
+            succeeded, reason, message = (
+                False,
+                "CouldntGetPipelineResult",
+                f"the results {lost} refer to results that were not produced",
+            )
+        mark(self._run, succeeded, reason, message, self._now)
+
+    def _verdict(self, count: Counter[Phase | Skip]) -> tuple[bool | None, str, str]:
+        subject, summary = f'PipelineRun "{self._run["metadata"]["name"]}"', _summary(count)
+        if self._request == "Cancelled":
+            return False, "Cancelled", f"{subject} was cancelled"
+        if self._is_late:
+            return False, "PipelineRunTimeout", f'{subject} failed to finish within "{self._timeouts["pipeline"]}"'
+        if count[Phase.INCOMPLETE]:
+            if self._are_tasks_late and self._final:
+                return None, "PipelineRunTimeoutRunningFinally", summary
+            is_stopping = count[Phase.CANCELLED] or (count[Phase.FAILED] and not self._final)
+            return (
+                None,
+                self._request.replace("Run", "Running") or ("PipelineRunStopping" if is_stopping else "Running"),
+                summary,
+            )
+        if self._are_tasks_late:
+            return False, "PipelineRunTimeout", f"{subject} failed due to tasks failed to finish within their timeout"
+        if self._problems:
+            first = self._problems[0]
+            return (
+                False,
+                first.reason or "PipelineValidationFailed",
+                f"{summary}, Failed Validation: {len(self._problems)} ({first})",
+            )
+        if count[Phase.FAILED] or count[Skip.FINALLY_TIMEOUT]:
+            return False, "Failed", summary
+        if self._request or count[Phase.CANCELLED]:
+            return False, "Cancelled", f"{subject} was cancelled" if self._request else summary
+        return True, "Completed" if self._status["skippedTasks"] else "Succeeded", summary
+
+    def _record_results(self, tasks: dict[str, _Task]) -> list[str]:
+        """Leave out results of tasks that did not succeed; return the names of those that are missing without excuse."""
+        self._status["results"], lost = [], []
+        excused = {name for name, task in tasks.items() if task.state != Phase.SUCCEEDED}
+        for result in self._pipeline.get("results", ()):
+            missing = {name.split(".")[1] for name in names_in(result) if look_up(name, self._variables) is None}
+            if not missing:
+                self._status["results"].append(
+                    {"name": result["name"], "value": substitute_value(as_value(result["value"]), self._variables)}
+                )
+            elif missing - excused:
+                lost.append(result["name"])
+        return lost
+
+
+def _summary(count: Counter[Phase | Skip]) -> str:
+    failed, cancelled = count[Phase.FAILED] + count[Phase.IGNORED], count[Phase.CANCELLED]
+    ignored = f" (Ignored: {count[Phase.IGNORED]})" if count[Phase.IGNORED] else ""
+    incomplete = f", Incomplete: {count[Phase.INCOMPLETE]}" if count[Phase.INCOMPLETE] else ""
+    completed, skipped = count[Phase.SUCCEEDED] + failed + cancelled, sum(count[one] for one in Skip)
+    return f"Tasks Completed: {completed} (Failed: {failed}{ignored}, Cancelled {cancelled}){incomplete}, Skipped: {skipped}"

@@ -1,0 +1,101 @@
+"""From a reference to a task, pipeline or step action: by name, or by the resolvers ``cluster`` and ``bundles``."""
+
+import hashlib
+import io
+import re
+import tarfile
+from dataclasses import dataclass
+
+import orjson
+
+from sextant.addons.pipelines.cluster import Cluster
+from sextant.addons.pipelines.model.params import values_of
+from sextant.addons.pipelines.model.runs import RunError, child_metadata, child_name
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import ResourceType
+from sextant.client.rest import WriteOptions
+from sextant.foundation import yamlio
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.errors import CodedError, ImageError
+from sextant.images.oci.manifest import Manifest, parse_manifest
+from sextant.images.oci.reference import parse_reference
+
+MAX_BUNDLED_BYTES = 1 << 20
+_NAME = re.compile(r"[a-z0-9][-a-z0-9.]*")
+_RESOLVERS = {"": set(), "cluster": {"name", "kind", "namespace"}, "bundles": {"name", "kind", "bundle"}}
+
+
+@dataclass(frozen=True, slots=True)
+class Resolved:
+    """A definition, and the place that it came from."""
+
+    document: JSONObject
+    uri: str
+
+    def record_in(self, run: JSONObject) -> JSONObject:
+        """Give ``run`` the definition's labels, annotations and source; return the definition's spec."""
+        metadata, spec = self.document["metadata"], dict(self.document["spec"])
+        label = {"labels": {f"tekton.dev/{self.document['kind'].lower()}": child_name(metadata["name"])}}
+        inherited = child_metadata(run, "", metadata, run["metadata"], label)
+        run["metadata"] |= {key: (run["metadata"].get(key) or {}) | inherited[key] for key in ("labels", "annotations")}
+        digest = {"sha256": hashlib.sha256(orjson.dumps(spec, option=orjson.OPT_SORT_KEYS)).hexdigest()}
+        run["status"]["provenance"] = {"refSource": {"uri": self.uri, "entryPoint": metadata["name"], "digest": digest}}
+        return spec
+
+
+async def resolve(
+    cluster: Cluster, run: JSONObject, resource: ResourceType, reference: JSONObject, reason: str
+) -> Resolved:
+    """Follow a reference on behalf of ``run``; what cannot be found is a ``RunError`` of ``reason``."""
+    resolver = reference.get("resolver", "")
+    params = {name: str(value) for name, value in values_of(reference.get("params")).items()}
+    name = params.get("name") or str(reference.get("name", ""))
+    kind = params.get("kind") or reference.get("kind") or resource.kind
+    if resolver not in _RESOLVERS:
+        raise RunError(f"resolver {resolver!r} is not supported (valid values: bundles, cluster)", reason)
+    if unknown := sorted(params.keys() - _RESOLVERS[resolver]):
+        raise RunError(f"resolver {resolver!r} takes no param {unknown[0]!r}", reason)
+    if kind.lower() != resource.kind.lower() or not (reference.get("apiVersion") or "tekton.dev/").startswith(
+        "tekton.dev/"
+    ):
+        raise RunError(f"{kind} {name!r} is not a {resource.kind}, and custom tasks are not supported", reason)
+    if resolver == "bundles":
+        try:
+            return await _from_bundle(cluster, run, resource, params.get("bundle", ""), name)
+        except (CodedError, StatusError, tarfile.TarError, yamlio.YAMLError) as problem:
+            raise RunError(
+                f"{resource.kind} {name!r} of bundle {params.get('bundle')!r}: {problem}", reason
+            ) from problem
+    namespace = params.get("namespace") or run["metadata"]["namespace"]
+    is_name = all(_NAME.fullmatch(one) for one in (name, namespace))
+    if not is_name or (found := await cluster.find(resource, name, namespace)) is None:
+        raise RunError(f'{resource.group_resource} "{name}" not found in namespace "{namespace}"', reason)
+    return Resolved(found, resource.path(namespace, name))
+
+
+async def _from_bundle(cluster: Cluster, run: JSONObject, resource: ResourceType, bundle: str, name: str) -> Resolved:
+    wanted = {"dev.tekton.image.kind": resource.kind.lower(), "dev.tekton.image.name": name}
+    async with (await cluster.access_of(run)).open(parse_reference(bundle)) as repository:
+        top, data = await repository.manifest(repository.reference.target)
+        layers = manifest.layers if isinstance(manifest := parse_manifest(data), Manifest) else ()
+        layer = next((one for one in layers if wanted.items() <= one.annotations.items()), None)
+        if layer is None or layer.size > MAX_BUNDLED_BYTES:
+            raise ImageError(f"not found, or larger than {MAX_BUNDLED_BYTES} bytes")
+        data = await repository.blob(layer)
+    with tarfile.open(fileobj=io.BytesIO(data), mode="r|*") as archive:
+        member = archive.next()
+        file = archive.extractfile(member) if member and member.size <= MAX_BUNDLED_BYTES else None
+        document = yamlio.load(file.read()) if file else None
+    if not isinstance(document, dict):
+        raise ImageError(f"its layer holds no object of at most {MAX_BUNDLED_BYTES} bytes")
+    # the server checks it as if it were applied
+    trial = {
+        "apiVersion": resource.api_version,
+        "kind": resource.kind,
+        "metadata": {"generateName": "bundled-"},
+        "spec": document.get("spec"),
+    }
+    checked = await cluster.client.create(
+        resource, trial, run["metadata"]["namespace"], options=WriteOptions(field_validation="Strict", dry_run=True)
+    )
+    return Resolved(checked | {"metadata": {"name": name}}, f"oci://{repository.reference.with_digest(top.digest)}")

@@ -1,0 +1,115 @@
+"""How far an attempt is, read from its pod."""
+
+import math
+
+from sextant.addons.pipelines.model.runs import RunError, by_name, child_name, deadline, seconds_of
+from sextant.addons.pipelines.taskrun.results import CONTAINER, collector
+from sextant.addons.pipelines.taskrun.steps import Attempt, container_name
+from sextant.addons.pipelines.taskrun.wrapper import REPORT
+from sextant.apimachinery.meta import rfc3339
+from sextant.foundation.jsonio import JSONObject
+
+_HOPELESS = {
+    **dict.fromkeys(("ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull"), "TaskRunImagePullFailed"),
+    "CreateContainerConfigError": "CreateContainerConfigError",
+}
+_WAITING = {"waiting": {"reason": "PodInitializing"}}
+
+
+class Progress:
+    def __init__(self, attempt: Attempt, pod: JSONObject) -> None:
+        self._attempt = attempt
+        self._status = pod.get("status") or {}
+        self._containers = by_name(self._status.get("initContainerStatuses")) | by_name(
+            self._status.get("containerStatuses")
+        )
+        main = [*map(container_name, attempt.steps), *([CONTAINER] if collector(attempt) else [])]
+        for name in main:
+            # a step is never started again, so one that could not start has ended
+            if self._containers.get(name, {}).get("lastState") and not self.ending(name):
+                self._containers[name] = self._containers[name] | {"state": self._containers[name]["lastState"]}
+        running = by_name(attempt.steps)
+        self.steps = [self._step(one) if one["name"] in running else _skipped(one) for one in attempt.all_steps]
+        self.sidecars = [self._state(one["name"], child_name(f"sidecar-{one['name']}")) for one in attempt.sidecars]
+        # sidecars may take their time to stop, so the pod's phase is not waited for
+        codes = [self.ending(name).get("exitCode") for name in main]
+        self.is_over = self._status.get("phase") == "Failed" or any(codes) or None not in codes
+
+    def ending(self, container: str) -> JSONObject:
+        """Return how a container has ended, empty if it has not."""
+        return self._containers.get(container, {}).get("state", {}).get("terminated") or {}
+
+    def activity(self) -> tuple[str, str]:
+        """Return reason and message of a run that goes on; raise ``RunError`` if it waits in vain."""
+        for name, one in self._containers.items():
+            waiting = one.get("state", {}).get("waiting") or {}
+            if reason := _HOPELESS.get(waiting.get("reason", "")):
+                raise RunError(
+                    f"container {name!r} of image {one.get('image')!r} cannot start: {waiting.get('message', '')}",
+                    reason,
+                )
+        if any("waiting" not in one and one.get("terminationReason") != "Skipped" for one in self.steps):
+            return "Running", "Not all Steps in the Task have finished executing"
+        hindrances = (one.get("message") for one in self._status.get("conditions") or () if one["status"] == "False")
+        return "Pending", next(filter(None, hindrances), "Pending")
+
+    def step_deadline(self) -> tuple[float, str]:
+        """Return when the running step must have ended, and its container."""
+        for step, state in zip(self._attempt.all_steps, self.steps, strict=True):
+            if started := state.get("running", {}).get("startedAt"):
+                return deadline(started, seconds_of(step.get("timeout", 0))), state["container"]
+        return math.inf, ""
+
+    def failure(self) -> RunError | None:
+        """Say why an attempt that is over has failed."""
+        if self._status.get("reason") == "Evicted":
+            return RunError(self._status.get("message", ""), "PodEvicted")
+        for step in self.steps:
+            if step.get("terminationReason") == "Error":
+                ending = step["terminated"]
+                detail = ending.get("message") or ending.get("reason", "Error")
+                reason = "StepOOM" if ending.get("reason") == "OOMKilled" else "StepFailed"
+                return RunError(f'"{step["container"]}" exited with code {ending["exitCode"]}: {detail}', reason)
+        if not all("terminated" in step for step in self.steps):
+            return RunError(self._status.get("message") or "the pod has failed", "Failed")
+        return None
+
+    def _state(self, name: str, container: str) -> JSONObject:
+        found = self._containers.get(container, {})
+        return {
+            "name": name,
+            "container": container,
+            "imageID": found.get("imageID", ""),
+            **(found.get("state") or _WAITING),
+        }
+
+    def _step(self, step: JSONObject) -> JSONObject:
+        state = self._state(step["name"], container_name(step))
+        if ending := dict(state.get("terminated") or {}):
+            reason = "Error" if ending["exitCode"] else "Completed"
+            report = REPORT.fullmatch(ending.get("message", ""))
+            if report and (report[2] == "Error" or not ending["exitCode"]):
+                ending["exitCode"], reason = int(report[1]), report[2]
+                del ending["message"]
+            if reason == "Error" and ending.get("reason") == "Completed":
+                ending["reason"] = reason
+            state |= {"terminated": ending, "terminationReason": reason}
+        return state
+
+
+def _skipped(step: JSONObject) -> JSONObject:
+    ending = {"terminated": {"exitCode": 0, "reason": "Completed"}, "terminationReason": "Skipped"}
+    return {"name": step["name"], "container": container_name(step), **ending}
+
+
+def close_steps(status: JSONObject, reason: str, now: float) -> None:
+    """End the step that runs for ``reason``, and skip those that wait."""
+    for step in status.get("steps", ()):
+        if "terminated" not in step:
+            step["terminationReason"] = "Skipped" if step.pop("waiting", None) is not None else reason
+            step["terminated"] = {
+                **step.pop("running", {}),
+                "exitCode": 1,
+                "reason": step["terminationReason"],
+                "finishedAt": rfc3339(now),
+            }

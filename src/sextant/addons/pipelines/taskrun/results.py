@@ -1,0 +1,87 @@
+"""Results leave the pod through the log of a last container, which is not bound to a termination message's 4 KB."""
+
+import base64
+from shlex import quote
+
+import msgspec
+
+from sextant.addons.pipelines.model.params import declared_type, type_of
+from sextant.addons.pipelines.model.runs import RunError, check_storable
+from sextant.addons.pipelines.model.variables import Value, look_up, names_in, substitute_value
+from sextant.addons.pipelines.taskrun.steps import RESULTS, STEPS, Attempt, step_directory
+from sextant.foundation.jsonio import JSONObject
+
+CONTAINER = "tekton-results"
+MAX_LOG_BYTES = 1 << 20
+_TOO_LARGE = "TaskRunResultLargerThanAllowedLimit"
+_END = "@end"
+_SHAPES = {"array": list[str], "object": dict[str, str]}
+
+
+def collector(attempt: Attempt) -> str:
+    """Return the script that prints the results, "" if there are none. It fails the pod if a step has failed."""
+    files = [f"{RESULTS}/{one['name']}" for one in attempt.results if "value" not in one]
+    files += [_step_file(step, one) for step in attempt.steps for one in step.get("results", ())]
+    if not files:
+        return ""
+    return (
+        f'for file in {" ".join(map(quote, files))}; do\n  [ ! -f "$file" ] || {{ echo "@$file"; base64 <"$file"; }} || exit\ndone\n'
+        f'echo {_END}\nfor file in {STEPS}/*/failed; do [ ! -e "$file" ] || exit 1; done\n'
+    )
+
+
+def parse_log(log: bytes) -> dict[str, bytes] | None:
+    """Return the files by their paths, None if the log does not hold them all."""
+    if len(log) > MAX_LOG_BYTES:
+        raise RunError(f"the results have more than {MAX_LOG_BYTES} bytes in base64", _TOO_LARGE)
+    body, end, _ = log.decode(errors="replace").partition(f"{_END}\n")
+    try:
+        parts = (part.partition("\n") for part in body.split("@")[1:])
+        return {path: base64.b64decode(text) for path, _, text in parts} if end else None
+    except ValueError:
+        return None
+
+
+def record_results(attempt: Attempt, files: dict[str, bytes]) -> None:
+    """Write the results of the steps and of the task into the run's status."""
+    try:
+        _record(attempt, files)
+    finally:
+        check_storable(attempt.run, _TOO_LARGE)
+
+
+def _record(attempt: Attempt, files: dict[str, bytes]) -> None:
+    status = attempt.run["status"]
+    variables: dict[str, Value] = {}
+    for step, state in zip(attempt.all_steps, status["steps"], strict=True):
+        for declared in step.get("results", ()):
+            if (data := files.get(_step_file(step, declared))) is not None:
+                value = variables[f"steps.{step['name']}.results.{declared['name']}"] = _value(declared, data)
+                state.setdefault("results", []).append(_entry(declared, value))
+    status["results"] = []
+    for declared in attempt.results:
+        if (data := files.get(f"{RESULTS}/{declared['name']}")) is not None:
+            status["results"].append(_entry(declared, _value(declared, data)))
+        elif "value" in declared and all(look_up(name, variables) is not None for name in names_in(declared)):
+            status["results"].append(_entry(declared, substitute_value(declared["value"], variables)))
+
+
+def _step_file(step: JSONObject, declared: JSONObject) -> str:
+    return f"{step_directory(step['name'])}/results/{declared['name']}"
+
+
+def _entry(declared: JSONObject, value: Value) -> JSONObject:
+    return {"name": declared["name"], "type": type_of(value), "value": value}
+
+
+def _value(declared: JSONObject, data: bytes) -> Value:
+    kind, text = declared_type(declared), data.decode(errors="replace")
+    if kind == "string":
+        return text
+    try:
+        value: Value = msgspec.json.decode(text, type=_SHAPES[kind])
+    except msgspec.DecodeError as problem:
+        raise RunError(f"result {declared['name']!r} is declared as {kind}: {problem}") from problem
+    if missing := [key for key in declared.get("properties", ()) if key not in value]:
+        raise RunError(f"result {declared['name']!r} lacks the keys {missing}")
+    return value

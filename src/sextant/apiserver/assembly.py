@@ -1,0 +1,250 @@
+"""The edges of one API server put together: who asks, what they may do, what there is, and everything that is not a plain object."""
+
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from sextant.apiserver.admission.builtin import optional_plugins
+from sextant.apiserver.admission.config import AdmissionConfig
+from sextant.apiserver.admission.config_cache import follow
+from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.matching import Matcher
+from sextant.apiserver.admission.plugins.certificates import SignerPermission
+from sextant.apiserver.admission.rules import RulePlugin
+from sextant.apiserver.admission.versions import Versions
+from sextant.apiserver.aggregation.local import LocalServices
+from sextant.apiserver.aggregation.remote import RemoteServices
+from sextant.apiserver.audit.events import Auditor
+from sextant.apiserver.audit.log import AuditConfig, AuditLog
+from sextant.apiserver.authn.chain import ForThisServer, RequestAuthenticator, TokenChain
+from sextant.apiserver.authn.config import Anonymous, AuthenticationConfig
+from sextant.apiserver.authn.impersonation import Impersonation
+from sextant.apiserver.authn.jws import ALGORITHMS
+from sextant.apiserver.authn.keyset import KeySet
+from sextant.apiserver.authn.oidc import OIDCTokens
+from sextant.apiserver.authn.serviceaccount import ISSUER, ServiceAccountTokens, TokenIssuer
+from sextant.apiserver.authn.tokens import BootstrapTokens, StaticTokens, TokenAuthenticator
+from sextant.apiserver.authz.admission import NodeRestriction, RBACEscalation
+from sextant.apiserver.authz.aggregation import RoleAggregation
+from sextant.apiserver.authz.index import (
+    CLUSTER_ROLE_BINDINGS,
+    CLUSTER_ROLES,
+    GROUP,
+    ROLE_BINDINGS,
+    ROLES,
+    RoleIndex,
+)
+from sextant.apiserver.authz.node import NodeAuthorizer, NodeIndex
+from sextant.apiserver.authz.rbac import EscalationGuard, RBACAuthorizer, UnionAuthorizer
+from sextant.apiserver.authz.reviews import Reviews
+from sextant.apiserver.bootstrap import Bootstrap, BootstrapConfig
+from sextant.apiserver.crd.admission import CustomResourceAdmission
+from sextant.apiserver.crd.controller import CustomResources
+from sextant.apiserver.discovery import Discovery
+from sextant.apiserver.flowcontrol.filter import FlowControl
+from sextant.apiserver.health import KUBERNETES_VERSION
+from sextant.apiserver.objects.contract import Observer, WatchEvent
+from sextant.apiserver.objects.lookup import RegistryLookup
+from sextant.apiserver.openapi.handler import OpenAPI
+from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.apiserver.pki.credentials import Credentials
+from sextant.apiserver.podsecurity.admission import PodSecurity
+from sextant.apiserver.policies.checks import ExpressionChecks
+from sextant.apiserver.policies.dispatcher import Asking
+from sextant.apiserver.policies.mutating import MutatingPolicies
+from sextant.apiserver.policies.parameters import Parameters
+from sextant.apiserver.policies.typechecking import TypeChecking
+from sextant.apiserver.policies.validating import ValidatingPolicies
+from sextant.apiserver.proxy.kubelets import Kubelets
+from sextant.apiserver.request.authorization import Authorizer
+from sextant.apiserver.request.served import ServedResources
+from sextant.apiserver.server import ApiServer
+from sextant.apiserver.subresources.connect import admit_connections
+from sextant.apiserver.subresources.pods import PodSubresources
+from sextant.apiserver.subresources.scale import Scales
+from sextant.apiserver.subresources.streams import Streams
+from sextant.apiserver.subresources.tokens import TokenRequests
+from sextant.apiserver.webhooks.admission import MutatingWebhooks, ValidatingWebhooks, Webhooks
+from sextant.apiserver.webhooks.calls import WebhookCalls
+from sextant.apiserver.webhooks.services import Services
+
+
+@dataclass(frozen=True, slots=True)
+class EdgesConfig:
+    """``pki`` may be None for a server inside a test: a signing key of its own, and no way to kubelets that want one's name.
+
+    ``advertise`` is the address and port by which pods reach the server.
+    """
+
+    pki: ClusterPKI | None = None
+    advertise: tuple[str, int] | None = None
+    token_file: Path | None = None
+    issuer: str = ISSUER
+    allow_anonymous: bool = True
+    authorization: bool = True
+    admission: AdmissionConfig = field(default_factory=AdmissionConfig)
+    credentials: Credentials | None = None
+    """In place of ``pki``, for a cluster whose keys and nodes are somebody else's."""
+    authorizers: frozenset[str] = frozenset({"RBAC", "Node"})
+    former_issuers: tuple[str, ...] = ()
+    audiences: tuple[str, ...] = ()
+    """Of this server, in tokens; by default the issuers."""
+    bootstrap_tokens: bool = True
+    authentication: AuthenticationConfig = field(default_factory=AuthenticationConfig)
+    jwt_algorithms: tuple[str, ...] = ALGORITHMS
+    audit: AuditConfig | None = None
+    seats: int = 600
+    """How many requests run at once; 0 switches priority and fairness off."""
+
+
+class Edges:
+    """An extension of the API server (see server.Extension); ``close`` it after the server has stopped."""
+
+    def __init__(self, config: EdgesConfig | None = None) -> None:
+        self.config = config or EdgesConfig()
+        pki = self.config.pki
+        self._credentials = self.config.credentials or (Credentials.of(pki) if pki else Credentials())
+        self.roles = RoleIndex()
+        self.nodes = NodeIndex()
+        self._kubelets: Kubelets | None = None
+        self._audit_log: AuditLog | None = None
+        self._calls: WebhookCalls | None = None
+
+    async def __call__(self, server: ApiServer) -> None:
+        bootstrap = Bootstrap(server.registry, self._bootstrap_config(server), server.clock)
+        hook = "poststarthook/bootstrap"
+        server.routes.readiness[hook] = lambda: None if bootstrap.is_done else "not finished"
+        await bootstrap.run()
+        modes: dict[str, Authorizer] = {"RBAC": RBACAuthorizer(self.roles), "Node": NodeAuthorizer(self.nodes)}
+        authorizer = UnionAuthorizer([mode for name, mode in modes.items() if name in self.config.authorizers])
+        if self.config.authorization:
+            server.chain.authorizer = authorizer
+        await self._follow(server)
+        services = Services(LiveObjects(server.registry), server.rng)
+        calls = self._calls = WebhookCalls(services, server.clock)
+        custom = CustomResources(server.registry, server.builder, server.clock, server.spawn, calls)
+        self._add_authentication(server)
+        await self._add_admission(server, authorizer, custom, calls)
+        self._add_documents(server, custom)
+        Scales(server.environment, custom.scale_paths).install(server.routes)
+        await custom.start()
+        await RemoteServices(server, services, self._credentials.front_proxy).start()
+        await LocalServices(server).start()
+        await TypeChecking(server.registry, custom.openapi).start(server.spawn)
+        if self.config.seats:
+            await FlowControl(server, self.config.seats).start()
+        if self.config.audit is not None:
+            self._audit_log = AuditLog(self.config.audit, server.clock)
+            server.chain.auditor = Auditor(self.config.audit.policy, self._audit_log)
+
+    async def close(self) -> None:
+        """Close the audit log and the connections to kubelets and webhooks. Safe twice."""
+        if self._audit_log is not None:
+            self._audit_log.close()
+        if self._calls is not None:
+            await self._calls.close()
+        if self._kubelets is not None:
+            await self._kubelets.close()
+
+    def _bootstrap_config(self, server: ApiServer) -> BootstrapConfig:
+        network, credentials = server.config.service_ranges.cluster_ips, self._credentials
+        return BootstrapConfig(
+            service_network=str(network),
+            service_address=str(network.network_address + 1),
+            dns_address=str(network.network_address + 10),
+            advertise=self.config.advertise,
+            client_ca=credentials.client_authority,
+            front_proxy_ca=credentials.front_proxy.authority,
+            request_headers=credentials.front_proxy.published(),
+            has_own_nodes=self.config.credentials is None,
+        )
+
+    async def _follow(self, server: ApiServer) -> None:
+        """Keep the indexes that authorization decides by."""
+        registry = server.registry
+        aggregation = RoleAggregation(self.roles, registry.store_of(GROUP, CLUSTER_ROLES))
+
+        def cluster_role(event: WatchEvent) -> None:
+            self.roles.observe_cluster_role(event)
+            aggregation.observe(event)
+
+        followed: list[tuple[str, str, Observer]] = [
+            (GROUP, CLUSTER_ROLES, cluster_role),
+            (GROUP, CLUSTER_ROLE_BINDINGS, self.roles.observe_binding),
+            (GROUP, ROLES, self.roles.observe_role),
+            (GROUP, ROLE_BINDINGS, self.roles.observe_binding),
+            ("", "pods", self.nodes.observe_pod),
+            ("", "persistentvolumes", self.nodes.observe_volume),
+        ]
+        for group, plural, observer in followed:
+            await registry.store_of(group, plural).observe(observer)
+        server.spawn(aggregation.run(), "cluster role aggregation")
+
+    def _add_authentication(self, server: ApiServer) -> None:
+        config, objects, routes = self.config, RegistryLookup(server.registry), server.routes
+        key = self._credentials.signing_key
+        keys, issuers = [key.public_key(), *self._credentials.verifying_keys], (config.issuer, *config.former_issuers)
+        audiences = config.audiences or issuers
+        accounts, *former = (ServiceAccountTokens(keys, objects, server.clock, one, audiences) for one in issuers)
+        tokens = TokenChain([accounts, *former, ForThisServer(self._other_tokens(server), audiences)])
+        anonymous = config.authentication.anonymous or Anonymous(enabled=True)
+        is_open, paths = config.allow_anonymous and anonymous.enabled, [one.path for one in anonymous.conditions]
+        # The chain asks authenticators it was given first: callers may bring their own.
+        server.chain.authenticators.append(RequestAuthenticator(tokens, allow_anonymous=is_open, anonymous_paths=paths))
+        routes.middlewares.append(Impersonation(server.chain.authorizer))
+        Reviews(server.chain.authorizer, self.roles, tokens, accounts.audiences).install(routes)
+        issuer = TokenIssuer(key, server.clock, config.issuer)
+        TokenRequests(objects, issuer, accounts.audiences, server.admission).install(routes)
+        KeySet(config.issuer, accounts).install(routes)
+        self._kubelets = Kubelets(objects, self._credentials.kubelet, server.clock)
+        Streams(objects, self._kubelets, server.chain.authorizer).install(routes)
+        admit_connections(routes, server.admission)
+        PodSubresources(server.registry, server.environment).install(routes)
+
+    def _other_tokens(self, server: ApiServer) -> TokenChain:
+        """All kinds of bearer token besides those of service accounts."""
+        config = self.config
+        kinds: list[TokenAuthenticator] = [StaticTokens.from_file(config.token_file)] if config.token_file else []
+        if config.bootstrap_tokens:
+            kinds.append(BootstrapTokens(RegistryLookup(server.registry), server.clock))
+        kinds += [OIDCTokens(one, server.clock, config.jwt_algorithms) for one in config.authentication.jwt]
+        return TokenChain(kinds)
+
+    async def _add_admission(
+        self, server: ApiServer, authorizer: UnionAuthorizer, custom: CustomResources, calls: WebhookCalls
+    ) -> None:
+        admission = server.admission
+        admission.add(CustomResourceAdmission(custom))
+        admission.add(ExpressionChecks())
+        admission.plugins.insert(0, NodeRestriction(self.nodes))
+        if self.config.authorization:
+            admission.add(RBACEscalation(EscalationGuard(self.roles, authorizer)))
+            admission.add(SignerPermission(authorizer))
+        live, versions = LiveObjects(server.registry), Versions(server.registry)
+        matcher, configured = Matcher(live, versions), await follow(server.registry)
+        parameters = Parameters(server.registry, live)
+        asking = Asking(configured, matcher, versions, parameters, server.chain.authorizer)
+        webhooks = Webhooks(configured, matcher, versions, calls, server.chain.authorizer)
+        config = self.config.admission
+        admission.add(PodSecurity(live, config.settings.get(PodSecurity.name, {})))
+        optional = optional_plugins(server.registry, config, server.chain.authorizer)
+        for plugin in optional:
+            if plugin.name in config.enabled:
+                admission.add(plugin)
+        for factory in config.rules:
+            admission.add(RulePlugin(factory, config.settings.get(factory.type, {}), live, server.clock))
+        admission.add(MutatingPolicies(asking))
+        admission.add(MutatingWebhooks(webhooks))
+        admission.add(ValidatingPolicies(asking))
+        admission.add(ValidatingWebhooks(webhooks))
+        config.check_names({plugin.name for plugin in (*admission.plugins, *optional)})
+        admission.plugins = [plugin for plugin in admission.plugins if plugin.name not in config.disabled]
+
+    def _add_documents(self, server: ApiServer, custom: CustomResources) -> None:
+        served = ServedResources(server.registry, server.routes)
+        Discovery(served, lambda: _address(server)).install(server.routes)
+        OpenAPI(served, custom.openapi, KUBERNETES_VERSION).install(server.routes)
+
+
+def _address(server: ApiServer) -> str:
+    found = next((item for item in server.addresses if not isinstance(item, str)), ("", 0))
+    return f"{found[0]}:{found[1]}"

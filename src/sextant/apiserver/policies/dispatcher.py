@@ -1,0 +1,106 @@
+"""Which policies are asked about a write, with which parameters, and what they see of it."""
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from sextant.apimachinery import meta
+from sextant.apimachinery.labels import SelectorError
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.admission.chain import AdmissionRequest
+from sextant.apiserver.admission.config_cache import Followed
+from sextant.apiserver.admission.expressions import Conditions, variables_of
+from sextant.apiserver.admission.matching import Matcher
+from sextant.apiserver.admission.versions import Versions
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.policies.compiled import Compiled, Policies
+from sextant.apiserver.policies.parameters import ConfigurationError, Parameters
+from sextant.apiserver.request.authorization import Authorizer
+from sextant.foundation.jsonio import JSONObject
+
+
+class Asked(NamedTuple):
+    """One policy with one binding and one parameter; or why it cannot be asked."""
+
+    policy: Compiled
+    binding: JSONObject | None
+    registered: RegisteredResource
+    parameter: JSONObject | None = None
+    problem: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Asking:
+    """What both kinds of policies need."""
+
+    configured: Mapping[str, Followed]
+    matcher: Matcher
+    versions: Versions
+    parameters: Parameters
+    authorizer: Authorizer
+
+    async def about(self, request: AdmissionRequest, kind: str, policies: Policies) -> AsyncIterator[Asked]:
+        """Yield what is to be asked, in the order of names. ``kind`` is "validating" or "mutating"."""
+        bindings: dict[str, list[JSONObject]] = {}
+        for binding in self.configured[f"{kind}admissionpolicybindings"].all():
+            bindings.setdefault(str(binding["spec"].get("policyName")), []).append(binding)
+        for raw in self.configured[f"{kind}admissionpolicies"].all() if bindings else ():
+            bound = bindings.get(meta.name(raw))
+            if not bound or not raw.get("spec"):
+                continue
+            constraints = raw["spec"].get("matchConstraints") or {}
+            policy = policies.of(raw)
+            try:
+                seen = await self._seen(constraints, request)
+            except (StatusError, SelectorError) as error:
+                yield Asked(policy, None, request.registered, problem=f"failed to configure policy: {error}")
+                continue
+            if seen is None:
+                continue
+            for binding in bound:
+                async for asked in self._bound(policy, binding, seen, request):
+                    yield asked
+
+    async def _seen(self, constraints: JSONObject, request: AdmissionRequest) -> RegisteredResource | None:
+        return await self.matcher.match(constraints, request, "resourceRules")
+
+    async def _bound(
+        self, policy: Compiled, binding: JSONObject, seen: RegisteredResource, request: AdmissionRequest
+    ) -> AsyncIterator[Asked]:
+        narrowed = binding["spec"].get("matchResources")
+        try:
+            if narrowed and not await self._is_within(narrowed, request):
+                return
+            found = await self.parameters.of(policy.policy, binding, request.namespace)
+        except (ConfigurationError, StatusError, SelectorError) as error:
+            yield Asked(policy, binding, seen, problem=f"failed to configure binding: {error}")
+            return
+        for parameter in found:
+            yield Asked(policy, binding, seen, parameter)
+
+    async def _is_within(self, narrowed: JSONObject, request: AdmissionRequest) -> bool:
+        """Whether a binding is about the write; one without rules is about all that its policy is."""
+        everything = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"]}
+        rules: Sequence[JSONObject] = narrowed.get("resourceRules") or [everything]
+        return await self.matcher.match({**narrowed, "resourceRules": rules}, request, "resourceRules") is not None
+
+    async def values(self, asked: Asked, request: AdmissionRequest, new: JSONObject | None) -> dict[str, Any]:
+        """Return what expressions may look at; ``new`` is in the version that the policy asks for."""
+        old = await self.versions.convert(request.old, request.registered, asked.registered)
+        found = variables_of(request, asked.registered, new, old, self.authorizer)
+        is_namespace = request.registered.key == ("", "v1", "namespaces")
+        namespace = None if is_namespace else await self.matcher.namespace(request)
+        if namespace is not None:
+            kept = {name: value for name, value in namespace["metadata"].items() if name != "managedFields"}
+            namespace = {**namespace, "metadata": kept}
+        return found | {"namespaceObject": namespace, "params": asked.parameter}
+
+
+def applies(policy: Compiled, values: Mapping[str, Any]) -> bool:
+    """Whether the match conditions of a policy hold.
+
+    Raises:
+        EvaluationError: that cannot be said.
+
+    """
+    return Conditions.of(policy.spec).hold(values, policy.program)

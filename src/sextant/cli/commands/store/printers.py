@@ -1,0 +1,183 @@
+"""How replies are printed: in words, or whole as JSON, as fields, as etcd's own bytes; in etcdctl's forms.
+
+Bytes are printed as they are, quoted in ``fields``, as base64 in ``json``.
+"""
+
+import base64
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import orjson
+
+from sextant.cli.commands.store.errors import BAD_FEATURE, CommandError
+from sextant.cli.commands.store.quoting import quote
+from sextant.wire.proto.codec import Field, Fields, Kind, Message
+
+FORMS = ("simple", "json", "fields", "table", "protobuf")
+Line = str | bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """What a server answered, as it came."""
+
+    message: Message
+    fields: Fields
+
+
+@dataclass(frozen=True, slots=True)
+class Output:
+    """The form that was asked for."""
+
+    form: str = "simple"
+    is_hex: bool = False
+
+    def show(self, reply: Reply, simple: Iterable[Line], document: Callable[[Fields], object] | None = None) -> None:
+        """Print a reply; ``simple`` are its lines for people, ``document`` makes its JSON where etcd has one of its own."""
+        if self.form == "simple":
+            print_lines(simple)
+        elif self.form == "json":
+            # only ids of members are told apart by their looks
+            is_hex = self.is_hex and reply.message.name.startswith("Member")
+            whole = json_of(reply.message, reply.fields, is_hex=is_hex)
+            print_json(whole if document is None else document(reply.fields))
+        elif self.form == "fields":
+            print_lines(field_lines(reply.message, reply.fields, is_hex=self.is_hex))
+        elif self.form == "protobuf":
+            sys.stdout.buffer.write(reply.message.encode(reply.fields))
+            sys.stdout.buffer.flush()
+        else:
+            self.refuse()
+
+    def show_rows(
+        self, header: Sequence[str], rows: Sequence[Sequence[str]], documents: object, fields: Iterable[Line]
+    ) -> None:
+        """Print what is a table by nature."""
+        if self.form == "simple":
+            print_lines(", ".join(row) for row in rows)
+        elif self.form == "table":
+            print_lines(table_lines(header, rows))
+        elif self.form == "json":
+            print_json(documents)
+        elif self.form == "fields":
+            print_lines(fields)
+        else:
+            self.refuse()
+
+    def refuse(self) -> None:
+        raise CommandError(f"{self.form} not supported as output format", BAD_FEATURE)
+
+    def shown(self, data: bytes) -> bytes:
+        """Return a key or a value for people."""
+        return b"".join(b"\\x%02x" % byte for byte in data) if self.is_hex else data
+
+
+def print_lines(lines: Iterable[Line]) -> None:
+    out = sys.stdout.buffer
+    for line in lines:
+        out.write((line if isinstance(line, bytes) else line.encode(errors="surrogateescape")) + b"\n")
+    out.flush()
+
+
+def print_json(document: object) -> None:
+    print_lines([orjson.dumps(document)])
+
+
+def json_of(message: Message, fields: Fields, *, is_hex: bool = False) -> dict[str, Any]:
+    """Return a message as Go's JSON has it: numbers are numbers, enums too, bytes are base64, zeros are left out."""
+    found: dict[str, Any] = {}
+    for field in message.fields:
+        value = fields.get(field.name)
+        if value is None or (not value and field.message is None):
+            continue
+        if not field.is_repeated:
+            found[field.name] = _json_value(field, value, is_hex)
+        elif value:
+            found[field.name] = [_json_value(field, item, is_hex) for item in value]
+    return {"Response": found} if message.name == "ResponseOp" else found
+
+
+def _json_value(field: Field, value: Any, is_hex: bool) -> object:
+    if field.message is not None:
+        return json_of(field.message, value, is_hex=is_hex)
+    if field.kind is Kind.BYTES:
+        return base64.b64encode(value).decode()
+    return f"{value:x}" if is_hex and _is_id(field) else value
+
+
+def _is_id(field: Field) -> bool:
+    return field.kind is Kind.UINT64 and field.name.lower().endswith("id")
+
+
+_LABELS = {"dbSize": "DBSize", "alarm": "AlarmType", "peerURLs": "PeerURL", "clientURLs": "ClientURL", "keys": "Key"}
+# a line for each in place of one for all
+_SPREAD = frozenset({"peerURLs", "clientURLs", "keys"})
+# a revision of 0 is none: of a header that has no say in it
+_ONLY_IF_THERE = frozenset({"revision", "error"})
+
+
+def field_lines(message: Message, fields: Fields, prefix: str = "", *, is_hex: bool = False) -> Iterator[str]:
+    """Yield a line for each field of a message, and of the messages in it, zeros too."""
+    for field in message.fields:
+        value = fields.get(field.name)
+        if field.message is not None:
+            inner = (value or []) if field.is_repeated else [] if value is None else [value]
+            for one in inner:
+                yield from field_lines(
+                    field.message, one, "Prev" if field.name.startswith("prev_") else prefix, is_hex=is_hex
+                )
+                if field.message.name in {"Member", "AlarmMember"}:
+                    yield ""
+        elif value or field.name not in _ONLY_IF_THERE:
+            yield from _field_line(field, value, prefix, is_hex)
+
+
+def _field_line(field: Field, value: Any, prefix: str, is_hex: bool) -> Iterator[str]:
+    label = f'"{prefix}{_LABELS.get(field.name) or _go_name(field.name)}" :'
+    if field.name in _SPREAD:
+        yield from (f"{label} {_shown(field, item, is_hex)}" for item in value or ())
+    elif field.is_repeated:
+        yield " ".join([label, *(_shown(field, item, is_hex) for item in value or ())])
+    else:
+        yield f"{label} {_shown(field, value, is_hex)}"
+
+
+def _shown(field: Field, value: Any, is_hex: bool) -> str:
+    if field.kind in {Kind.BYTES, Kind.STRING}:
+        return quote(value if isinstance(value, bytes) else (value or "").encode())
+    if field.kind is Kind.BOOL:
+        return str(bool(value)).lower()
+    if field.enum is not None:
+        return next(name for name, number in field.enum.items() if number == (value or 0))
+    if is_hex and _is_id(field):
+        return f"{value or 0:x}"
+    return f"{value or 0:016x}" if is_hex and field.name in {"ID", "lease"} else str(value or 0)
+
+
+def _go_name(name: str) -> str:
+    """Return a field's name as Go programs have it: ``cluster_id`` is ``ClusterID``."""
+    return "".join("ID" if part == "id" else part[:1].upper() + part[1:] for part in name.split("_"))
+
+
+def table_lines(header: Sequence[str], rows: Sequence[Sequence[str]]) -> Iterator[str]:
+    """Yield a table in a frame as etcdctl does: names in the middle, values on the right."""
+    names = [name.replace("_", " ").upper() for name in header]
+    widths = [max(map(len, column)) for column in zip(names, *rows, strict=True)]
+    rule = "+" + "+".join("-" * (width + 2) for width in widths) + "+"
+    yield rule
+    yield _row(_centred(name, width) for name, width in zip(names, widths, strict=True))
+    yield rule
+    for row in rows:
+        yield _row(cell.rjust(width) for cell, width in zip(row, widths, strict=True))
+    yield rule
+
+
+def _row(cells: Iterable[str]) -> str:
+    return f"| {' | '.join(cells)} |"
+
+
+def _centred(text: str, width: int) -> str:
+    left = (width - len(text)) // 2
+    return (" " * left + text).ljust(width)

@@ -1,0 +1,271 @@
+"""etcd's flags, environment variables and configuration file, for whoever starts ours where etcd was started.
+
+Each flag that etcd 3.4 to 3.6 knows is here: it does what it does there, or has no meaning for a single member with a log of its
+own, or is refused, saying why. Nothing that protects a store is passed over in silence.
+"""
+
+import difflib
+import logging
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, TypeVar
+from urllib.parse import urlsplit
+
+import click
+
+from sextant import __version__
+from sextant.cli.durations import parse_duration
+from sextant.foundation import exit_codes, yamlio
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.config import ConfigError
+from sextant.store.disk.segmentlog import Durability
+from sextant.store.embedded import VERSION
+from sextant.store.factory import StoreServerConfig
+from sextant.store.validation import RequestLimits
+from sextant.wire.selfsigned import make_certificate
+
+T = TypeVar("T")
+Values = dict[str, str]
+
+
+def _words(text: str) -> frozenset[str]:
+    return frozenset(text.split())
+
+
+_APPLIED = _words("""
+name data-dir listen-client-urls advertise-client-urls listen-metrics-urls cert-file key-file trusted-ca-file
+client-cert-auth auto-tls cors initial-advertise-peer-urls quota-backend-bytes auto-compaction-mode auto-compaction-retention max-txn-ops max-request-bytes
+watch-progress-notify-interval auth-token auth-token-ttl unsafe-no-fsync log-level log-format initial-cluster config-file
+""")
+
+_MEANINGLESS = _words("""
+advertise-peer-urls auto-compaction-batch-limit backend-batch-interval backend-batch-limit backend-bbolt-freelist-type
+bcrypt-cost bootstrap-defrag-threshold-megabytes compact-hash-check-enabled compact-hash-check-time compaction-batch-limit
+compaction-sleep-interval corrupt-check-time debug downgrade-check-time election-timeout enable-grpc-gateway
+enable-lease-checkpoint enable-lease-checkpoint-persist enable-log-rotation enable-pprof enable-v2 feature-gates
+force-new-cluster grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout heartbeat-interval
+initial-cluster-state initial-cluster-token initial-corrupt-check initial-election-tick-advance
+listen-peer-urls log-outputs log-package-levels log-rotation-config-json logger max-concurrent-streams max-learners
+max-snapshots max-wals memory-mlock metrics peer-auto-tls peer-cert-allowed-cn peer-cert-allowed-hostname peer-cert-file
+peer-client-cert-auth peer-client-cert-file peer-client-key-file peer-crl-file peer-key-file peer-skip-client-san-verification
+peer-trusted-ca-file pre-vote self-signed-cert-validity snapshot-catchup-entries snapshot-count socket-reuse-address
+socket-reuse-port stop-grpc-service-on-defrag strict-reconfig-check txn-mode-write-with-shared-buffer v2-deprecation
+warning-apply-duration warning-unary-request-duration
+""")
+
+# Units that were written for an etcd say these. Each has a substitute that protects as much, so it is told and not refused.
+_REPLACED = {
+    "cipher-suites": "the ciphers are those of OpenSSL's default level",
+    "wal-dir": "there is one log, in --data-dir",
+}
+_REFUSED = {
+    "client-cert-allowed-cn": "every certificate of --trusted-ca-file is admitted",
+    "client-cert-allowed-hostname": "every certificate of --trusted-ca-file is admitted",
+    "client-cert-file": "there is no client in this process",
+    "client-crl-file": "revocation lists are not read",
+    "client-key-file": "there is no client in this process",
+    "discovery": "there is one member",
+    "discovery-endpoints": "there is one member",
+    "discovery-srv": "there is one member",
+    "discovery-token": "there is one member",
+    "enable-distributed-tracing": "there are no traces yet",
+    "host-whitelist": "every host name is answered; keep it on loopback or use TLS",
+    "tls-max-version": "TLS 1.2 and 1.3 are spoken",
+    "tls-min-version": "TLS 1.2 and 1.3 are spoken",
+}
+_HARMLESS = {"host-whitelist": "*", "tls-min-version": "TLS1.2", "tls-max-version": "TLS1.3"}
+
+# these take a value only behind an equals sign
+_SWITCHES = _words("""
+auto-tls client-cert-auth compact-hash-check-enabled debug enable-distributed-tracing enable-grpc-gateway
+enable-lease-checkpoint enable-lease-checkpoint-persist enable-log-rotation enable-pprof enable-v2 force-new-cluster
+initial-corrupt-check initial-election-tick-advance memory-mlock peer-auto-tls peer-client-cert-auth
+peer-skip-client-san-verification pre-vote socket-reuse-address socket-reuse-port stop-grpc-service-on-defrag
+strict-reconfig-check txn-mode-write-with-shared-buffer unsafe-no-fsync
+""")
+KNOWN = _APPLIED | _MEANINGLESS | _REFUSED.keys() | _REPLACED.keys()
+
+_logger = logging.getLogger("sextant.run")
+_LEVELS = {"debug": "debug", "info": "info", "warn": "warning", "error": "error", "panic": "error", "fatal": "error"}
+_SECTION = "client-transport-security"
+
+
+def read(arguments: Sequence[str], environment: Mapping[str, str]) -> Values:
+    """Return flags by name: as given, else from ``ETCD_...``; with a configuration file that alone, as etcd does."""
+    flags = dict(_flags(arguments))
+    for name in KNOWN:
+        value = environment.get("ETCD_" + name.upper().replace("-", "_"))
+        if value and name not in flags:
+            flags[name] = value
+    if path := flags.get("config-file"):
+        flags = _file(Path(path))
+    _refuse_what_would_be_missed(flags)
+    return flags
+
+
+def _flags(arguments: Sequence[str]) -> Iterable[tuple[str, str]]:
+    words = iter(arguments)
+    for word in words:
+        if not word.startswith("-") or word.strip("-") == "":
+            raise click.UsageError(f"{word!r} is not a valid flag")
+        name, equals, value = word.removeprefix("-").removeprefix("-").partition("=")
+        name = _known(name)
+        if not equals:
+            value = "true" if name in _SWITCHES else next(words, "")
+            if not value:
+                raise click.UsageError(f"flag needs an argument: --{name}")
+        yield name, value
+
+
+def _known(name: str) -> str:
+    plain = name.removeprefix("experimental-")
+    if plain not in KNOWN:
+        near = difflib.get_close_matches(plain, KNOWN, n=1)
+        raise click.UsageError(f"unknown flag: --{name}" + (f"; did you mean --{near[0]}?" if near else ""))
+    return plain
+
+
+def _file(path: Path) -> Values:
+    try:
+        document = yamlio.load(path.read_bytes())
+    except (OSError, yamlio.YAMLError) as exc:
+        raise ConfigError(f"{path}: {exc}") from exc
+    if not isinstance(document, dict):
+        raise ConfigError(f"{path}: want a mapping of etcd's settings")
+    given = {**document, **(document.get(_SECTION) or {})}
+    sections = {_SECTION, "peer-transport-security"}
+    return {_known(name): _text(value) for name, value in given.items() if name not in sections and value is not None}
+
+
+def _text(value: Any) -> str:
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def _refuse_what_would_be_missed(flags: Values) -> None:
+    for name, reason in _REFUSED.items():
+        value = flags.get(name, "")
+        if value and value != "false" and value != _HARMLESS.get(name):
+            raise ConfigError(f"--{name}={value} cannot be done: {reason}")
+    members = [part for part in flags.get("initial-cluster", "").split(",") if part]
+    if len(members) > 1:
+        raise ConfigError(f"--initial-cluster names {len(members)} members; this store is a single one")
+
+
+def server_config(flags: Values) -> StoreServerConfig:
+    """Return the server that ``flags`` ask for.
+
+    Raises:
+        ConfigError: a value is wrong; the text names the flag.
+
+    """
+    name = flags.get("name") or "default"
+    if _parsed(flags, "client-cert-auth", _switch, default=False) and not flags.get("trusted-ca-file"):
+        raise ConfigError("--client-cert-auth needs --trusted-ca-file")
+    if (kind := flags.get("auth-token") or "simple") != "simple":
+        raise ConfigError(f"--auth-token={kind} cannot be done: want simple")
+    seconds, revisions = _compaction(flags)
+    directory = Path(flags.get("data-dir") or f"{name}.etcd").absolute()
+    cert_file, key_file = flags.get("cert-file", ""), flags.get("key-file", "")
+    if _parsed(flags, "auto-tls", _switch, default=False) and not cert_file:
+        cert_file, key_file = (str(path) for path in _own_certificate(directory))
+    limits = RequestLimits()
+    return StoreServerConfig(
+        directory=directory,
+        name=name,
+        listen=_urls(flags, "listen-client-urls") or ("http://localhost:2379",),
+        advertised=_urls(flags, "advertise-client-urls"),
+        monitoring=_urls(flags, "listen-metrics-urls"),
+        peers=_urls(flags, "initial-advertise-peer-urls"),
+        origins=tuple(part for part in flags.get("cors", "*").split(",") if part),
+        cert_file=cert_file,
+        key_file=key_file,
+        client_ca_file=flags.get("trusted-ca-file", ""),
+        quota_bytes=_parsed(flags, "quota-backend-bytes", _whole, default=0) or StoreServerConfig().quota_bytes,
+        durability=Durability.RELAXED if _parsed(flags, "unsafe-no-fsync", _switch, default=False) else Durability.FULL,
+        compact_after_seconds=seconds,
+        compact_after_revisions=revisions,
+        progress_seconds=_parsed(flags, "watch-progress-notify-interval", parse_duration, default=600.0),
+        token_seconds=_parsed(flags, "auth-token-ttl", _whole, default=300),
+        limits=RequestLimits(
+            _parsed(flags, "max-txn-ops", _whole, default=limits.max_txn_ops),
+            _parsed(flags, "max-request-bytes", _whole, default=limits.max_request_bytes),
+        ),
+    )
+
+
+def _own_certificate(directory: Path) -> tuple[Path, Path]:
+    """Where etcd keeps the certificate that it makes for itself, and its key."""
+    folder = directory / "fixtures" / "client"
+    return folder / "cert.pem", folder / "key.pem"
+
+
+def stage(flags: Values, config: StoreServerConfig) -> Mapping[str, StoreServerConfig]:
+    """Return what to run, when it is about to: its directory is made, and what the flags do not do is logged."""
+    config.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    certificate, key = _own_certificate(config.directory)
+    if config.cert_file == str(certificate):
+        hosts = dict.fromkeys(urlsplit(url).hostname or "localhost" for url in config.listen)
+        make_certificate(certificate, key, hosts, SystemClock().now())
+    for name, reason in _REPLACED.items():
+        if flags.get(name):
+            _logger.warning("--%s=%s is not done: %s", name, flags[name], reason)
+    if unused := [f"--{name}" for name in sorted(flags) if name in _MEANINGLESS]:
+        _logger.info("these flags change nothing here", extra={"flags": " ".join(unused)})
+    return {"store-server": config}
+
+
+def print_version() -> int:
+    click.echo(f"etcd Version: {VERSION}\nSextant Version: {__version__}")
+    return exit_codes.OK
+
+
+def log_level(flags: Values) -> str:
+    return _parsed(flags, "log-level", _level, default="info")
+
+
+def _compaction(flags: Values) -> tuple[float, int]:
+    """Return how many seconds and how many revisions of history are kept; 0 where that is no measure."""
+    mode = flags.get("auto-compaction-mode", "periodic")
+    if mode not in ("periodic", "revision"):
+        raise ConfigError(f"invalid value {mode!r} for --auto-compaction-mode: want periodic or revision")
+    if mode == "revision":
+        return 0.0, _parsed(flags, "auto-compaction-retention", _whole, default=0)
+    return _parsed(flags, "auto-compaction-retention", _hours, default=0.0), 0
+
+
+def _urls(flags: Values, name: str) -> tuple[str, ...]:
+    return tuple(url.strip() for url in flags.get(name, "").split(",") if url.strip())
+
+
+# values: each of these raises ValueError with what is allowed
+
+
+def _parsed(flags: Values, name: str, parse: Callable[[str], T], *, default: T) -> T:
+    text = flags.get(name, "")
+    try:
+        return parse(text) if text else default
+    except ValueError as exc:
+        raise ConfigError(f"invalid value {text!r} for --{name}: {exc}") from None
+
+
+def _whole(text: str) -> int:
+    if not text.isdigit():
+        raise ValueError("want a whole number")
+    return int(text)
+
+
+def _hours(text: str) -> float:
+    """Read a duration in which a bare number is hours."""
+    return float(text) * 3600 if text.isdigit() else parse_duration(text)
+
+
+def _switch(text: str) -> bool:
+    if text not in ("true", "false"):
+        raise ValueError("want true or false")
+    return text == "true"
+
+
+def _level(text: str) -> str:
+    if text not in _LEVELS:
+        raise ValueError(f"want {', '.join(_LEVELS)}")
+    return _LEVELS[text]

@@ -1,0 +1,149 @@
+"""The work of ``apply``: server-side apply of each manifest, told in kubectl's words.
+
+Our field manager owns exactly the fields that the manifest names; fields of other managers are never taken silently.
+"""
+
+import re
+from dataclasses import dataclass
+
+import click
+import orjson
+
+from sextant.apimachinery.status import StatusError, bad_request
+from sextant.cli.errors import report
+from sextant.cli.kubectl.manifests import Manifest, fetch_manifests
+from sextant.cli.kubectl.printing.formats import printer_for
+from sextant.cli.kubectl.session import Session
+from sextant.cli.kubectl.targets import qualified
+from sextant.client.discovery import UnknownResourceError
+from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
+from sextant.client.response_status import is_not_found
+from sextant.client.rest import APPLY_PATCH
+from sextant.foundation import exit_codes
+from sextant.foundation.jsonio import JSONObject
+
+ESTABLISHED_SECONDS = 10.0
+POLL_SECONDS = 0.1
+CONFLICT_HELP = """Please review the fields above--they currently have other managers. Either leave them out of the manifest,
+or repeat the command with --force-conflicts to take them over."""
+
+
+@dataclass(frozen=True, slots=True)
+class ApplyOptions:
+    """The flags of ``apply``."""
+
+    dry_run: str = "none"
+    force_conflicts: bool = False
+    field_manager: str = "sextant"
+    validate: str = "strict"
+    output: str = ""
+
+    @property
+    def suffix(self) -> str:
+        return {"none": "", "client": " (dry run)", "server": " (server dry run)"}[self.dry_run]
+
+
+async def apply_files(session: Session, files: tuple[str, ...], options: ApplyOptions, *, recursive: bool) -> int:
+    """Apply each object in turn; one that is refused does not keep the others from being tried."""
+    code = exit_codes.OK
+    show = printer_for(options.output) if options.output else None
+    for manifest in await fetch_manifests(files, recursive=recursive):
+        try:
+            resource, obj = await locate(session, manifest)
+            result, verdict = await _apply(session, resource, obj, options)
+        except UnknownResourceError as error:
+            click.echo(_unknown(manifest, error), err=True)
+            code = exit_codes.FAILURE
+        except StatusError as error:
+            _refused(error, manifest)
+            code = exit_codes.FAILURE
+        else:
+            text = show(result) if show else f"{qualified(resource, manifest.name)} {verdict}{options.suffix}\n"
+            click.echo(text, nl=False)
+    return code
+
+
+async def locate(session: Session, manifest: Manifest) -> tuple[ResourceType, JSONObject]:
+    """The manifest's resource type, and its object with the namespace that it is meant for."""
+    resource = (await session.discovery.resource_of(manifest.obj)).type
+    metadata = dict(manifest.obj["metadata"])
+    if not resource.namespaced:
+        metadata.pop("namespace", None)
+    elif not metadata.get("namespace"):
+        metadata["namespace"] = session.namespace
+    elif session.is_namespace_given and metadata["namespace"] != session.namespace:
+        raise click.ClickException(
+            f'the namespace from the provided object "{metadata["namespace"]}" does not match the namespace '
+            f"\"{session.namespace}\". You must pass '--namespace={metadata['namespace']}' to perform this operation."
+        )
+    return resource, {**manifest.obj, "metadata": metadata}
+
+
+async def _apply(
+    session: Session, resource: ResourceType, obj: JSONObject, options: ApplyOptions
+) -> tuple[JSONObject, str]:
+    namespace, name = obj["metadata"].get("namespace", ""), obj["metadata"]["name"]
+    before = await _current(session, resource, namespace, name)
+    if options.dry_run == "client":
+        return obj, "configured" if before else "created"
+    query = [("fieldManager", options.field_manager), ("fieldValidation", options.validate.capitalize())]
+    query += [("force", "true")] if options.force_conflicts else []
+    query += [("dryRun", "All")] if options.dry_run == "server" else []
+    path = resource.path(namespace, name)
+    response = await session.client.request("PATCH", path, query, orjson.dumps(obj), content_type=APPLY_PATCH)
+    result: JSONObject = orjson.loads(response.body)
+    if response.status == 201:
+        if resource == CUSTOMRESOURCEDEFINITIONS and options.dry_run == "none":
+            await _established(session, name)
+        return result, "created"
+    return result, "unchanged" if before is not None and _same(before, result) else "configured"
+
+
+async def _current(session: Session, resource: ResourceType, namespace: str, name: str) -> JSONObject | None:
+    try:
+        return await session.client.get(resource, name, namespace)
+    except StatusError as error:
+        if is_not_found(error):
+            return None
+        raise
+
+
+def _same(before: JSONObject, after: JSONObject) -> bool:
+    """Whether an apply changed nothing; a dry run gives no new resourceVersion, so the contents are compared."""
+    ignored = {"managedFields", "resourceVersion"}
+
+    def content(obj: JSONObject) -> JSONObject:
+        metadata = {key: value for key, value in obj["metadata"].items() if key not in ignored}
+        return {**obj, "metadata": metadata}
+
+    return content(before) == content(after)
+
+
+async def _established(session: Session, name: str) -> None:
+    """Wait until a new custom resource is served, so that objects of it may follow in the same run."""
+    deadline = session.clock.monotonic() + ESTABLISHED_SECONDS
+    while session.clock.monotonic() < deadline:
+        crd = await session.client.get(CUSTOMRESOURCEDEFINITIONS, name)
+        conditions = (crd.get("status") or {}).get("conditions") or ()
+        if any(one["type"] == "Established" and one["status"] == "True" for one in conditions):
+            break
+        await session.clock.sleep(POLL_SECONDS)
+    session.discovery.invalidate()
+
+
+def _unknown(manifest: Manifest, error: UnknownResourceError) -> str:
+    return (
+        f'error: resource mapping not found for name: "{manifest.name}" from "{manifest.source}": {error}\n'
+        "ensure CRDs are installed first"
+    )
+
+
+def _refused(error: StatusError, manifest: Manifest) -> None:
+    causes = [cause for cause in error.details.get("causes") or () if cause.get("reason") == "FieldManagerConflict"]
+    if causes:
+        click.echo(f"error: {error}\n{CONFLICT_HELP}", err=True)
+        return
+    if unknown := re.findall(r"\s\.(\S+): field not declared in schema", str(error)):
+        # in the words of kubectl's own apply, which is not server-side
+        error = bad_request("strict decoding error: " + ", ".join(f'unknown field "{path}"' for path in unknown))
+    report(error, f'error when applying "{manifest.source}"')

@@ -1,0 +1,165 @@
+"""The work of ``delete``: ask for deletion, and wait until the objects are gone."""
+
+from dataclasses import dataclass
+
+import click
+
+from sextant.apimachinery.status import StatusError
+from sextant.cli.errors import report
+from sextant.cli.kubectl.apply import locate
+from sextant.cli.kubectl.manifests import fetch_manifests
+from sextant.cli.kubectl.session import Session
+from sextant.cli.kubectl.targets import qualified, resolve, scope, spoken
+from sextant.client.discovery import UnknownResourceError
+from sextant.client.resources import ResourceType
+from sextant.client.response_status import is_not_found
+from sextant.client.rest import DeleteOptions, Selection
+from sextant.foundation import exit_codes
+
+POLL_SECONDS = 0.1
+PROPAGATION = {"background": "Background", "foreground": "Foreground", "orphan": "Orphan"}
+FORCE_WARNING = (
+    "Warning: Immediate deletion does not wait for confirmation that the running resource has been terminated. "
+    "The resource may continue to run on the cluster indefinitely."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class DeletionRequest:
+    """The flags of ``delete``."""
+
+    files: tuple[str, ...] = ()
+    recursive: bool = False
+    selector: str = ""
+    field_selector: str = ""
+    all: bool = False
+    all_namespaces: bool = False
+    cascade: str = "background"
+    grace_period: int = -1
+    now: bool = False
+    force: bool = False
+    wait: bool = True
+    timeout: float = 0.0
+    ignore_not_found: bool = False
+    dry_run: str = "none"
+    output: str = ""
+
+    @property
+    def grace_seconds(self) -> int | None:
+        if self.force and self.grace_period < 0:
+            return 0
+        if self.now:
+            return 1
+        return self.grace_period if self.grace_period >= 0 else None
+
+
+@dataclass(frozen=True, slots=True)
+class Victim:
+    """One object to delete."""
+
+    resource: ResourceType
+    namespace: str
+    name: str
+
+
+class Deleter:
+    """One ``delete``. What does not exist is reported and makes the exit code 1; the rest is deleted all the same."""
+
+    def __init__(self, request: DeletionRequest) -> None:
+        self._request = request
+        self._failed = False
+
+    async def run(self, session: Session, words: tuple[str, ...]) -> int:
+        victims = await (self._from_files(session) if self._request.files else self._from_words(session, words))
+        if self._request.force and self._request.grace_seconds == 0:
+            click.echo(FORCE_WARNING, err=True)
+        asked = [(victim, await self._delete(session, victim)) for victim in victims]
+        gone = [(victim, uid) for victim, uid in asked if uid is not None]
+        if not victims and not self._failed:
+            click.echo("No resources found", err=True)
+        if self._request.wait and self._request.dry_run == "none" and not self._request.force:
+            await self._wait(session, gone)
+        return exit_codes.FAILURE if self._failed else exit_codes.OK
+
+    async def _from_files(self, session: Session) -> list[Victim]:
+        found = []
+        for manifest in await fetch_manifests(self._request.files, recursive=self._request.recursive):
+            try:
+                resource, obj = await locate(session, manifest)
+            except UnknownResourceError as error:
+                self._failed = self._failed or not self._request.ignore_not_found
+                click.echo(f'error: unable to recognize "{manifest.source}": {error}', err=True)
+            else:
+                found.append(Victim(resource, obj["metadata"].get("namespace", ""), manifest.name))
+        return found
+
+    async def _from_words(self, session: Session, words: tuple[str, ...]) -> list[Victim]:
+        request = self._request
+        targets = await resolve(session, words)
+        by_selection = bool(request.selector or request.field_selector or request.all)
+        found: list[Victim] = []
+        for target in targets:
+            namespace = scope(target, session.namespace, all_namespaces=request.all_namespaces)
+            if target.names and by_selection:
+                raise click.ClickException("name cannot be provided when a selector or --all is specified")
+            if not target.names and not by_selection:
+                raise click.ClickException("resource(s) were provided, but no name was specified")
+            found += [Victim(target.type, namespace, name) for name in target.names]
+            if by_selection:
+                selection = Selection(request.selector, request.field_selector, metadata_only=True)
+                async for page in session.client.list_pages(target.type, namespace, selection=selection):
+                    found += [
+                        Victim(target.type, one["metadata"].get("namespace", ""), one["metadata"]["name"])
+                        for one in page["items"]
+                    ]
+        return found
+
+    async def _delete(self, session: Session, victim: Victim) -> str | None:
+        """Ask for the deletion and say so; the object's uid, or None if there was nothing to delete."""
+        request = self._request
+        options = DeleteOptions(
+            PROPAGATION[request.cascade], request.grace_seconds, dry_run=request.dry_run == "server"
+        )
+        uid = ""
+        try:
+            if request.dry_run == "client":
+                await session.client.get(victim.resource, victim.name, victim.namespace)
+            else:
+                answer = await session.client.delete(victim.resource, victim.name, victim.namespace, options=options)
+                is_status = answer.get("kind") == "Status"
+                uid = str((answer.get("details" if is_status else "metadata") or {}).get("uid", ""))
+        except StatusError as error:
+            if not (is_not_found(error) and request.ignore_not_found):
+                self._failed = True
+                report(error)
+            return None
+        click.echo(self._verdict(victim))
+        return uid
+
+    def _verdict(self, victim: Victim) -> str:
+        if self._request.output == "name":
+            return qualified(victim.resource, victim.name)
+        forced = "force deleted" if self._request.force and self._request.grace_seconds == 0 else "deleted"
+        where = f" from {victim.namespace} namespace" if victim.namespace else ""
+        suffix = {"none": "", "client": " (dry run)", "server": " (server dry run)"}[self._request.dry_run]
+        return f"{spoken(victim.resource, victim.name)} {forced}{where}{suffix}"
+
+    async def _wait(self, session: Session, gone: list[tuple[Victim, str]]) -> None:
+        deadline = session.clock.monotonic() + self._request.timeout if self._request.timeout > 0 else None
+        for victim, uid in gone:
+            while await _exists(session, victim, uid):
+                if deadline is not None and session.clock.monotonic() >= deadline:
+                    where = qualified(victim.resource, victim.name)
+                    raise click.ClickException(f"timed out waiting for the condition on {where}")
+                await session.clock.sleep(POLL_SECONDS)
+
+
+async def _exists(session: Session, victim: Victim, uid: str) -> bool:
+    """Whether the object is still there; another one of the same name does not count."""
+    try:
+        found = await session.client.get(victim.resource, victim.name, victim.namespace)
+    except StatusError as error:
+        if is_not_found(error):
+            return False
+        raise
+    return not uid or found["metadata"]["uid"] == uid

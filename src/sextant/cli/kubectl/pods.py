@@ -1,0 +1,80 @@
+"""From what a person names (``x``, ``pod/x``, ``deploy/x``, labels) to pods and their containers."""
+
+import click
+
+from sextant.apimachinery.labels import selector_from_label_selector, selector_from_set
+from sextant.cli.kubectl.session import Session
+from sextant.cli.kubectl.targets import resolve
+from sextant.client.resources import PODS
+from sextant.client.rest import Selection
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+
+DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
+
+
+class PodChoiceError(SextantError):
+    """The words name no pod, or no container of it."""
+
+
+async def named_pods(session: Session, word: str) -> list[JSONObject]:
+    """The pod itself, or the pods that the named object selects, the readiest first."""
+    if "/" not in word:
+        return [await session.client.get(PODS, word, session.namespace)]
+    target = (await resolve(session, [word]))[0]
+    if target.type == PODS:
+        return [await session.client.get(PODS, target.names[0], session.namespace)]
+    owner = await session.client.get(target.type, target.names[0], session.namespace)
+    pods = await pods_of(session, _selector_of(owner, word))
+    if not pods:
+        raise PodChoiceError(f"no pods found for {word}")
+    if len(pods) > 1:
+        click.echo(f"Found {len(pods)} pods, using pod/{pods[0]['metadata']['name']}", err=True)
+    return pods
+
+
+async def pods_of(session: Session, selector: str) -> list[JSONObject]:
+    listed = await session.client.list(PODS, session.namespace, selection=Selection(labels=selector))
+    return sorted(listed["items"], key=_readiness)
+
+
+def _selector_of(owner: JSONObject, word: str) -> str:
+    selector = (owner.get("spec") or {}).get("selector")
+    if not isinstance(selector, dict) or not selector:
+        raise PodChoiceError(f"cannot tell the pods of {word}: it has no selector")
+    if "matchLabels" in selector or "matchExpressions" in selector:
+        return str(selector_from_label_selector(selector))
+    return str(selector_from_set(selector))
+
+
+def _readiness(pod: JSONObject) -> tuple[bool, bool, str]:
+    status = pod.get("status") or {}
+    ready = any(one["type"] == "Ready" and one["status"] == "True" for one in status.get("conditions") or ())
+    return (status.get("phase") != "Running", not ready, pod["metadata"].get("creationTimestamp", ""))
+
+
+def container_names(pod: JSONObject, *, init: bool = True) -> list[str]:
+    spec = pod["spec"]
+    groups = ("initContainers", "containers", "ephemeralContainers") if init else ("containers",)
+    return [container["name"] for group in groups for container in spec.get(group) or ()]
+
+
+def choose_container(pod: JSONObject, wanted: str) -> str:
+    """The container asked for, else the pod's default one, said on stderr when there are several."""
+    name = pod["metadata"]["name"]
+    if wanted:
+        if wanted not in container_names(pod):
+            raise PodChoiceError(f"container {wanted} is not valid for pod {name} (it has: {_listed(pod)})")
+        return wanted
+    annotated = (pod["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER, "")
+    if annotated in container_names(pod):
+        return str(annotated)
+    names = container_names(pod, init=False)
+    if len(container_names(pod)) > 1:
+        click.echo(f'Defaulted container "{names[0]}" out of: {_listed(pod)}', err=True)
+    return names[0]
+
+
+def _listed(pod: JSONObject) -> str:
+    init = {container["name"] for container in pod["spec"].get("initContainers") or ()}
+    return ", ".join(f"{name} (init)" if name in init else name for name in container_names(pod))

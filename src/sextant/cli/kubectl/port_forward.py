@@ -1,0 +1,177 @@
+"""The work of ``port-forward``: ports of this machine's loopback that lead into a pod, each connection a WebSocket of its own.
+
+In ``v4.channel.k8s.io`` a message is one byte of channel and its data: 0 the connection, 1 what went wrong. The first message
+of each channel is the port, in two bytes.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+
+import click
+
+from sextant.cli.kubectl.pods import named_pods
+from sextant.cli.kubectl.session import Session
+from sextant.cli.kubectl.targets import resolve
+from sextant.client.resources import PODS, SERVICES
+from sextant.foundation import exit_codes
+from sextant.foundation.clock import timeout
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import TransportError, UpgradeRefusedError, WebSocket
+
+PROTOCOL = "v4.channel.k8s.io"
+LOOPBACK = "127.0.0.1"
+DATA, ERROR = 0, 1
+PIECE = 32 * 1024
+MAX_ANSWER_BYTES = 256 << 20
+
+
+class ForwardError(SextantError):
+    """The ports cannot be forwarded as asked."""
+
+
+@dataclass(frozen=True, slots=True)
+class Forward:
+    """``local`` 0 is any free port."""
+
+    local: int
+    remote: int
+
+
+async def forward_ports(session: Session, target: str, ports: Sequence[str]) -> int:
+    """Serve until interrupted."""
+    pod = (await named_pods(session, target))[0]
+    phase = (pod.get("status") or {}).get("phase")
+    if phase != "Running":
+        raise ForwardError(f"unable to forward port because pod is not running. Current status={phase}")
+    service = await _service(session, target)
+    forwards = [_forward(text, pod, service) for text in ports]
+    path = PODS.path(pod["metadata"]["namespace"], pod["metadata"]["name"], "portforward")
+    async with AsyncExitStack() as stack:
+        for one in forwards:
+            server = await _listen(session, path, one)
+            stack.callback(server.close)
+        await asyncio.Event().wait()
+    return exit_codes.OK
+
+
+async def exchange(session: Session, pod: JSONObject, port: int, request: bytes) -> bytes:
+    """Send bytes to a port of a pod, and return all that comes back until the other side closes.
+
+    Raises:
+        ForwardError: the answer is too long, or has not ended in the time that the session gives a request.
+
+    """
+    path = PODS.path(pod["metadata"]["namespace"], pod["metadata"]["name"], "portforward")
+    socket = await _connect(session, path, port)
+    whose, seconds = f"port {port} of pod {pod['metadata']['name']}", session.client.timeout_seconds
+    answer = bytearray()
+    try:
+        async with timeout(session.clock, seconds):
+            await socket.send(bytes([DATA]) + request)
+            async for piece in _received(socket, port):
+                answer += piece
+                if len(answer) > MAX_ANSWER_BYTES:
+                    raise ForwardError(f"the answer from {whose} is longer than {MAX_ANSWER_BYTES >> 20} MiB")
+    except TimeoutError as error:
+        raise ForwardError(f"no whole answer from {whose} within {seconds:g} s (see --request-timeout)") from error
+    finally:
+        await socket.close()
+    return bytes(answer)
+
+
+async def _connect(session: Session, path: str, port: int) -> WebSocket:
+    return await session.client.websocket(path, [("ports", str(port)), ("port", str(port))], subprotocols=[PROTOCOL])
+
+
+async def _service(session: Session, target: str) -> JSONObject | None:
+    if "/" not in target:
+        return None
+    found = (await resolve(session, [target]))[0]
+    return await session.client.get(SERVICES, found.names[0], session.namespace) if found.type == SERVICES else None
+
+
+def _forward(text: str, pod: JSONObject, service: JSONObject | None) -> Forward:
+    """Read ``PORT``, ``LOCAL:REMOTE`` or ``:REMOTE``; REMOTE may be a name, and is the service's port where one was named."""
+    local, separator, remote = text.rpartition(":")
+    wanted = _target_port(remote, service) if service is not None else remote
+    number = int(wanted) if wanted.isdigit() else _named_port(wanted, pod)
+    chosen = local if separator else (remote if remote.isdigit() else str(number))
+    if (chosen and not chosen.isdigit()) or int(chosen or 0) > 65535 or not 0 < number <= 65535:
+        raise ForwardError(f"{text!r} is not PORT, LOCAL:REMOTE or :REMOTE with ports from 1 to 65535")
+    return Forward(int(chosen or 0), number)
+
+
+def _target_port(wanted: str, service: JSONObject) -> str:
+    ports = service["spec"].get("ports") or ()
+    for port in ports:
+        if wanted in (str(port["port"]), port.get("name")):
+            return str(port.get("targetPort") or port["port"])
+    known = ", ".join(str(port["port"]) for port in ports)
+    raise ForwardError(f"Service {service['metadata']['name']} does not have a service port {wanted} (it has: {known})")
+
+
+def _named_port(name: str, pod: JSONObject) -> int:
+    ports = [port for container in pod["spec"]["containers"] for port in container.get("ports") or ()]
+    for port in ports:
+        if port.get("name") == name:
+            return int(port["containerPort"])
+    known = ", ".join(port["name"] for port in ports if port.get("name"))
+    raise ForwardError(f"Pod {pod['metadata']['name']} does not have a named port {name!r} (it has: {known or 'none'})")
+
+
+async def _listen(session: Session, path: str, forward: Forward) -> asyncio.Server:
+    async def carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        click.echo(f"Handling connection for {local}", err=True)
+        try:
+            await _carry(session, path, forward.remote, reader, writer)
+        except (TransportError, UpgradeRefusedError, OSError) as error:
+            click.echo(f"error: port {forward.remote}: {error}", err=True)
+        finally:
+            writer.close()
+
+    try:
+        server = await asyncio.start_server(carry, LOOPBACK, forward.local)
+    except OSError as error:
+        raise ForwardError(f"unable to listen on port {forward.local}: {error.strerror or error}") from error
+    local = server.sockets[0].getsockname()[1]
+    click.echo(f"Forwarding from {LOOPBACK}:{local} -> {forward.remote}")
+    return server
+
+
+async def _carry(
+    session: Session, path: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
+    socket = await _connect(session, path, port)
+    sending = asyncio.ensure_future(_send(reader, socket))
+    try:
+        async for piece in _received(socket, port):
+            writer.write(piece)
+            await writer.drain()
+    finally:
+        sending.cancel()
+        await asyncio.wait([sending])
+        await socket.close()
+
+
+async def _send(reader: asyncio.StreamReader, socket: WebSocket) -> None:
+    while piece := await reader.read(PIECE):
+        await socket.send(bytes([DATA]) + piece)
+
+
+async def _received(socket: WebSocket, port: int) -> AsyncIterator[bytes]:
+    announced: set[int] = set()
+    while (message := await socket.receive()) is not None:
+        data = message.encode() if isinstance(message, str) else message
+        if len(data) < 1:
+            continue
+        channel, content = data[0], data[1:]
+        if channel not in announced:
+            announced.add(channel)
+            content = content[2:]
+        if channel == ERROR and content:
+            click.echo(f"error: an error occurred forwarding port {port}: {content.decode(errors='replace')}", err=True)
+        elif channel == DATA and content:
+            yield content

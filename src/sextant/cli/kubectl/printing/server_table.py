@@ -1,0 +1,95 @@
+"""Tables as the server draws them, put together to what ``get`` prints for people."""
+
+from dataclasses import dataclass, field
+from typing import Any
+
+from sextant.apimachinery.meta import parse_rfc3339
+from sextant.apimachinery.table import human_duration
+from sextant.cli.kubectl.targets import qualified
+from sextant.cli.tables import Columns
+from sextant.client.resources import ResourceType
+from sextant.foundation.jsonio import JSONObject
+
+ACCEPT_TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
+
+
+@dataclass(frozen=True, slots=True)
+class TableOptions:
+    """What to show besides the server's columns."""
+
+    wide: bool = False
+    headers: bool = True
+    with_namespace: bool = False
+    with_kind: bool = False
+    show_labels: bool = False
+    label_columns: tuple[str, ...] = ()
+
+
+@dataclass(slots=True)
+class TableWriter:
+    """Formats the Tables of one resource type; the header comes once, before the first row."""
+
+    resource: ResourceType
+    options: TableOptions
+    _columns: Columns = field(default_factory=Columns)
+    _definitions: list[JSONObject] = field(default_factory=list)
+    _has_header: bool = False
+
+    def format(self, table: JSONObject) -> str:
+        """Text for the rows of ``table``, empty where it has none."""
+        self._definitions = table.get("columnDefinitions") or self._definitions
+        shown = [
+            index for index, column in enumerate(self._definitions) if self.options.wide or not column.get("priority")
+        ]
+        rows = [self._row(row, shown) for row in table.get("rows") or ()]
+        if not rows:
+            return ""
+        if self.options.headers and not self._has_header:
+            rows.insert(0, self._header(shown))
+            self._has_header = True
+        return self._columns.format(rows)
+
+    def _header(self, shown: list[int]) -> list[str]:
+        options = self.options
+        names = [str(self._definitions[index]["name"]).upper() for index in shown]
+        labels = [label.rpartition("/")[2].upper() for label in options.label_columns]
+        return ["NAMESPACE"] * options.with_namespace + names + labels + ["LABELS"] * options.show_labels
+
+    def _row(self, row: JSONObject, shown: list[int]) -> list[str]:
+        options = self.options
+        metadata = (row.get("object") or {}).get("metadata") or {}
+        labels = metadata.get("labels") or {}
+        cells = [_text(row["cells"][index]) for index in shown]
+        if options.with_kind and cells:
+            cells[0] = qualified(self.resource, cells[0])
+        before = [metadata.get("namespace", "")] if options.with_namespace else []
+        after = [labels.get(label, "") for label in options.label_columns]
+        if options.show_labels:
+            after.append(",".join(f"{key}={value}" for key, value in sorted(labels.items())) or "<none>")
+        return before + cells + after
+
+
+def _text(cell: Any) -> str:
+    """A cell on one line; what could move the cursor of a terminal is made harmless."""
+    if cell is None:
+        return "<none>"
+    if isinstance(cell, bool):
+        return str(cell).lower()
+    first, newline, _ = str(cell).partition("\n")
+    printable = "".join(char if char.isprintable() else f"\\x{ord(char):02x}" for char in first)
+    return printable + "..." if newline else printable
+
+
+def table_of(document: JSONObject, now: float) -> JSONObject:
+    """``document`` itself, or where a server cannot draw tables, one of names and ages."""
+    if document.get("kind") == "Table":
+        return document
+    items = document.get("items", [document])
+    columns = [{"name": "Name"}, {"name": "Age"}]
+    rows = [{"cells": [one["metadata"]["name"], _age(one, now)], "object": one} for one in items]
+    return {"kind": "Table", "metadata": document["metadata"], "columnDefinitions": columns, "rows": rows}
+
+
+def _age(obj: JSONObject, now: float) -> str:
+    created = obj["metadata"].get("creationTimestamp")
+    return human_duration(now - parse_rfc3339(created)) if created else "<unknown>"

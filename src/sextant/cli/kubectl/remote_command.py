@@ -1,0 +1,140 @@
+"""The work of ``exec``: the channels of ``v5.channel.k8s.io`` between a container's command and this terminal.
+
+A message is one byte of channel and its data: 0 stdin, 1 stdout, 2 stderr, 3 the closing Status, 4 the terminal's size;
+255 closes the channel that its one byte of data names (version 5 only; before, stdin ends with the connection).
+"""
+
+import asyncio
+import os
+import sys
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+
+import click
+import orjson
+
+from sextant.cli.kubectl.pods import choose_container, named_pods
+from sextant.cli.kubectl.session import Session
+from sextant.cli.kubectl.terminal import Terminal
+from sextant.client.resources import PODS
+from sextant.foundation import exit_codes
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import WebSocket
+
+V5 = "v5.channel.k8s.io"
+PROTOCOLS = (V5, "v4.channel.k8s.io")
+STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
+PIECE = 32 * 1024
+
+
+class ExecError(SextantError):
+    """The command could not be run, or its end is unknown."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExecRequest:
+    """The flags of ``exec``."""
+
+    target: str
+    command: list[str]
+    container: str = ""
+    stdin: bool = False
+    tty: bool = False
+
+
+async def run_command(session: Session, request: ExecRequest) -> int:
+    """Run the command and return its exit code."""
+    pod = (await named_pods(session, request.target))[0]
+    phase = (pod.get("status") or {}).get("phase")
+    if phase in {"Succeeded", "Failed"}:
+        raise ExecError(f"cannot exec into a container in a completed pod; current phase is {phase}")
+    tty = request.tty and request.stdin and sys.stdin.isatty()
+    if request.tty and not tty:
+        click.echo("Unable to use a TTY - input is not a terminal or the right kind of file", err=True)
+    query = [("container", choose_container(pod, request.container))]
+    query += [("command", word) for word in request.command]
+    streams = {"stdin": request.stdin, "stdout": True, "stderr": not tty, "tty": tty}
+    query += [(name, "true") for name, wanted in streams.items() if wanted]
+    path = PODS.path(pod["metadata"]["namespace"], pod["metadata"]["name"], "exec")
+    socket = await session.client.websocket(path, query, subprotocols=PROTOCOLS)
+    with Terminal(is_raw=tty) as terminal:
+        return await _converse(socket, terminal, passes_stdin=request.stdin)
+
+
+async def _converse(socket: WebSocket, terminal: Terminal, *, passes_stdin: bool) -> int:
+    """Pass bytes both ways until the server tells how the command ended."""
+    async with asyncio.TaskGroup() as group:
+        writers = [group.create_task(_send_sizes(socket, terminal))] if terminal.is_raw else []
+        if passes_stdin:
+            writers.append(group.create_task(_send_input(socket)))
+        try:
+            status = await _receive(socket)
+        finally:
+            for writer in writers:
+                writer.cancel()
+            await socket.close()
+    return _exit_code(status)
+
+
+async def _receive(socket: WebSocket) -> JSONObject:
+    """Print what arrives; the closing Status."""
+    outputs = {STDOUT: sys.stdout.buffer, STDERR: sys.stderr.buffer}
+    status: JSONObject | None = None
+    while (message := await socket.receive()) is not None:
+        data = message.encode() if isinstance(message, str) else message
+        channel, content = data[0] if data else CLOSE, data[1:]
+        if channel in outputs and content:
+            outputs[channel].write(content)
+            outputs[channel].flush()
+        elif channel == ERROR and content:
+            status = orjson.loads(content)
+            break
+    if status is None:
+        raise ExecError("the connection ended before the command's exit code arrived")
+    return status
+
+
+def _exit_code(status: JSONObject) -> int:
+    if status.get("status") == "Success":
+        return exit_codes.OK
+    for cause in (status.get("details") or {}).get("causes") or ():
+        if cause.get("reason") == "ExitCode":
+            code = int(cause["message"])
+            click.echo(f"command terminated with exit code {code}", err=True)
+            return code
+    raise ExecError(str(status.get("message") or "the command could not be run"))
+
+
+async def _send_input(socket: WebSocket) -> None:
+    async for piece in read_input(sys.stdin.fileno()):
+        await socket.send(bytes([STDIN]) + piece)
+    if socket.subprotocol == V5:
+        await socket.send(bytes([CLOSE, STDIN]))
+
+
+async def read_input(descriptor: int) -> AsyncIterator[bytes]:
+    """The pieces of a descriptor as they come. A plain file, which cannot be waited for, is read directly."""
+    loop = asyncio.get_running_loop()
+    readable = asyncio.Event()
+    try:
+        loop.add_reader(descriptor, readable.set)
+    except OSError:
+        while piece := os.read(descriptor, PIECE):
+            yield piece
+        return
+    try:
+        while True:
+            await readable.wait()
+            readable.clear()
+            piece = os.read(descriptor, PIECE)
+            if not piece:
+                return
+            yield piece
+    finally:
+        loop.remove_reader(descriptor)
+
+
+async def _send_sizes(socket: WebSocket, terminal: Terminal) -> None:
+    async for columns, rows in terminal.sizes():
+        await socket.send(bytes([RESIZE]) + orjson.dumps({"Width": columns, "Height": rows}))

@@ -1,0 +1,101 @@
+"""What ``explain`` and ``whatif`` print: the scheduler's plug-ins asked about the cluster as it is now."""
+
+import sys
+from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
+
+import click
+import msgspec
+import orjson
+
+from sextant.apimachinery.meta import key_of
+from sextant.apimachinery.status import StatusError
+from sextant.cli.kubectl.manifests import fetch_manifests
+from sextant.cli.kubectl.session import Session
+from sextant.cli.tables import format_table
+from sextant.client.resources import PODS, SCHEDULERPROFILES
+from sextant.foundation import exit_codes
+from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler.config.file import read_configuration
+from sextant.scheduler.config.settings import SchedulerConfig
+from sextant.scheduler.explain import whatif
+from sextant.scheduler.explain.cluster_snapshot import Picture, picture_of
+from sextant.scheduler.explain.verdicts import Explanation, NodeVerdict, explain
+from sextant.scheduler.explain.whatif import Move
+
+
+def _picture(session: Session, config: Path | None) -> AbstractAsyncContextManager[Picture]:
+    return picture_of(session.client, SchedulerConfig(configuration=read_configuration(config)))
+
+
+async def explain_pod(session: Session, name: str, output: str, config: Path | None) -> int:
+    document = await session.client.get(PODS, name, session.namespace)
+    found = None if config else await _ask_scheduler(session, document)
+    if found is None:
+        async with _picture(session, config) as picture:
+            found = await explain(document, picture.placer)
+    if output == "json":
+        sys.stdout.buffer.write(orjson.dumps(found.verdicts, option=orjson.OPT_INDENT_2) + b"\n")
+        return exit_codes.OK
+    click.echo(f"pod {key_of(document)} {found.summary}")
+    click.echo(_verdict_table(found.verdicts, found.node))
+    return exit_codes.OK
+
+
+async def _ask_scheduler(session: Session, pod: JSONObject) -> Explanation | None:
+    """The running scheduler knows its own configuration; None where it cannot be asked."""
+    path = SCHEDULERPROFILES.path("", pod["spec"]["schedulerName"], "explain")
+    try:
+        answer = await session.client.call(
+            "GET", path, [("namespace", session.namespace), ("pod", pod["metadata"]["name"])]
+        )
+    except StatusError as error:
+        if error.code not in (403, 404, 503):
+            raise
+        return None
+    return msgspec.convert(answer, Explanation)
+
+
+def _verdict_table(verdicts: Sequence[NodeVerdict], node: str) -> str:
+    plugins = list(dict.fromkeys(name for one in verdicts for name, score in one.scores.items() if score))
+    rows = [
+        [
+            f"{one.node}{' *' if one.node == node else ''}",
+            "no" if one.refused_by else "yes",
+            "" if one.refused_by else str(one.total),
+            *(str(one.scores.get(name, "")) for name in plugins),
+            f"{one.refused_by}: {one.reason}" if one.refused_by else "",
+        ]
+        for one in verdicts
+    ]
+    return format_table(["NODE", "FITS", "SCORE", *plugins, "WHY NOT"], rows)
+
+
+async def whatif_drain(session: Session, names: Sequence[str], config: Path | None) -> int:
+    async with _picture(session, config) as picture:
+        return _tell(await whatif.drain(picture, names), "no pod would have to move")
+
+
+async def whatif_add_nodes(session: Session, count: int, like: str, config: Path | None) -> int:
+    async with _picture(session, config) as picture:
+        return _tell(await whatif.add_nodes(picture, count, like), "no pod waits for a node")
+
+
+async def whatif_apply(session: Session, files: Sequence[str], config: Path | None) -> int:
+    documents = [manifest.obj for manifest in await fetch_manifests(files)]
+    async with _picture(session, config) as picture:
+        moves = await whatif.apply(picture, session.client, documents, session.namespace)
+    return _tell(moves, "the manifests make no pods")
+
+
+def _tell(moves: Sequence[Move], nothing: str) -> int:
+    """Print where each pod would go; the exit code says whether all of them would find a place."""
+    if not moves:
+        click.echo(nothing)
+        return exit_codes.OK
+    rows = [[one.pod.key, one.source or "-", one.target or "nowhere", one.reason] for one in moves]
+    click.echo(format_table(["POD", "FROM", "TO", "WHY"], rows))
+    lost = sum(not one.target for one in moves)
+    click.echo(f"{len(moves) - lost} of {len(moves)} pods find a place", err=True)
+    return exit_codes.FAILURE if lost else exit_codes.OK

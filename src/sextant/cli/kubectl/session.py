@@ -1,0 +1,107 @@
+"""One command's conversation with an API server: who to talk to, what it serves, and in which namespace.
+
+The kubeconfig is ``--kubeconfig``, else what ``$KUBECONFIG`` lists, else ``~/.kube/config`` where it exists, else the one
+in the data directory of this machine's cluster, else the account of the pod that the command runs in.
+"""
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from sextant.cli.durations import parse_duration
+from sextant.cli.kubectl.server_warnings import WarningTransport
+from sextant.cli.options import Connection
+from sextant.client.discovery import Discovery
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import ClientConfig, Kubeconfig, KubeconfigError, default_paths, in_cluster, load
+from sextant.client.rest import RestClient
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout, default_data_dir
+from sextant.foundation.clock import Clock, SystemClock
+
+USER_AGENT = "sextant-cli"
+
+
+@dataclass(slots=True)
+class Session:
+    """What a resource command works with."""
+
+    client: RestClient
+    discovery: Discovery
+    namespace: str
+    is_namespace_given: bool = False
+    server: str = ""
+    clock: Clock = field(default_factory=SystemClock)
+
+
+def kubeconfig_paths(connection: Connection) -> list[Path]:
+    """The files to read, merged from left to right.
+
+    Raises:
+        KubeconfigError: the file that was named does not exist.
+
+    """
+    if connection.kubeconfig is not None:
+        if not connection.kubeconfig.is_file():
+            raise KubeconfigError(f"stat {connection.kubeconfig}: no such file or directory")
+        return [connection.kubeconfig]
+    paths = default_paths()
+    if os.environ.get("KUBECONFIG") or any(path.is_file() for path in paths):
+        return paths
+    return [Layout(default_data_dir()).kubeconfig]
+
+
+def client_config(connection: Connection) -> ClientConfig:
+    """The kubeconfig's context, with what the command line puts in place of it."""
+    merged = load(kubeconfig_paths(connection))
+    config = _base_config(merged, connection)
+    if connection.server:
+        config = replace(config, server=connection.server)
+    if connection.user:
+        config = replace(config, impersonate=connection.user, impersonate_groups=connection.groups)
+    return config
+
+
+def _base_config(merged: Kubeconfig, connection: Connection) -> ClientConfig:
+    if merged.clusters or connection.context:
+        return merged.client_config(connection.context)
+    if connection.server:
+        return ClientConfig(connection.server)
+    if os.environ.get("KUBERNETES_SERVICE_HOST"):
+        return in_cluster()
+    raise KubeconfigError(
+        f"no kubeconfig: {', '.join(map(str, kubeconfig_paths(connection)))} is not there; "
+        f"start a cluster with '{to_type('up')}' or name one with --kubeconfig"
+    )
+
+
+def open_session(connection: Connection) -> Session:
+    config = client_config(connection)
+    client = connect(config, user_agent=USER_AGENT)
+    client.transport = WarningTransport(client.transport)
+    if connection.request_timeout and (seconds := _timeout(connection.request_timeout)):
+        client.timeout_seconds = seconds
+    namespace = connection.namespace or config.namespace
+    return Session(client, Discovery(client), namespace, bool(connection.namespace), config.server)
+
+
+def _timeout(text: str) -> float:
+    try:
+        return parse_duration(text)
+    except ValueError as error:
+        raise KubeconfigError(f"invalid argument for --request-timeout: {error}") from error
+
+
+def run(connection: Connection, work: Callable[[Session], Awaitable[int]]) -> int:
+    """Run ``work`` on a session that is closed after it; returns the exit code."""
+
+    async def main() -> int:
+        session = open_session(connection)
+        try:
+            return await work(session)
+        finally:
+            await session.client.close()
+
+    return asyncio.run(main())

@@ -1,0 +1,81 @@
+"""From the words after a verb to resources and names: ``pods``, ``pods,svc``, ``pod a b``, ``deploy/x svc/y``, ``all``."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import click
+
+from sextant.cli.kubectl.session import Session
+from sextant.client.discovery import APIResource
+from sextant.client.resources import ResourceType
+
+NEED_TYPE = "Required resource not specified: name a type, such as pods, or TYPE/NAME"
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """One resource type and the names asked for; no name means all of them."""
+
+    resource: APIResource
+    names: tuple[str, ...] = ()
+
+    @property
+    def type(self) -> ResourceType:
+        return self.resource.type
+
+
+async def resolve(session: Session, words: Sequence[str]) -> list[Target]:
+    """What the words name, in their order; equal types side by side become one target."""
+    if not words:
+        raise click.ClickException(NEED_TYPE)
+    if any("/" in word for word in words):
+        return _merged([await _type_and_name(session, word) for word in words])
+    types = [word for word in words[0].split(",") if word]
+    found: list[Target] = []
+    for text in types:
+        found += [Target(one, tuple(words[1:])) for one in await _find(session, text)]
+    return found
+
+
+async def _find(session: Session, text: str) -> list[APIResource]:
+    mapper = await session.discovery.mapper()
+    if members := [one for one in mapper.in_category(text) if "list" in one.verbs]:
+        return members
+    return [await session.discovery.resource_for(text)]
+
+
+async def _type_and_name(session: Session, word: str) -> Target:
+    kind, _, name = word.partition("/")
+    if not kind or not name or "/" in name:
+        raise click.ClickException(
+            "there is no need to specify a resource type as a separate argument when passing arguments in "
+            f"TYPE/NAME form (such as 'pod/x'): {word!r} is not of that form"
+        )
+    return Target(await session.discovery.resource_for(kind), (name,))
+
+
+def _merged(targets: list[Target]) -> list[Target]:
+    merged: list[Target] = []
+    for target in targets:
+        if merged and merged[-1].type == target.type:
+            merged[-1] = Target(target.resource, merged[-1].names + target.names)
+        else:
+            merged.append(target)
+    return merged
+
+
+def scope(target: Target, namespace: str, *, all_namespaces: bool = False) -> str:
+    """The namespace of the target's path; empty for all of them and for what has none."""
+    return "" if all_namespaces or not target.type.namespaced else namespace
+
+
+def qualified(resource: ResourceType, name: str) -> str:
+    """``deployment.apps/hello``: how kubectl names one object in messages."""
+    kind = resource.kind.lower()
+    return f"{kind}.{resource.group}/{name}" if resource.group else f"{kind}/{name}"
+
+
+def spoken(resource: ResourceType, name: str) -> str:
+    """``deployment.apps "hello"``: how kubectl names one object in a sentence."""
+    kind = resource.kind.lower()
+    return f'{kind}.{resource.group} "{name}"' if resource.group else f'{kind} "{name}"'

@@ -1,0 +1,121 @@
+"""The work of ``wait``: look at objects again and again until each of them is as wanted."""
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import click
+
+from sextant.apimachinery import jsonpath
+from sextant.apimachinery.status import StatusError
+from sextant.cli.kubectl.session import Session
+from sextant.cli.kubectl.targets import Target, qualified, resolve, scope
+from sextant.client.response_status import is_not_found
+from sextant.client.rest import Selection
+from sextant.foundation import exit_codes
+from sextant.foundation.jsonio import JSONObject
+
+# What is looked at is an object, or None where there is none.
+Wish = Callable[[JSONObject | None], bool]
+
+POLL_SECONDS = 0.2
+FORMS = "delete, create, condition=NAME[=VALUE], jsonpath='{PATH}'[=VALUE]"
+
+
+def _is_there(obj: JSONObject | None) -> bool:
+    return obj is not None
+
+
+def _is_gone(obj: JSONObject | None) -> bool:
+    return obj is None
+
+
+_EXISTENCE: dict[str, Wish] = {"create": _is_there, "delete": _is_gone}
+
+
+def parse_wish(text: str) -> Wish:
+    """The test that a value of ``--for`` stands for; an unknown one is an error that lists the forms."""
+    if text in _EXISTENCE:
+        return _EXISTENCE[text]
+    kind, _, rest = text.partition("=")
+    if kind == "condition" and rest:
+        name, _, value = rest.partition("=")
+        return lambda obj: _condition(obj, name).lower() == (value or "true").lower()
+    match = re.fullmatch(r"(\{.*\})(?:=(.*))?", rest) if kind == "jsonpath" else None
+    if match is None:
+        raise click.UsageError(f"--for: {text!r} is none of {FORMS}")
+    return _path_wish(match[1], match[2])
+
+
+def _path_wish(path: str, value: str | None) -> Wish:
+    try:
+        template = jsonpath.compile_template(path)
+    except jsonpath.JSONPathError as error:
+        raise click.UsageError(f"--for: {error}") from error
+    wanted = value.strip("'\"") if value is not None else None
+
+    def holds(obj: JSONObject | None) -> bool:
+        found = template.render(obj) if obj is not None else ""
+        return found == wanted if wanted is not None else found != ""
+
+    return holds
+
+
+def _condition(obj: JSONObject | None, name: str) -> str:
+    """The status of a condition that speaks of the object's present generation; empty if there is none."""
+    status = (obj or {}).get("status") or {}
+    for one in status.get("conditions") or ():
+        if str(one["type"]).lower() == name.lower():
+            generation = (obj or {}).get("metadata", {}).get("generation", 0)
+            observed = one.get("observedGeneration") or status.get("observedGeneration") or generation
+            return str(one["status"]) if observed >= generation else ""
+    return ""
+
+
+@dataclass(frozen=True, slots=True)
+class WaitRequest:
+    """The flags of ``wait``."""
+
+    wish: Wish
+    timeout: float = 30.0
+    selector: str = ""
+    field_selector: str = ""
+    all: bool = False
+    all_namespaces: bool = False
+
+
+async def wait_for(session: Session, words: tuple[str, ...], request: WaitRequest) -> int:
+    deadline = session.clock.monotonic() + request.timeout
+    found = [one for target in await resolve(session, words) for one in await _named(session, target, request)]
+    if not found and request.wish is not _is_gone:
+        raise click.ClickException("no matching resources found")
+    for target, namespace, name in found:
+        label = qualified(target.type, name)
+        while not request.wish(await _look(session, target, namespace, name, request)):
+            if session.clock.monotonic() >= deadline:
+                raise click.ClickException(f"timed out waiting for the condition on {target.type.plural}/{name}")
+            await session.clock.sleep(POLL_SECONDS)
+        click.echo(f"{label} condition met")
+    return exit_codes.OK
+
+
+async def _named(session: Session, target: Target, request: WaitRequest) -> list[tuple[Target, str, str]]:
+    namespace = scope(target, session.namespace, all_namespaces=request.all_namespaces)
+    if target.names:
+        return [(target, namespace, name) for name in target.names]
+    if not (request.selector or request.field_selector or request.all):
+        raise click.ClickException("resource(s) were provided, but no name was specified")
+    selection = Selection(request.selector, request.field_selector, metadata_only=True)
+    pages = session.client.list_pages(target.type, namespace, selection=selection)
+    metadata = [obj["metadata"] async for page in pages for obj in page["items"]]
+    return [(target, one.get("namespace", ""), one["name"]) for one in metadata]
+
+
+async def _look(session: Session, target: Target, namespace: str, name: str, request: WaitRequest) -> JSONObject | None:
+    """The object; that it is missing is an answer only to those who wait for it to come or go."""
+    try:
+        return await session.client.get(target.type, name, namespace)
+    except StatusError as error:
+        if is_not_found(error) and request.wish in _EXISTENCE.values():
+            return None
+        raise

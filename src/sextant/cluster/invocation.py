@@ -1,0 +1,30 @@
+"""How this command is called here: what a message tells people to type must work when they paste it."""
+
+import shlex
+import shutil
+import sys
+from pathlib import Path
+
+from sextant.cluster.layout import Layout, default_data_dir
+
+_NAME = "sextant"
+
+
+def to_type(*words: str, layout: Layout | None = None) -> str:
+    """Return the line that runs ``sextant WORDS``, for the data directory of ``layout`` where that is not the default."""
+    data = ["--data-dir", str(layout.root)] if layout and layout.root.resolve() != default_data_dir().resolve() else []
+    return shlex.join([*_own_name(), *words, *data])
+
+
+def _own_name() -> list[str]:
+    """``sextant`` where the shell finds this very one, else its path, as short as it may be."""
+    own = Path(sys.executable).with_name(_NAME)
+    if not own.exists():
+        return [sys.executable, "-m", _NAME]
+    found = shutil.which(_NAME)
+    if found is not None and Path(found).samefile(own):
+        return [_NAME]
+    here = Path.cwd()
+    if own.parent == here:
+        return [f"./{_NAME}"]
+    return [str(own.relative_to(here) if own.is_relative_to(here) and here != Path("/") else own)]

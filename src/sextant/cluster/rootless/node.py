@@ -1,0 +1,140 @@
+"""Running the node's process inside the keeper's namespaces, and what connects both sides.
+
+The API server listens on the machine's loopback and the node on the namespace's: this process, which stays outside, carries
+connections between them. Nothing new listens on the machine but the node's own port.
+"""
+
+import asyncio
+import ctypes
+import os
+import select
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import click
+
+from sextant.cluster.layout import Layout
+from sextant.cluster.rootless.support import KEEPER, id_range
+from sextant.cluster.settings import LOOPBACK, ClusterSettings, lock_holder
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.lifecycle import StandaloneHost
+from sextant.foundation.programs import search_path
+from sextant.node.net.forwarder import MAX_CONNECTIONS, PortForwarder, SocketMaker
+from sextant.runtime.net.netns import open_socket
+
+_ENTER = Path(__file__).with_name("enter.py")
+_MAKING_SECONDS = 30.0
+# Containers get their own time to end; what is left then is killed.
+_STOPPING_SECONDS = 120.0
+
+
+def ensure_keeper(layout: Layout) -> int:
+    """The process that keeps the namespaces; started when there is none."""
+    if (pid := lock_holder(layout.keeper_lock)) is not None:
+        return pid
+    maps = [f"0 {own} 1 1 {' '.join(map(str, id_range(kind)))}" for own, kind in _own_ids()]
+    log = layout.logs / "node-namespaces.log"
+    with log.open("wb") as output:
+        try:
+            code = subprocess.run(  # noqa: S603 - our own program
+                [sys.executable, "-I", "-S", str(KEEPER), str(layout.run), *maps],
+                env=_environment(),
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                check=False,
+                timeout=_MAKING_SECONDS,
+            ).returncode
+        except subprocess.TimeoutExpired as error:
+            raise click.ClickException(
+                f"the node's namespaces are not made after {error.timeout:g} s: see {log}"
+            ) from None
+    pid = lock_holder(layout.keeper_lock)
+    if code or pid is None:
+        raise click.ClickException(f"the node's namespaces cannot be made: {log.read_text().strip()}")
+    return pid
+
+
+def _own_ids() -> list[tuple[int, str]]:
+    return [(os.getuid(), "subuid"), (os.getgid(), "subgid")]
+
+
+def run_node(layout: Layout, settings: ClusterSettings, arguments: Sequence[str]) -> int:
+    """Run ``sextant ARGUMENTS`` as the node until it ends or a signal says so; ends as it ended."""
+    from sextant.cluster.serve import run_loop
+
+    code = run_loop(_run(ensure_keeper(layout), settings, arguments))
+    if code < 0:
+        os.kill(os.getpid(), -code)  # the supervisor tells how a part ended
+    return code
+
+
+async def _run(keeper: int, settings: ClusterSettings, arguments: Sequence[str]) -> int:
+    inside = _sockets_inside(keeper)
+    api, kubelet = (LOOPBACK, settings.port), (settings.node_address, settings.kubelet_port)
+    # all come from one address, the other side's loopback
+    forwarders = (
+        PortForwarder(*api, *api, near=inside, per_peer=MAX_CONNECTIONS),
+        PortForwarder(*kubelet, *kubelet, far=inside, per_peer=MAX_CONNECTIONS),
+    )
+    async with StandaloneHost("rootless node", SystemClock()) as host, AsyncExitStack() as stack:
+        for forwarder in forwarders:
+            await forwarder.start(host)
+            stack.push_async_callback(forwarder.stop)
+        process = await asyncio.create_subprocess_exec(*entering(keeper, arguments), env=_environment())
+        for number in (signal.SIGINT, signal.SIGTERM):
+            asyncio.get_running_loop().add_signal_handler(number, process.terminate)
+        return await process.wait()
+
+
+def _sockets_inside(keeper: int) -> SocketMaker:
+    """Become root of the keeper's user namespace, who may open sockets in its network."""
+    handle = os.open(f"/proc/{keeper}/ns/user", os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        if ctypes.CDLL(None, use_errno=True).setns(handle, 0):
+            raise OSError(f"cannot enter the node's user namespace: {os.strerror(ctypes.get_errno())}")
+    finally:
+        os.close(handle)
+    network = Path(f"/proc/{keeper}/ns/net")
+    return lambda: open_socket(network, socket.AF_INET, socket.SOCK_STREAM)
+
+
+def entering(keeper: int, arguments: Sequence[str]) -> list[str]:
+    """The command that runs ``sextant ARGUMENTS`` in the keeper's namespaces."""
+    return [sys.executable, "-I", "-S", str(_ENTER), str(keeper), sys.executable, "-P", "-m", "sextant", *arguments]
+
+
+def _environment() -> dict[str, str]:
+    return {**os.environ, "PATH": search_path()}
+
+
+def stop_node(layout: Layout) -> None:
+    """Stop the containers in order, then end whatever is left in the namespaces."""
+    keeper = lock_holder(layout.keeper_lock)
+    if keeper is None:
+        return
+    handle = os.pidfd_open(keeper)
+    try:
+        if problem := _stop_containers(keeper, layout):
+            click.echo(f"containers are killed, they could not be stopped: {problem}", err=True)
+        signal.pidfd_send_signal(handle, signal.SIGKILL)
+        select.select([handle], [], [])
+    finally:
+        os.close(handle)
+
+
+def _stop_containers(keeper: int, layout: Layout) -> str:
+    """Return why they could not be stopped, "" if they were."""
+    command = entering(keeper, ["down", "--data-dir", str(layout.root)])
+    try:
+        done = subprocess.run(  # noqa: S603 - our own command
+            command, env=_environment(), capture_output=True, text=True, check=False, timeout=_STOPPING_SECONDS
+        )
+    except subprocess.TimeoutExpired as error:
+        return f"not done after {error.timeout:g} s"
+    return done.stderr.strip() or f"exit code {done.returncode}" if done.returncode else ""

@@ -1,0 +1,126 @@
+"""Running components in the foreground until a signal, for every ``sextant run`` command."""
+
+import asyncio
+import gc
+import logging
+import os
+import signal
+import socket
+import sys
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from contextlib import AsyncExitStack
+from typing import Any
+
+import click
+
+from sextant.cluster.installed import installed
+from sextant.foundation import exit_codes, logs
+from sextant.foundation.assembly import assemble
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError, flatten, one_sentence
+from sextant.foundation.lifecycle import running
+from sextant.foundation.memory import give_back_when_quiet
+from sextant.foundation.registry import Registry
+from sextant.foundation.tracing import ENDPOINT_VARIABLE
+
+logger = logging.getLogger("sextant.run")
+
+Stage = Callable[[], Mapping[str, Any]]
+
+SWITCH_SECONDS = 0.0005
+"""How long a busy thread keeps the interpreter from another: the store's writer asks for it several times a commit."""
+
+
+def run_loop(work: Coroutine[Any, Any, int]) -> int:
+    """Run on uvloop when present, else on asyncio's own loop."""
+    try:
+        import uvloop
+    except ImportError:
+        return asyncio.run(work)
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        runner.get_loop().set_exception_handler(_report_loop_error)
+        return runner.run(work)
+
+
+def _report_loop_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """All but one: uvloop finishes a TLS handshake on a connection that a time-out has just closed, and calls that fatal."""
+    is_tls = context.get("message") == "Fatal error on SSL protocol"
+    if not (is_tls and str(context.get("exception")).endswith("the handler is closed")):
+        loop.default_exception_handler(context)
+
+
+def serve(
+    stages: Sequence[Stage],
+    provided: Mapping[str, Any] | None = None,
+    *,
+    log_format: str = "text",
+    level: str = "info",
+) -> int:
+    """Run systems until SIGTERM or SIGINT and return the exit code.
+
+    Each stage gives names of systems with their configurations; it is asked, and its modules are loaded, only when the
+    stages before it serve, and its systems may require theirs.
+    """
+    logs.configure(format="json" if log_format == "json" else "text", level=level)
+    sys.setswitchinterval(SWITCH_SECONDS)
+    try:
+        registry = installed()
+        return run_loop(_serve(registry, stages, {"registry": registry, **(provided or {})}))
+    except Exception as error:
+        if _is_unforeseen(error):
+            logger.exception("an unexpected error ends the process")
+        click.echo(f"error: {one_sentence(error)}", err=True)
+        return exit_codes.FAILURE
+
+
+def serve_systems(systems: Mapping[str, Any], *, log_format: str = "text", level: str = "info") -> int:
+    """Run systems as ``serve`` does, all in one stage: what programs in an original's place are given."""
+    return serve([lambda: systems], log_format=log_format, level=level)
+
+
+def _is_unforeseen(error: Exception) -> bool:
+    """A defect of our own: where it happened belongs into a daemon's log."""
+    return any(not isinstance(leaf, SextantError | OSError) for leaf in flatten(error))
+
+
+async def _serve(registry: Registry, stages: Sequence[Stage], present: dict[str, Any]) -> int:
+    stop = asyncio.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, stop.set)
+    async with AsyncExitStack() as stack:
+        if url := os.environ.get(ENDPOINT_VARIABLE):
+            from sextant.wire.otlp import SpanExporter
+
+            await stack.enter_async_context(running({"tracing": SpanExporter(url)}))
+        for stage in stages:
+            assembly = assemble(registry, "system", stage(), present)
+            await stack.enter_async_context(running(assembly.components, assembly.requires, clock=SystemClock()))
+            present.update(assembly.components)
+            logger.info("ready: %s", ", ".join(assembly.components))
+        tell_systemd("READY=1")
+        # What start-up made lives as long as the process: the collector need not look at it again.
+        gc.collect()
+        gc.freeze()
+        async with asyncio.TaskGroup() as group:
+            # the systems that hold a cluster's objects, whose number may fall by orders of magnitude
+            holds_objects = present.keys() & {"apiserver", "controllers", "scheduler"}
+            tidying = group.create_task(give_back_when_quiet(SystemClock())) if holds_objects else None
+            await stop.wait()
+            if tidying is not None:
+                tidying.cancel()
+        logger.info("stopping")
+        tell_systemd("STOPPING=1")
+    return exit_codes.OK
+
+
+def tell_systemd(state: str) -> None:
+    """Tell a service manager that waits for it how far this process is: sd_notify(3)."""
+    address = os.environ.get("NOTIFY_SOCKET", "")
+    if not address:
+        return
+    try:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
+            channel.sendto(state.encode(), "\0" + address[1:] if address.startswith("@") else address)
+    except OSError as error:
+        # the variable may have come from a manager that is not this process's own
+        logger.warning("nobody could be told %s at %s: %s", state, address, error)

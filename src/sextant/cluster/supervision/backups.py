@@ -1,0 +1,264 @@
+"""A cluster's state as one archive, and back; and the end of a cluster: all of it for whoever may start one, root or not.
+
+Files that containers made without root belong to ids that only the node's namespaces have: there the work is done anew, as root.
+"""
+
+import gzip
+import os
+import shutil
+import signal
+import subprocess
+import tarfile
+import zlib
+from functools import partial
+from pathlib import Path
+from typing import Literal
+
+import click
+import msgspec
+
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import require_restore_finished, supervisor_pid
+from sextant.cluster.supervision import xattrs
+from sextant.cluster.supervision.node_resources import has_running_pods
+from sextant.cluster.supervision.orphans import leftovers
+from sextant.cluster.systems import systems
+from sextant.cluster.wiring.defaults import relocate_telemetry
+from sextant.foundation.errors import SextantError
+from sextant.foundation.files import LockFile, fsync_dir, write_atomic
+from sextant.runtime.system import mounts
+
+_SETTINGS = (
+    "admission.yaml",
+    "audit-policy.yaml",
+    "authentication.yaml",
+    "encryption.yaml",
+    "scheduler.yaml",
+    "runtime.toml",
+    "kubelet.yaml",
+    "certs.d",
+)
+_VOLUMES = "node/volumes"
+KEPT = ("pki", "store", _VOLUMES, "kubeconfig", "metrics", "mesh", "registry", "run/cluster.json", *_SETTINGS)
+"""What cannot be made anew, besides the systems' own configurations."""
+KNOWN = ("runtime", "node", "run", "logs", "telemetry", "image-policies.json", *KEPT)
+_ORIGIN = "comment"
+"""The archive's header that names the data directory it was made of; every tar passes over this one."""
+
+
+def _configurations() -> list[str]:
+    return [f"{system.name}.yaml" for system in systems()]
+
+
+class BackupError(SextantError):
+    """The archive cannot be made or used, or the cluster not be forgotten."""
+
+
+class _Journal(msgspec.Struct):
+    """What a restore makes or replaces, so that the next can delete that and nothing else."""
+
+    version: Literal[1]
+    paths: list[bytes]
+
+
+def is_data_directory(layout: Layout) -> bool:
+    """Whether a cluster was there, or nothing is. Names such as ``store`` and ``logs`` prove nothing: projects have them."""
+    if layout.cluster_file.exists() or layout.keeper_lock.exists() or layout.restore_journal.exists():
+        return True
+    if layout.store.is_dir() and (layout.pki / "ca.crt").exists():
+        return True
+    return layout.root.is_dir() and all(path.is_dir() for path in layout.root.rglob("*"))
+
+
+def require_stopped(layout: Layout) -> None:
+    if supervisor_pid(layout) is not None or leftovers(layout) or has_running_pods(layout):
+        raise BackupError(f"the cluster in {layout.root} runs: stop it with '{to_type('down', layout=layout)}' first")
+
+
+def save(layout: Layout, archive: Path) -> None:
+    """Write what ``KEPT`` names to an archive that only its owner can read, and that appears when it is whole."""
+    require_restore_finished(layout)
+    if not layout.store.exists():
+        raise BackupError(f"there is no cluster in {layout.root}")
+    temporary = archive.with_name(f".{archive.name}.part")
+    headers = {_ORIGIN: str(layout.root)}
+    try:
+        with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+            with tarfile.open(
+                fileobj=file, mode="w:gz" if archive.suffix in (".gz", ".tgz") else "w", pax_headers=headers
+            ) as tar:
+                for name in (*KEPT, *_configurations()):
+                    if (layout.root / name).exists():
+                        source = (layout.root / name).resolve()  # it may be a link to a larger disk
+                        tar.add(source, name, filter=partial(_with_xattrs, source) if name == _VOLUMES else None)
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.replace(archive)
+    except OSError as error:
+        if error.filename not in (None, str(temporary), temporary):
+            raise
+        raise BackupError(f"{archive} cannot be written: {error.strerror or error}") from error
+    finally:
+        temporary.unlink(missing_ok=True)
+
+
+def _with_xattrs(volumes: Path, member: tarfile.TarInfo) -> tarfile.TarInfo:
+    if not member.islnk():  # the file's first name has them
+        member.pax_headers = xattrs.records_of(volumes / Path(member.name).relative_to(_VOLUMES))
+    return member
+
+
+def restore(layout: Layout, archive: Path) -> None:
+    """Put an archive's content back where no cluster is; nothing starts there until all of it is on disk.
+
+    Raises:
+        BackupError: there is one, or the archive is none of a cluster.
+
+    """
+    _require_vacant(layout)
+    try:
+        with tarfile.open(archive) as tar:
+            members = tar.getmembers()
+            _require_whole(tar)
+            if "store" not in {member.name for member in members}:
+                raise BackupError(f"{archive} is no backup of a cluster: there is no store in it")
+            with LockFile(layout.create().run / "restore.lock"):
+                _require_vacant(layout)  # reading the archive may have taken minutes
+                _undo_unfinished(layout)
+                _write_journal(layout, members, archive)
+                _extract(layout, tar, archive)
+                if origin := tar.pax_headers.get(_ORIGIN):
+                    relocate_telemetry(Layout(Path(origin)), layout)
+                _make_durable(layout, members)
+                layout.restore_journal.unlink()
+                fsync_dir(layout.root)
+    except (EOFError, zlib.error, gzip.BadGzipFile) as error:
+        raise BackupError(f"{archive} is no backup of a cluster: it is damaged or incomplete: {error}") from error
+    except tarfile.TarError as error:
+        raise BackupError(f"{archive} is no backup of a cluster: {error}") from error
+
+
+def _require_vacant(layout: Layout) -> None:
+    if layout.store.exists() and any(layout.store.iterdir()) and not layout.restore_journal.exists():
+        forget = to_type("forget", layout=layout)
+        raise BackupError(f"there is a cluster in {layout.root}: choose another --data-dir, or '{forget}' first")
+
+
+def _undo_unfinished(layout: Layout) -> None:
+    if not layout.restore_journal.exists():
+        return
+    forget = to_type("forget", layout=layout)
+    try:
+        journal = msgspec.json.decode(layout.restore_journal.read_bytes(), type=_Journal)
+    except msgspec.DecodeError as error:
+        raise BackupError(f"{layout.restore_journal} cannot be read: {error}: '{forget}' first") from error
+    root, points = layout.root.resolve(), mounts.mount_points()
+    for name in map(os.fsdecode, journal.paths):
+        _require_inside(root, tarfile.TarInfo(name), layout.restore_journal)
+        if inside := [point for point in points if point.is_relative_to(root / name)]:
+            raise BackupError(f"{inside[0]} is mounted over an unfinished restore: unmount it and '{forget}' first")
+        _delete(root / name)
+
+
+def _write_journal(layout: Layout, members: list[tarfile.TarInfo], archive: Path) -> None:
+    """A new directory stands for all below it; one that is there already is not the restore's."""
+    paths = set()
+    for member in members:
+        _require_inside(layout.root, member, archive)
+        name = Path(member.name)
+        if new := next((path for path in (*reversed(name.parents), name) if not (layout.root / path).is_dir()), None):
+            paths.add(os.fsencode(new))
+    write_atomic(layout.restore_journal, msgspec.json.encode(_Journal(1, sorted(paths))))
+
+
+def _extract(layout: Layout, tar: tarfile.TarFile, archive: Path) -> None:
+    tar.extraction_filter = staticmethod(lambda member, _path: member)  # owners and modes are part of the data
+    for member in tar:
+        _require_inside(layout.root, member, archive)
+        if not member.name.startswith(f"{_VOLUMES}/"):  # the cluster's own files are its new owner's
+            member.uid, member.gid = os.geteuid(), os.getegid()
+        tar.extract(member, layout.root, numeric_owner=True)
+    for member in tar:  # last: a chown drops capabilities, and new files inherit their directory's default ACL
+        if Path(member.name).is_relative_to(_VOLUMES):
+            _require_inside(layout.root, member, archive)
+            xattrs.apply(layout.root / member.name, member.pax_headers)
+
+
+def _make_durable(layout: Layout, members: list[tarfile.TarInfo]) -> None:
+    written = [layout.root / member.name for member in members if member.isfile() or member.isdir()]
+    for path in (*written, layout.node, layout.run, layout.root):
+        try:
+            descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+        except PermissionError:  # its mode shuts its owner out
+            os.sync()
+            return
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
+
+
+def _require_whole(tar: tarfile.TarFile) -> None:
+    """Read what follows the last member: tarfile takes a cut for the end, and stops before gzip's checksum."""
+    file = tar.fileobj
+    assert file is not None, "the archive is open"
+    file.seek(tar.offset)
+    end = bytes(2 * tarfile.BLOCKSIZE)
+    if file.read(len(end)) != end:
+        raise EOFError("the end-of-archive marker is missing")
+    while file.read(tarfile.RECORDSIZE):
+        pass
+
+
+def _require_inside(root: Path, member: tarfile.TarInfo, archive: Path) -> None:
+    """Refuse what would be written elsewhere: by its name, or through a link that came before it."""
+    target = root / member.name
+    names = [target.parent.resolve(), *([(root / member.linkname).resolve()] if member.islnk() else [])]
+    if ".." in Path(member.name).parts or not all(name.is_relative_to(root.resolve()) for name in names):
+        raise BackupError(f"{archive}: {member.name!r} leads out of the data directory")
+
+
+def forget(layout: Layout) -> None:
+    """Delete everything that is a cluster's; the directory itself stays if there is anything else in it."""
+    node = layout.root.resolve() / "node"
+    if inside := [path for path in mounts.mount_points() if path.is_relative_to(node)]:
+        raise BackupError(f"{inside[0]} is still mounted: '{to_type('down', layout=layout)}' first")
+    for name in (*KNOWN, *_configurations()):
+        _delete(layout.root / name)
+    layout.restore_journal.unlink(missing_ok=True)
+    if not any(layout.root.iterdir()) and not layout.root.is_mount():
+        layout.root.rmdir()
+
+
+def _delete(path: Path) -> None:
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)
+
+
+def done_as_root(layout: Layout, *words: str) -> bool:
+    """Do ``sextant WORDS`` as root of a node's namespaces, where this user can have such; False where there is no need.
+
+    Raises:
+        BackupError: it failed; the text is the command's own.
+
+    """
+    if os.geteuid() == 0:
+        return False
+    from sextant.cluster.rootless.node import ensure_keeper, entering
+    from sextant.cluster.rootless.support import missing
+
+    if missing():
+        return False
+    keeper = ensure_keeper(layout.create())
+    try:
+        command = entering(keeper, [*words, "--data-dir", str(layout.root)])
+        done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - our own command
+    finally:
+        os.kill(keeper, signal.SIGKILL)
+    if done.returncode:
+        raise BackupError(done.stderr.strip().removeprefix("error: "))
+    click.echo(done.stderr, err=True, nl=False)
+    return True

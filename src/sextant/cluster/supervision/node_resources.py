@@ -1,0 +1,35 @@
+"""What nodes hold of this machine: pods, which outlive their cluster's processes, and the one pod network."""
+
+import os
+import socket
+from pathlib import Path
+
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import POD_BRIDGE
+
+UNIX_SOCKETS = Path("/proc/net/unix")
+"""Lists those of the reader's network namespace only."""
+
+
+def has_running_pods(layout: Layout) -> bool:
+    sandboxes = layout.runtime / "sandboxes"
+    if not sandboxes.is_dir():
+        return False
+    from sextant.runtime.tasks.monitor_link import running_monitors
+
+    return any(running_monitors(sandboxes))
+
+
+def other_node(layout: Layout) -> Layout | None:
+    """Return another cluster whose running node has the pod bridge that this one's would use.
+
+    A rootless node has a network to itself.
+    """
+    if os.geteuid() != 0 or all(name != POD_BRIDGE for _, name in socket.if_nameindex()):
+        return None
+    for line in os.fsdecode(UNIX_SOCKETS.read_bytes()).splitlines():
+        path = Path("/", line.partition(" /")[2])
+        other = Layout(path.parent.parent)
+        if path == other.cri_socket and other.cluster_file.exists() and not other.root.samefile(layout.root):
+            return other
+    return None

@@ -1,0 +1,150 @@
+"""What a cluster needs of the machine before it starts: programs, ports and room; missing ones are told with their remedy."""
+
+import os
+import shutil
+import subprocess
+from pkgutil import resolve_name
+
+import click
+
+from sextant.apimachinery.validation import dns1123_subdomain
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import LOOPBACK, ClusterSettings, load_settings
+from sextant.cluster.supervision.node_resources import other_node
+from sextant.cluster.supervision.ports import PortInUseError, require_free
+from sextant.cluster.systems import CONTROL_PLANE, NODE, chosen
+from sextant.foundation import extras
+from sextant.foundation.programs import find_program
+
+NODE_PROGRAMS = {"runc": "runc", "nft": "nftables", "ip": "iproute2"}
+EXAMPLE_PROGRAMS = {"busybox": "busybox-static"}
+"""What the examples' images are built from."""
+LEAST_FREE_BYTES = 64 << 20
+_API_FILES = {
+    "admission.yaml": "admission.config:read_admission_settings",
+    "audit-policy.yaml": "audit.policy:read_audit_policy",
+    "authentication.yaml": "authn.config:read_authentication_config",
+    "encryption.yaml": "persistence.ciphers:read_encryption_config",
+}
+
+
+def install_programs() -> None:
+    """Install what a node and the examples need with apt-get, and say so; elsewhere do nothing."""
+    wanted = NODE_PROGRAMS | EXAMPLE_PROGRAMS
+    missing = [package for program, package in wanted.items() if not find_program(program)]
+    if not missing or os.geteuid() != 0 or shutil.which("apt-get") is None:
+        return
+    click.echo(f"installing {', '.join(missing)} with apt-get, for running containers and building images", err=True)
+    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
+    for arguments in (["update", "-qq"], ["install", "-y", "-qq", "--no-install-recommends", *missing]):
+        result = subprocess.run(  # noqa: S603 - fixed words
+            ["apt-get", *arguments],  # noqa: S607 - the system's own
+            env=environment,
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=600,
+        )
+        if result.returncode:
+            click.echo(f"apt-get {arguments[0]} failed: {result.stderr.strip()[-500:]}", err=True)
+            return
+
+
+def can_run_node() -> bool:
+    """Whether this machine can run containers; says what is missing when it cannot, and when they are less isolated."""
+    if os.geteuid() != 0:
+        return can_run_rootless()
+    missing = [package for program, package in NODE_PROGRAMS.items() if not find_program(program)]
+    if missing:
+        click.echo(f"no node: missing {', '.join(missing)} (apt-get install {' '.join(missing)})", err=True)
+        return False
+    return True
+
+
+def can_run_rootless() -> bool:
+    from sextant.cluster.rootless.support import missing, why_isolated
+
+    if lacking := missing():
+        for one in lacking:
+            click.echo(f"no node: missing {one.what} (as root: {one.remedy})", err=True)
+        click.echo("the control plane runs without a node", err=True)
+        return False
+    doctor = to_type("doctor")
+    click.echo(f"the node is rootless: containers run without limits of CPU and memory; see '{doctor}'", err=True)
+    if lack := why_isolated():
+        text = f"pods reach no other networks and images must be loaded: missing {lack.what} (as root: {lack.remedy})"
+        click.echo(text, err=True)
+    return True
+
+
+def require_api_files(layout: Layout) -> None:
+    """Raise where a configuration file would end every start of the API server. Only the readers in use are loaded."""
+    for name, reader in _API_FILES.items():
+        if (layout.root / name).exists():
+            resolve_name(f"sextant.apiserver.{reader}")(layout.root / name)
+
+
+def require_room(layout: Layout) -> None:
+    """Raise where the disk is too full for a cluster: it would start, and end with its first writes."""
+    free = shutil.disk_usage(layout.root).free
+    if free < LEAST_FREE_BYTES:
+        raise click.ClickException(
+            f"no room for the cluster's state: {free >> 20} MiB are free on the disk of {layout.root}, and at least "
+            f"{LEAST_FREE_BYTES >> 20} are needed: delete something there or choose another directory with --data-dir"
+        )
+
+
+def require_extras(settings: ClusterSettings) -> None:
+    """Raise where a system lacks its library: before the choice is kept for every later start."""
+    if lacking := [system for system in chosen(settings) if system.extra and not extras.is_installed(system.extra)]:
+        names = ",".join(system.name for system in lacking)
+        remedy = extras.how_to_install(",".join(system.extra for system in lacking))
+        raise click.ClickException(f"libraries are missing for {names}: {remedy}, or start with --without {names}")
+
+
+def require_node(settings: ClusterSettings, layout: Layout) -> None:
+    """Raise where the node could never register, or would take addresses and service rules from another one."""
+    if not settings.node:
+        return
+    if dns1123_subdomain(name := settings.effective_node_name):
+        raise click.ClickException(
+            f"a node cannot be named {name!r}: choose a DNS name of lower-case letters, digits, '-' and '.' with --node-name"
+        )
+    if other := other_node(layout):
+        raise click.ClickException(
+            f"the node of the cluster in {other.root} has this machine's pod network: "
+            f"stop it with '{to_type('down', layout=other)}', or start a cluster without containers: --no-node"
+        )
+
+
+def require_ports(settings: ClusterSettings, layout: Layout | None = None) -> None:
+    """Say at once that a port is taken: a part that cannot listen would only be started again and again."""
+    names = [system.name for system in chosen(settings)]
+    last = (load_settings(layout) if layout else None) or ClusterSettings()
+    if CONTROL_PLANE in names:
+        kept = ["--kubelet-port", str(settings.kubelet_port)] if settings.kubelet_port != last.kubelet_port else []
+        _require(layout, [*kept, "--port"], settings.port)
+    if NODE in names:
+        kept = ["--port", str(settings.port)] if settings.port != last.port else []
+        _require(layout, [*kept, "--kubelet-port"], settings.kubelet_port, "; or run without containers: --no-node")
+
+
+def _require(layout: Layout | None, flags: list[str], port: int, otherwise: str = "") -> None:
+    another = to_type("up", *flags, str(port + 1000 if port < 64000 else port - 1000), layout=layout)
+    require_free(LOOPBACK, port, f"'{another}'{otherwise}")
+
+
+def without_taken_ports(settings: ClusterSettings) -> list[str]:
+    """Return the systems that can be done without and whose ports others have; says so."""
+    left_out = []
+    for system in chosen(settings):
+        if system.name in (CONTROL_PLANE, NODE):
+            continue
+        try:
+            for port in system.ports:
+                require_free(LOOPBACK, port, "")
+        except PortInUseError as error:
+            click.echo(f"no {system.name}: {str(error).partition(';')[0]}", err=True)
+            left_out.append(system.name)
+    return left_out

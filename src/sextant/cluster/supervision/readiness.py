@@ -1,0 +1,124 @@
+"""Whether a cluster is ready, asked the way its users reach it."""
+
+import math
+import ssl
+from collections.abc import Awaitable, Callable
+
+from sextant.apimachinery.meta import parse_rfc3339
+from sextant.apimachinery.status import StatusError
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import KubeconfigError, load_file
+from sextant.client.resources import LEASES, NODES
+from sextant.client.rest import RestClient
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.systems import CONTROL_PLANE, NODE, chosen
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError
+from sextant.wire.http.messages import TransportError
+
+POLL_SECONDS, LONGEST_POLL_SECONDS = 0.05, 3.0
+LEASE_NAMESPACE = "kube-node-lease"
+
+
+class NotReadyError(SextantError):
+    """What is missing for the cluster to be ready."""
+
+
+class BrokenServerError(NotReadyError):
+    """Waiting hardly helps: the server ends connections without an answer, or the node cannot run containers."""
+
+
+class NeverReadyError(NotReadyError):
+    """Waiting longer is of no use."""
+
+
+async def check_api(layout: Layout) -> None:
+    """Return when the API server says it is ready.
+
+    Raises:
+        NotReadyError: it cannot be reached, or says why it is not.
+
+    """
+    client = _client(layout)
+    try:
+        await client.request("GET", "/readyz", timeout_seconds=5.0)
+    except StatusError as error:
+        raise NotReadyError(f"the API server is not ready: {error}") from error
+    except (TransportError, TimeoutError, OSError) as error:
+        is_broken = isinstance(error.__cause__, ssl.SSLError | ConnectionResetError)
+        kind = BrokenServerError if is_broken else NotReadyError
+        raise kind(f"the API server does not answer: {error}") from error
+    finally:
+        await client.close()
+
+
+async def check_node(layout: Layout, name: str, since: float = 0.0) -> None:
+    """Return when the node's Ready condition holds and its lease has been renewed after ``since`` (Unix time)."""
+    client = _client(layout)
+    try:
+        node = await client.get(NODES, name)
+        lease = await client.get(LEASES, name, LEASE_NAMESPACE)
+    except StatusError as error:
+        raise NotReadyError(f"node {name} has not registered: {error}") from error
+    except (TransportError, TimeoutError, OSError) as error:
+        raise NotReadyError(f"the API server does not answer: {error}") from error
+    finally:
+        await client.close()
+    if parse_rfc3339((lease.get("spec") or {}).get("renewTime") or "1970-01-01T00:00:00Z") < since:
+        raise NotReadyError(f"node {name} has not reported since it was started")
+    conditions = {one["type"]: one for one in (node.get("status") or {}).get("conditions") or ()}
+    ready = conditions.get("Ready")
+    if ready is None or ready["status"] != "True":
+        reason = ready.get("message", "") if ready else "it has not reported yet"
+        is_lasting = "a test container did not run" in reason  # the runtime tries that once, when it starts
+        raise (BrokenServerError if is_lasting else NotReadyError)(f"node {name} is not ready: {reason}")
+
+
+async def check_cluster(layout: Layout, settings: ClusterSettings, since: float = 0.0) -> None:
+    """The API server and, where the cluster has one, this machine's node."""
+    names = [system.name for system in chosen(settings)]
+    if CONTROL_PLANE in names:
+        await check_api(layout)
+    if NODE in names:
+        await check_node(layout, settings.effective_node_name, since)
+
+
+async def wait_until(
+    check: Callable[[], Awaitable[None]],
+    seconds: float = math.inf,
+    on_wait: Callable[[str], None] | None = None,
+) -> None:
+    """Repeat ``check`` until it holds; ``on_wait`` is told each reason why it does not.
+
+    Raises:
+        NotReadyError: it still does not after ``seconds``; the last reason.
+
+    """
+    clock = SystemClock()
+    began = clock.monotonic()
+    deadline = began + seconds
+    while True:
+        try:
+            await check()
+        except NeverReadyError:
+            raise
+        except (NotReadyError, KubeconfigError, OSError) as error:
+            if clock.monotonic() >= deadline:
+                raise NotReadyError(f"after {seconds:.0f} s: {error}") from error
+            if on_wait is not None:
+                on_wait(str(error))
+            # Each look costs TLS handshakes: on a slow machine they would take the processor from what is starting.
+            await clock.sleep(min(max(POLL_SECONDS, (clock.monotonic() - began) / 8), LONGEST_POLL_SECONDS))
+        else:
+            return
+
+
+def _client(layout: Layout) -> RestClient:
+    try:
+        return connect(load_file(layout.kubeconfig).client_config(), user_agent="sextant-cli")
+    except FileNotFoundError as error:
+        raise NotReadyError(
+            f"there is no cluster in {layout.root}: start one with '{to_type('up', layout=layout)}'"
+        ) from error

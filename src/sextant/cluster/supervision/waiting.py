@@ -1,0 +1,155 @@
+"""Waiting for a cluster in the background: progress on a terminal, and the log of what fails instead of a time-out."""
+
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+import click
+
+from sextant.cluster.layout import Layout
+from sextant.cluster.serve import run_loop
+from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.supervision.process_status import PartState, Phase, last_lines, load_states
+from sextant.cluster.supervision.readiness import (
+    BrokenServerError,
+    NeverReadyError,
+    NotReadyError,
+    check_cluster,
+    wait_until,
+)
+from sextant.cluster.systems import chosen
+from sextant.foundation import exit_codes
+from sextant.foundation.clock import SystemClock
+
+READY_SECONDS = 90.0
+"""How long a start may go on without one more system becoming ready."""
+BROKEN_SECONDS = 5.0
+"""How long a server may look broken."""
+HOPELESS_FAILURES = 3
+SHOWN_LINES = 10
+
+
+class Progress:
+    """One line on a terminal, rewritten in place; nothing where nobody looks."""
+
+    def __init__(self) -> None:
+        self._clock = SystemClock()
+        self._started = self._clock.monotonic()
+        self._shown = ""
+
+    def show(self, reason: str) -> None:
+        text = f"{reason.partition(chr(10))[0]} ({self._clock.monotonic() - self._started:.0f} s)"
+        if text == self._shown or not sys.stderr.isatty():
+            return
+        self._shown = text
+        click.echo(f"\r\x1b[K{text[:100]}", nl=False, err=True)
+
+    def clear(self) -> None:
+        if self._shown:
+            click.echo("\r\x1b[K", nl=False, err=True)
+
+
+class _Watch:
+    """What speaks for and against a start. ``supervisor_code`` is the supervisor's exit code, None while it runs."""
+
+    def __init__(
+        self, layout: Layout, settings: ClusterSettings, supervisor_code: Callable[[], int | None], progress: Progress
+    ) -> None:
+        self._layout = layout
+        self._settings = settings
+        self._supervisor_code = supervisor_code
+        self._progress = progress
+        self._clock = SystemClock()
+        # by the number of restarts so far, as a process that ends drops its connections too
+        self._broken_since: dict[int, float] = {}
+        self._told: set[str] = set()
+        self._restarts: dict[str, int] = {}
+        self._were_ready: set[str] = set()
+        self._advanced_at = self._clock.monotonic()
+
+    def note_wait(self, reason: str) -> None:
+        """Show what is waited for, and give up when the start has stalled."""
+        if newly_ready := self._ready() - self._were_ready:
+            self._were_ready |= newly_ready
+            self._advanced_at = self._clock.monotonic()
+        if self._clock.monotonic() - self._advanced_at > READY_SECONDS:
+            raise NeverReadyError(f"after {READY_SECONDS:.0f} s: {reason}")
+        self._progress.show(f"starting: {reason}")
+
+    async def check(self, since: float) -> None:
+        """Return when the cluster is ready and kept running.
+
+        Raises:
+            NotReadyError: not yet, or never.
+
+        """
+        self._require_supervisor()
+        self._look_at_failures()
+        try:
+            await check_cluster(self._layout, self._settings, since)
+        except BrokenServerError as error:
+            now, restarts = self._clock.monotonic(), sum(one.restarts for one in load_states(self._layout.parts_file))
+            if now - self._broken_since.setdefault(restarts, now) > BROKEN_SECONDS:
+                raise NeverReadyError(str(error)) from error
+            raise
+        ready = self._ready()
+        for system in chosen(self._settings):
+            if system.name not in ready:
+                raise NotReadyError(f"{system.name} is starting")
+        self._require_supervisor()  # it may have ended since: what answers would not be kept running
+
+    def _ready(self) -> set[str]:
+        return {state.name for state in load_states(self._layout.parts_file) if state.phase is Phase.READY}
+
+    def _require_supervisor(self) -> None:
+        if (code := self._supervisor_code()) is not None:
+            raise NeverReadyError(f"the supervisor ended with code {code}")
+
+    def _look_at_failures(self) -> None:
+        """Tell the first failure of a part at once, and give up after some."""
+        for state in load_states(self._layout.parts_file):
+            earlier = self._restarts[state.name] = min(state.restarts, self._restarts.get(state.name, state.restarts))
+            if state.phase is not Phase.BACK_OFF:
+                continue
+            # a part may answer before each of its ends, which clears its own count
+            if (failures := max(state.failures, state.restarts - earlier)) >= HOPELESS_FAILURES:
+                raise NeverReadyError(f"{state.name} ended {failures} times")
+            if state.name not in self._told:
+                self._told.add(state.name)
+                self._progress.clear()
+                click.echo(f"{state.name} {state.reason}; it is started again", err=True)
+
+
+def wait_for_cluster(
+    layout: Layout, settings: ClusterSettings, since: float, supervisor_code: Callable[[], int | None]
+) -> int:
+    """Return the exit code: OK once the cluster is ready, else FAILURE after saying why on stderr."""
+    progress = Progress()
+    watch = _Watch(layout, settings, supervisor_code, progress)
+
+    async def wait() -> int:
+        await wait_until(lambda: watch.check(since), on_wait=watch.note_wait)
+        return exit_codes.OK
+
+    try:
+        return run_loop(wait())
+    except NotReadyError as error:
+        progress.clear()
+        click.echo(f"error: the cluster is not ready: {error}", err=True)
+        _show_failing_log(layout)
+        return exit_codes.FAILURE
+    finally:
+        progress.clear()
+
+
+def _show_failing_log(layout: Layout) -> None:
+    """The end of the log that most likely says why."""
+    failing = next((state for state in load_states(layout.parts_file) if _is_failing(state)), None)
+    log = Path(failing.log_file) if failing else layout.supervisor_log
+    click.echo(f"the last lines of {log}:", err=True)
+    for line in last_lines(log, SHOWN_LINES):
+        click.echo(f"  {line}", err=True)
+
+
+def _is_failing(state: PartState) -> bool:
+    return state.phase is not Phase.READY

@@ -1,0 +1,100 @@
+"""The configurations of the control plane's systems, derived from the cluster's settings.
+
+In two stages: the API server is ready before the controllers and the scheduler (and what they import) are even loaded.
+"""
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from sextant.apiserver.admission.config import AdmissionConfig, installed_rules, read_admission_settings
+from sextant.apiserver.assembly import EdgesConfig
+from sextant.apiserver.audit.log import AuditConfig
+from sextant.apiserver.audit.policy import read_audit_policy
+from sextant.apiserver.authn.config import AuthenticationConfig, read_authentication_config
+from sextant.apiserver.factory import ServerConfig
+from sextant.apiserver.persistence.ciphers import read_encryption_config
+from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.apiserver.server import ApiServerConfig
+from sextant.client.endpoint import RemoteEndpoint
+from sextant.client.kubeconfig import KubeconfigError, load_file
+from sextant.cluster.installed import installed
+from sextant.cluster.layout import Layout
+from sextant.cluster.serve import Stage
+from sextant.cluster.settings import GATEWAY, ClusterSettings
+from sextant.cluster.wiring.identity import ensure_identity
+from sextant.store.factory import StoreConfig, cluster_at
+from sextant.wire.http.server import TCPListener
+from sextant.wire.tls import ServerTLS
+
+
+def control_plane_stages(layout: Layout, settings: ClusterSettings, store: str = "") -> list[Stage]:
+    """Store and API server, then controllers and scheduler; makes the cluster's keys when they are not there."""
+    pki = ensure_identity(layout, settings, settings.certificate_names)
+    return [
+        lambda: api_configs(layout, settings, pki, store),
+        lambda: worker_configs(pki.ca_bundle().decode(), pki) | _scheduler(layout, is_shared=bool(store)),
+    ]
+
+
+def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:
+    """Control planes that share an etcd cluster elect one scheduler."""
+    from sextant.scheduler.config.file import read_configuration
+    from sextant.scheduler.config.settings import SchedulerConfig
+
+    path = layout.root / "scheduler.yaml"
+    file = read_configuration(path if path.exists() else None)
+    return {
+        "scheduler": SchedulerConfig(configuration=file, leader_elect=is_shared and file.leader_election.leader_elect)
+    }
+
+
+def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, store: str = "") -> dict[str, Any]:
+    """``store`` is the address of an etcd cluster; without one the store is embedded."""
+    pair = pki.server(settings.certificate_names)
+    tls = ServerTLS(str(pair.certificate), str(pair.key), str(pki.ca_file))
+    listeners = [TCPListener(host, settings.port, tls) for host in settings.listen_hosts]
+    advertise = (GATEWAY, settings.port) if settings.node else None
+    encryption = layout.root / "encryption.yaml"
+    core = ApiServerConfig(listeners, encryption=read_encryption_config(encryption) if encryption.exists() else None)
+    return {
+        "store": cluster_at(store) if store else StoreConfig(layout.store),
+        "apiserver": ServerConfig(core, _edges(layout, pki, advertise)),
+    }
+
+
+def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -> EdgesConfig:
+    """Take in the configuration files of kube-apiserver that lie in the data directory."""
+    admission = layout.root / "admission.yaml"
+    settings = read_admission_settings(admission) if admission.exists() else {}
+    audit, issuers = layout.root / "audit-policy.yaml", layout.root / "authentication.yaml"
+    return EdgesConfig(
+        pki,
+        advertise,
+        admission=AdmissionConfig(installed_rules(installed()), settings, enabled=frozenset(settings)),
+        authentication=read_authentication_config(issuers) if issuers.exists() else AuthenticationConfig(),
+        audit=AuditConfig(read_audit_policy(audit), layout.logs / "audit.log") if audit.exists() else None,
+    )
+
+
+def worker_configs(root_ca: str, signer: ClusterPKI | None = None) -> dict[str, Any]:
+    """``signer`` signs certificate requests; beside a remote API server nobody here can."""
+    from sextant.controllers.context import ControllersConfig
+
+    files = (str(signer.ca_file), str(signer.ca_key_file)) if signer else ("", "")
+    return {"controllers": ControllersConfig(("*",), root_ca, *files), "scheduler": None, "resource-metrics": None}
+
+
+def remote_controllers(path: Path) -> Stage:
+    """Controllers beside a remote API server publish the authority that its kubeconfig trusts."""
+    config = remote_endpoint(path).config
+    return lambda: {"controllers": worker_configs((config.ca_data or b"").decode())["controllers"]}
+
+
+def remote_endpoint(path: Path) -> RemoteEndpoint:
+    """The API server that a kubeconfig names."""
+    try:
+        return RemoteEndpoint(load_file(path).client_config())
+    except (KubeconfigError, OSError) as error:
+        raise click.ClickException(f"kubeconfig {path}: {error}") from error

@@ -1,0 +1,70 @@
+"""The cluster's keys and kubeconfigs on disk, made before the control plane starts."""
+
+from pathlib import Path
+from typing import Any
+
+from sextant.apiserver.pki.cluster import ClusterPKI, PairFiles
+from sextant.client.kubeconfig import Kubeconfig, KubeconfigError, single_user, write
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import GATEWAY, ClusterSettings
+from sextant.foundation import yamlio
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.files import write_atomic
+
+
+def ensure_identity(layout: Layout, settings: ClusterSettings, host_names: tuple[str, ...] = ()) -> ClusterPKI:
+    """Make or renew keys, certificates and the kubeconfigs of the administrator and of this machine's node."""
+    pki = ClusterPKI(layout.pki, SystemClock())
+    pki.ensure(host_names)
+    renew_kubeconfig(layout.kubeconfig, settings.server_url, pki.ca_file, pki.admin(), "admin")
+    if settings.node:
+        name = settings.effective_node_name
+        pair = pki.node(name, [settings.node_address, settings.node_ip or GATEWAY])
+        write_kubeconfig(node_kubeconfig(layout), settings.server_url, pki.ca_file, pair, f"system:node:{name}")
+    return pki
+
+
+def node_kubeconfig(layout: Layout) -> Path:
+    return layout.node / "kubeconfig"
+
+
+def write_kubeconfig(path: Path, server: str, ca_file: Path, pair: PairFiles, user: str) -> None:
+    write(path, _sealed(server, ca_file, pair, user))
+
+
+def renew_kubeconfig(path: Path, server: str, ca_file: Path, pair: PairFiles, user: str) -> None:
+    """Bring address, authority and certificate up to date; what people have added or chosen in the file stays."""
+    document = _document(path)
+    fresh = _sealed(server, ca_file, pair, user).document()
+    if not document:
+        write(path, _sealed(server, ca_file, pair, user))
+        return
+    changed = dict(document)
+    for section, entry in (("clusters", "cluster"), ("users", "user"), ("contexts", "context")):
+        ours = fresh[section][0]
+        entries = [dict(one) for one in document.get(section) or ()]
+        same = next((one for one in entries if one.get("name") == ours["name"]), None)
+        if same is None:
+            entries.append(ours)
+        else:
+            same[entry] = {**(same.get(entry) or {}), **ours[entry]}
+        changed[section] = entries
+    changed["current-context"] = document.get("current-context") or fresh["current-context"]
+    if changed != document:
+        write_atomic(path, yamlio.dump(changed).encode(), mode=0o600)
+
+
+def _sealed(server: str, ca_file: Path, pair: PairFiles, user: str) -> Kubeconfig:
+    ca, certificate, key = (file.read_bytes() for file in (ca_file, pair.certificate, pair.key))
+    return single_user(server, user, ca, certificate, key)
+
+
+def _document(path: Path) -> dict[str, Any]:
+    """Return what the file holds, nothing where it is not there or no kubeconfig."""
+    if not path.exists():
+        return {}
+    try:
+        document = yamlio.load(path.read_bytes())
+    except yamlio.YAMLError as error:
+        raise KubeconfigError(f"{path} cannot be read, so it cannot be brought up to date: {error}") from error
+    return document if isinstance(document, dict) else {}

@@ -1,0 +1,96 @@
+"""The credentials of a machine that has joined another's cluster: getting them, and keeping them fresh."""
+
+import asyncio
+import logging
+import os
+import signal
+import threading
+from collections.abc import AsyncIterator, Collection
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import msgspec
+
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import ClientConfig, load_file, single_user, write
+from sextant.client.rest import RestClient
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.wiring.identity import node_kubeconfig
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError
+from sextant.foundation.files import make_dir, write_atomic
+from sextant.node.machine.tls_bootstrap import claim_range, discover_authority, renewal_time, request_certificate
+from sextant.wire.http.messages import TransportError
+
+_CHECK_SECONDS = 600.0
+
+logger = logging.getLogger("sextant.join")
+
+
+async def enrol(layout: Layout, settings: ClusterSettings, token: str, pins: Collection[str]) -> ClusterSettings:
+    """Get the node's certificates and pod range; returns ``settings`` with that."""
+    async with _connected(ClientConfig(settings.joined, insecure=True)) as stranger:
+        authority = await discover_authority(stranger, pins)
+    return await _certify(layout, settings, ClientConfig(settings.joined, ca_data=authority, token=token))
+
+
+def keep_certificates(layout: Layout, settings: ClusterSettings) -> None:
+    """Renew them now if they are due, and whenever they are later: that ends this process, for its supervisor to restart."""
+
+    async def renew_later() -> None:
+        clock = SystemClock()
+        while True:
+            # in steps, since the machine may sleep or have its clock set
+            left = _seconds_left(layout)
+            await clock.sleep(min(left + 1, _CHECK_SECONDS) if left > 0 else _CHECK_SECONDS)
+            if await _renew_if_due(layout, settings):
+                os.kill(os.getpid(), signal.SIGTERM)
+                return
+
+    asyncio.run(_renew_if_due(layout, settings))
+    threading.Thread(target=lambda: asyncio.run(renew_later()), name="certificates", daemon=True).start()
+
+
+def _seconds_left(layout: Layout) -> float:
+    return renewal_time(load_file(node_kubeconfig(layout)).client_config().cert_data or b"") - SystemClock().now()
+
+
+async def _renew_if_due(layout: Layout, settings: ClusterSettings) -> bool:
+    if _seconds_left(layout) > 0:
+        return False
+    try:
+        await _certify(layout, settings, load_file(node_kubeconfig(layout)).client_config())
+    except (SextantError, TransportError, OSError) as error:
+        logger.warning("the node's certificates were not renewed (expired ones need 'sextant join' again): %s", error)
+        return False
+    logger.info("the node's certificates were renewed")
+    return True
+
+
+async def _certify(layout: Layout, settings: ClusterSettings, requester: ClientConfig) -> ClusterSettings:
+    name, authority = settings.effective_node_name, requester.ca_data or b""
+    async with _connected(requester) as client:
+        own = await request_certificate(client, name)
+    async with _connected(replace(requester, token="", cert_data=own.certificate, key_data=own.key)) as node:
+        settings = msgspec.structs.replace(settings, pod_cidr=await claim_range(node, name, settings.advertise_address))
+        serving = await request_certificate(node, name, settings.gateway)
+    make_dir(layout.pki)
+    for file, data in (
+        ("ca.crt", authority),
+        (f"node-{name}.key", serving.key),
+        (f"node-{name}.crt", serving.certificate),
+    ):
+        write_atomic(layout.pki / file, data)
+    for path in (layout.kubeconfig, node_kubeconfig(layout)):
+        write(path, single_user(settings.joined, f"system:node:{name}", authority, *own))
+    return msgspec.structs.replace(settings, node_address=settings.gateway)
+
+
+@asynccontextmanager
+async def _connected(config: ClientConfig) -> AsyncIterator[RestClient]:
+    client = connect(config, user_agent="sextant-join")
+    try:
+        yield client
+    finally:
+        await client.close()

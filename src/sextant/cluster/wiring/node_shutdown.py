@@ -1,0 +1,30 @@
+"""Ending the pods of a node that still runs: their last words may need cluster DNS and the API server."""
+
+import logging
+
+import click
+
+from sextant.cluster.layout import Layout
+from sextant.cluster.serve import run_loop
+from sextant.foundation.clock import SystemClock
+from sextant.node.cri import CRIClient, CRIError
+from sextant.node.lifecycle.shutdown import end_pods
+from sextant.wire.http.client import HttpClient
+
+logger = logging.getLogger("sextant.down")
+
+
+def end_running_pods(layout: Layout) -> None:
+    """End all pods through the node's own runtime. A node that does not answer is left to ``down``, which ends the rest."""
+
+    async def end() -> int:
+        transport = HttpClient(f"unix://{layout.cri_socket}")
+        try:
+            await end_pods(CRIClient(transport), SystemClock(), tell=lambda line: click.echo(line, err=True))
+        except CRIError as error:
+            logger.info("the node does not end its pods: %s", error)
+        finally:
+            await transport.close()
+        return 0
+
+    run_loop(end())

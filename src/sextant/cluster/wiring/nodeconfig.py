@@ -1,0 +1,53 @@
+"""The settings of this machine's node and runtime, derived from the cluster's."""
+
+from dataclasses import replace
+
+from sextant.addons.imagepolicy.mirror import MirrorConfig
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import POD_BRIDGE, ClusterSettings, load_settings
+from sextant.foundation.cgroups import DEFAULT_ROOT
+from sextant.images.policy.pull import CLUSTER_FILE
+from sextant.node.config import KubeletTLS, NodeConfig, read_unsafe_sysctls
+from sextant.node.net.network import NodeNetworkConfig
+from sextant.runtime.config import RuntimeConfig
+from sextant.runtime.configfile import configured, read_document
+from sextant.runtime.net.bridge import BridgeConfig
+
+
+def runtime_config(layout: Layout) -> RuntimeConfig:
+    """With what ``runtime.toml`` in the data directory says in containerd's words, but for the places."""
+    settings = load_settings(layout) or ClusterSettings()
+    base = RuntimeConfig(
+        data_dir=layout.root,
+        socket=layout.cri_socket,
+        network=BridgeConfig(name=POD_BRIDGE, pod_cidr=settings.pod_cidr),
+    )
+    if not (file := layout.root / "runtime.toml").exists():
+        return base
+    return replace(configured(base, read_document(file)), data_dir=base.data_dir, socket=base.socket)
+
+
+def policy_mirror_config(layout: Layout) -> MirrorConfig:
+    return MirrorConfig(str(layout.root / CLUSTER_FILE))
+
+
+def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:
+    name = settings.effective_node_name
+    tls = KubeletTLS(layout.pki / f"node-{name}.crt", layout.pki / f"node-{name}.key", layout.pki / "ca.crt")
+    return NodeConfig(
+        name=name,
+        data_dir=layout.node,
+        cri_socket=layout.cri_socket,
+        address=settings.node_address,
+        kubelet_port=settings.kubelet_port,
+        tls=tls,
+        pod_cidr=settings.pod_cidr,
+        network=NodeNetworkConfig(
+            bridge=POD_BRIDGE, gateway=settings.gateway, api_port=0 if settings.joined else settings.port
+        ),
+        log_root=layout.logs / "pods",
+        cgroup_root=DEFAULT_ROOT,
+        node_ip=settings.node_ip or settings.gateway,
+        tunnel_address=settings.advertise_address,
+        allowed_unsafe_sysctls=read_unsafe_sysctls(layout.root / "kubelet.yaml"),
+    )

@@ -1,0 +1,57 @@
+"""The jobs that scrape a cluster's own components, named and labelled as kube-prometheus' dashboards and rules expect."""
+
+from typing import Final
+
+from sextant.cluster.layout import Layout
+from sextant.foundation.jsonio import JSONObject
+
+ADDRESS: Final = "127.0.0.1:9090"
+_NODE: Final = "__meta_kubernetes_node_name"
+_CONTROL_PLANE: Final = (
+    ("apiserver", "drop", "(scheduler|workqueue|rest_client)_.*"),
+    ("kube-controller-manager", "keep", "(workqueue|rest_client|process)_.*"),
+    ("kube-scheduler", "keep", "(scheduler|process)_.*"),
+)
+"""One process has the metrics of all three."""
+
+
+def cluster_jobs(layout: Layout, port: int) -> list[JSONObject]:
+    server = f"127.0.0.1:{port}"
+    files = {"ca_file": "ca.crt", "cert_file": "admin.crt", "key_file": "admin.key"}
+    access = {"scheme": "https", "tls_config": {key: str(layout.pki.absolute() / name) for key, name in files.items()}}
+    control_plane = [
+        _static(
+            name, server, metric_relabel_configs=[{"source_labels": ["__name__"], "action": action, "regex": regex}]
+        )
+        for name, action, regex in _CONTROL_PLANE
+    ]
+    kubelets = [_kubelet(layout, server, path) for path in ("/metrics", "/metrics/cadvisor")]
+    return [
+        *(job | access for job in (*control_plane, *kubelets)),
+        _static("kube-state-metrics", ADDRESS, metrics_path="/metrics/kube-state"),
+        _static("prometheus", ADDRESS),
+    ]
+
+
+def _static(name: str, address: str, **settings: object) -> JSONObject:
+    return {"job_name": name, "static_configs": [{"targets": [address]}], **settings}
+
+
+def _kubelet(layout: Layout, server: str, path: str) -> JSONObject:
+    """Ask through the API server, so that one certificate serves for every node."""
+    labels = {
+        "__address__": server,
+        "__metrics_path__": f"/api/v1/nodes/$1/proxy{path}",
+        "job": "kubelet",
+        "metrics_path": path,
+        "node": "$1",
+        "instance": "$1",
+    }
+    return {
+        "job_name": f"kubelet{path.removeprefix('/metrics')}",
+        "honor_labels": True,
+        "kubernetes_sd_configs": [{"role": "node", "kubeconfig_file": str(layout.kubeconfig.absolute())}],
+        "relabel_configs": [
+            {"source_labels": [_NODE], "target_label": name, "replacement": value} for name, value in labels.items()
+        ],
+    }

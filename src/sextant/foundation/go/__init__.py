@@ -1,0 +1,1 @@
+"""Formats of the Go standard library that the originals expose, such as durations and letter case."""

@@ -1,0 +1,125 @@
+"""``prometheus.yml`` and the files that it names, read together, so that all of them take effect or none."""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from glob import glob
+from pathlib import Path
+
+from sextant.foundation.registry import Registry
+from sextant.metrics.config.document import Config, all_scrape_configs, read
+from sextant.metrics.flags import Flags
+from sextant.metrics.promql import Dialect
+from sextant.metrics.promql.syntax.functions import Function
+from sextant.metrics.querycost import Budget
+from sextant.metrics.rules.evaluation import Surroundings
+from sextant.metrics.rules.groups import Group
+from sextant.metrics.rules.loader import Defaults, load_groups
+from sextant.metrics.tsdb.core.options import DAY, Options
+from sextant.prometheus.scrape.config import ScrapeConfig
+
+Stamp = Mapping[str, tuple[int, int]]
+
+
+@dataclass(frozen=True, slots=True)
+class Loaded:
+    """A configuration with everything that it names."""
+
+    config: Config
+    jobs: Sequence[ScrapeConfig]
+    groups: Sequence[Group]
+
+    @property
+    def external_labels(self) -> Mapping[str, str]:
+        return self.config.global_.external_labels
+
+
+def dialect(flags: Flags, functions: tuple[Function, ...] = ()) -> Dialect:
+    return Dialect(
+        experimental_functions=flags.has_feature("promql-experimental-functions"),
+        fill_modifiers=flags.has_feature("promql-binop-fill-modifiers"),
+        unquoted_names=flags.has_feature("promql-unquoted-utf8-names"),
+        functions=functions,
+    )
+
+
+def load(flags: Flags, external_url: str, registry: Registry, functions: tuple[Function, ...] = ()) -> Loaded:
+    """Read all files.
+
+    Raises:
+        OSError: one cannot be read.
+        SettingsError: Prometheus would refuse one.
+        RulesError: so it would a file of rules.
+
+    """
+    config = read(Path(flags.text("config.file")), registry, os.environ, is_agent=flags.is_on("agent"))
+    jobs = all_scrape_configs(config, registry)
+    if flags.has_feature("extra-scrape-metrics"):
+        for job in jobs:
+            job.extra_scrape_metrics = True
+    found = config.global_
+    defaults = Defaults(
+        interval=float(found.evaluation_interval),
+        query_offset=float(found.rule_query_offset),
+        surroundings=Surroundings(found.external_labels, external_url),
+        names=found.metric_name_validation_scheme,
+        dialect=dialect(flags, functions),
+    )
+    return Loaded(config, jobs, load_groups(rule_files(config), defaults))
+
+
+def query_budget(flags: Flags, config: Config | None) -> Budget:
+    budget = Budget(flags.number("query.timeout") / 1000, flags.number("query.max-samples"))
+    if config is None or not flags.has_feature("query-cost"):
+        return budget
+    found = config.global_
+    seconds = float(found.query_max_duration) or budget.seconds
+    return Budget(seconds, budget.samples, found.query_max_series, found.query_max_samples_read)
+
+
+def rule_files(config: Config) -> list[Path]:
+    return [Path(name) for pattern in config.rule_files for name in sorted(glob(pattern))]  # noqa: PTH207 - may be absolute
+
+
+def stamps(flags: Flags, config: Config | None) -> Stamp:
+    """Return when the files were written last, to see whether they have changed."""
+    paths = [Path(flags.text("config.file"))]
+    if config is not None:
+        patterns = config.scrape_config_files
+        paths += rule_files(config)
+        paths += [Path(name) for pattern in patterns for name in sorted(glob(pattern))]  # noqa: PTH207 - may be absolute
+    found: dict[str, tuple[int, int]] = {}
+    for path in paths:
+        try:
+            status = path.stat()
+        except OSError:
+            continue
+        found[str(path)] = (status.st_mtime_ns, status.st_size)
+    return found
+
+
+def storage_options(flags: Flags, config: Config | None) -> Options:
+    """Return how samples are kept: as the configuration says, else the flags."""
+    name = "agent" if flags.is_on("agent") else "tsdb"
+    options = Options(
+        min_block_duration=flags.number("storage.tsdb.min-block-duration"),
+        max_block_duration=flags.number("storage.tsdb.max-block-duration"),
+        max_target_series=Options().max_series,  # each job has its sample_limit
+        has_lock_file=not flags.is_on(f"storage.{name}.no-lockfile"),
+    )
+    time, size = flags.number("storage.tsdb.retention.time"), flags.number("storage.tsdb.retention.size")
+    if config is not None:
+        tsdb = config.storage.tsdb
+        time = round(float(tsdb.retention.time) * 1000) or time
+        size = int(tsdb.retention.size) or size
+        options = replace(
+            options,
+            out_of_order_window=round(float(tsdb.out_of_order_time_window) * 1000),
+            retention_percentage=tsdb.retention.percentage,
+            max_exemplars=config.storage.exemplars.max_exemplars,
+        )
+    if name == "agent":
+        time = flags.number("storage.agent.retention.max-time")
+    return replace(
+        options, retention_time=time or (0 if size or options.retention_percentage else 15 * DAY), retention_size=size
+    )

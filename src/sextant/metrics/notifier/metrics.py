@@ -1,0 +1,22 @@
+"""What became of alerts for Alertmanagers, under the names of Prometheus."""
+
+from sextant.foundation.exposition import family
+from sextant.metrics.notifier.manager import Notifier
+from sextant.prometheus.scrape.metrics import labelled
+
+
+def notification_lines(notifier: Notifier) -> list[str]:
+    """Return the figures of all Alertmanagers in the text format."""
+    queues = [queue for group in notifier.sets for queue in group.queues.values()]
+    sent = [labelled(queue.statistics.sent, alertmanager=queue.url) for queue in queues]
+    failed = [labelled(queue.statistics.failed, alertmanager=queue.url) for queue in queues]
+    dropped = [labelled(queue.statistics.dropped, alertmanager=queue.url) for queue in queues]
+    waiting = [labelled(len(queue), alertmanager=queue.url) for queue in queues]
+    return [
+        *family("prometheus_notifications_sent_total", "counter", "Alerts sent.", *sent),
+        *family("prometheus_notifications_errors_total", "counter", "Alerts that could not be sent.", *failed),
+        *family("prometheus_notifications_dropped_total", "counter", "Alerts that were never delivered.", *dropped),
+        *family("prometheus_notifications_queue_length", "gauge", "Alerts that wait.", *waiting),
+        *family("prometheus_notifications_queue_capacity", "gauge", "Alerts that may wait.", notifier.capacity),
+        *family("prometheus_notifications_alertmanagers_discovered", "gauge", "Alertmanagers.", len(notifier.active)),
+    ]

@@ -1,0 +1,96 @@
+"""The queue before one Alertmanager, and what empties it."""
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import orjson
+
+from sextant.foundation.errors import one_sentence
+from sextant.metrics.notifier.alerts import Notification
+from sextant.prometheus.httpclient.client import WebClient
+from sextant.prometheus.httpclient.errors import RequestError
+
+BATCH_SIZE: Final = 256
+"""Alerts in one request."""
+
+
+@dataclass(slots=True)
+class SendStatistics:
+    """What became of the alerts for one Alertmanager."""
+
+    sent: int = 0
+    failed: int = 0
+    dropped: int = 0
+    """Those that were never delivered: as sending failed, or the queue was full."""
+    last_error: str = ""
+
+
+class SendQueue:
+    """Holds the newest ``capacity`` alerts. One that cannot be delivered is not tried again: the rules soon send it anew."""
+
+    def __init__(self, url: str, client: WebClient, timeout_seconds: float, capacity: int) -> None:
+        self.url = url
+        self.statistics = SendStatistics()
+        self._client = client
+        self._timeout = timeout_seconds
+        self._waiting: deque[Notification] = deque()
+        self._capacity = capacity
+        self._wake = asyncio.Event()
+        self._logger = logging.getLogger("sextant.metrics.notifier")
+
+    def __len__(self) -> int:
+        return len(self._waiting)
+
+    def add(self, notifications: Sequence[Notification]) -> None:
+        """Queue alerts; when there is no room, the oldest go."""
+        self._waiting.extend(notifications)
+        surplus = len(self._waiting) - self._capacity
+        if surplus > 0:
+            for _ in range(surplus):
+                self._waiting.popleft()
+            self.statistics.dropped += surplus
+            self._logger.warning(
+                "Alert notification queue full, dropping alerts", extra={"alertmanager": self.url, "count": surplus}
+            )
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Send until cancelled."""
+        while True:
+            await self._wake.wait()
+            self._wake.clear()
+            await self.drain()
+
+    async def drain(self) -> None:
+        """Send all that waits."""
+        while self._waiting:
+            batch = [self._waiting.popleft() for _ in range(min(BATCH_SIZE, len(self._waiting)))]
+            try:
+                await self._send(batch)
+            except asyncio.CancelledError:
+                self._waiting.extendleft(reversed(batch))  # whoever stops this may still send it
+                raise
+
+    async def _send(self, batch: Sequence[Notification]) -> None:
+        body = orjson.dumps([item.document() for item in batch])
+        headers = [("content-type", "application/json")]
+        try:
+            reply = await self._client.request(
+                "POST", self.url, headers=headers, body=body, timeout_seconds=self._timeout
+            )
+            reply.check(self.url)
+        except RequestError as error:
+            self.statistics.failed += len(batch)
+            self.statistics.dropped += len(batch)
+            self.statistics.last_error = one_sentence(error)
+            self._logger.error(  # noqa: TRY400 - the other side is the reason
+                "Error sending alerts",
+                extra={"alertmanager": self.url, "count": len(batch), "err": self.statistics.last_error},
+            )
+        else:
+            self.statistics.sent += len(batch)
+            self.statistics.last_error = ""

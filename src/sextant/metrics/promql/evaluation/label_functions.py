@@ -1,0 +1,104 @@
+"""Functions that change or order series by their labels."""
+
+import re
+from functools import cmp_to_key
+from typing import Final
+
+import numpy as np
+
+from sextant.foundation.regex import PatternError, Regex
+from sextant.metrics.promql.syntax.errors import QueryError
+from sextant.metrics.promql.syntax.text import is_label_name
+from sextant.metrics.promql.values.frames import RESERVED, Frame, drops_of, merged
+from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp, labels_of
+
+_CHUNK: Final = re.compile(r"[0-9]+|[^0-9]+")
+
+
+def replaced(frame: Frame, target: str, replacement: str, source: str, pattern: str) -> Frame:
+    """Evaluate ``label_replace``.
+
+    Raises:
+        QueryError: the pattern or the target is none, or two series become one.
+
+    """
+    try:
+        regex = Regex(pattern, dot_takes_newline=True)
+    except PatternError as error:
+        raise QueryError(f"invalid regular expression in label_replace(): {pattern}") from error
+    if not is_label_name(target):
+        raise QueryError(f"invalid destination label name in label_replace(): {target}")
+    expansions: dict[str, str | None] = {}
+    labels: list[Labels] = []
+    drops = drops_of(frame).copy()
+    for row, old in enumerate(frame.labels):
+        value = next((value for name, value in old if name == source), "")
+        if value not in expansions:
+            expansions[value] = regex.expand(value, replacement)
+        expansion = expansions[value]
+        labels.append(old if expansion is None else labels_of({**dict(old), target: expansion}))
+        if expansion is not None and target == NAME:
+            drops[row] = False
+    return merged(Frame(labels, frame.values, frame.present, frame.histograms, drops))
+
+
+def joined(frame: Frame, target: str, separator: str, sources: list[str]) -> Frame:
+    """Evaluate ``label_join``.
+
+    Raises:
+        QueryError: a label's name is empty, or two series become one.
+
+    """
+    wrong = next((source for source in sources if not is_label_name(source)), None)
+    if wrong is not None:
+        raise QueryError(f"invalid source label name in label_join(): {wrong}")
+    if not is_label_name(target):
+        raise QueryError(f"invalid destination label name in label_join(): {target}")
+    labels: list[Labels] = []
+    for old in frame.labels:
+        values = dict(old)
+        values[target] = separator.join(values.get(source, "") for source in sources)
+        labels.append(labels_of(values))
+    drops = np.zeros(len(labels), dtype=np.bool_) if target == NAME else drops_of(frame)
+    return merged(Frame(labels, frame.values, frame.present, frame.histograms, drops))
+
+
+def sorted_by_labels(frame: Frame, names: list[str], *, is_descending: bool) -> Frame:
+    """Return the series in natural order of some labels (``a2`` before ``a10``), then of all."""
+
+    def compare(left: int, right: int) -> int:
+        one, other = dict(frame.labels[left]), dict(frame.labels[right])
+        for name in names:
+            values = one.get(name, ""), other.get(name, "")
+            if values[0] != values[1]:
+                return -1 if is_before(*values) else 1
+        return -1 if frame.labels[left] < frame.labels[right] else 1
+
+    order = sorted(range(len(frame.labels)), key=cmp_to_key(compare), reverse=is_descending)
+    return frame.rows(np.array(order, dtype=np.int64))
+
+
+def is_before(left: str, right: str) -> bool:
+    """Whether ``left`` comes first when numbers in texts count as numbers."""
+    ours, theirs = _CHUNK.findall(left), _CHUNK.findall(right)
+    for one, other in zip(ours, theirs, strict=False):
+        is_number = one.isdecimal() and other.isdecimal()
+        if is_number and int(one) != int(other):
+            return int(one) < int(other)
+        if not is_number and one != other:
+            return bool(one < other)
+    return bool(ours) and len(ours) <= len(theirs)
+
+
+def labels_of_matchers(matchers: tuple[Matcher, ...]) -> Labels:
+    """Return the labels that a selector asks for by one equality alone, for series that stand for none."""
+    values: dict[str, str] = {}
+    seen: set[str] = set()
+    for matcher in matchers:
+        if matcher.name in RESERVED:
+            continue
+        is_first = matcher.op is MatchOp.EQUAL and matcher.name not in seen
+        values[matcher.name] = matcher.value if is_first else ""
+        if is_first:
+            seen.add(matcher.name)
+    return labels_of(values)

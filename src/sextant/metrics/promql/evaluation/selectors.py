@@ -1,0 +1,174 @@
+"""Instant vectors from stored samples: the last sample that is not too old."""
+
+from bisect import bisect_left, bisect_right
+from dataclasses import dataclass
+
+import numpy as np
+
+from sextant.metrics.model.samples import STALE, is_stale
+from sextant.metrics.promql.histograms.buckets import is_custom
+from sextant.metrics.promql.syntax.ast import Span
+from sextant.metrics.promql.values.annotations import Annotations, mixed_samples, mixed_schemas
+from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, Objects, stacked
+from sextant.metrics.promql.values.samples import Block, MixedSeries, Samples
+from sextant.metrics.promql.windows.extended import float_between, histogram_between
+from sextant.metrics.promql.windows.window import Floats as FloatPoints
+from sextant.metrics.promql.windows.window import Histograms as HistogramPoints
+from sextant.metrics.promql.windows.window import Window
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.labels import NAME
+
+
+@dataclass(frozen=True, slots=True)
+class Lookup:
+    """What an instant selector gives, with the time of each sample (milliseconds) and when its counter began."""
+
+    frame: Frame
+    times: Ints
+    start_times: Ints
+
+
+def last_samples(samples: Samples, moments: Ints, lookback: int) -> Lookup:
+    """Return for each moment the last sample that is younger than ``lookback``, unless the series ended with it."""
+    lookups = [_block_lookup(block, moments, lookback) for block in samples.blocks]
+    lookup = joined_lookups([*lookups, _mixed_lookup(samples.mixed, moments, lookback)])
+    used = lookup.frame.is_used
+    return lookup if used.all() else Lookup(lookup.frame.rows(used), lookup.times[used], lookup.start_times[used])
+
+
+def joined_lookups(lookups: list[Lookup]) -> Lookup:
+    """Return several lookups of the same moments as one."""
+    if len(lookups) == 1:
+        return lookups[0]
+    count = lookups[0].times.shape[1]
+    return Lookup(
+        stacked([lookup.frame for lookup in lookups], count),
+        np.concatenate([lookup.times for lookup in lookups]),
+        np.concatenate([lookup.start_times for lookup in lookups]),
+    )
+
+
+def _block_lookup(block: Block, moments: Ints, lookback: int) -> Lookup:
+    last = block.positions(moments) - 1
+    at = np.maximum(last, 0)
+    if block.is_shared:
+        times, values = block.times[:, at[0]], block.values[:, at[0]]
+    else:
+        times, values = np.take_along_axis(block.times, at, 1), np.take_along_axis(block.values, at, 1)
+    is_young = (last >= 0) & (times > moments - lookback)
+    present: Bools = np.broadcast_to(is_young, values.shape)
+    is_nan = np.isnan(values)
+    if is_nan.any():
+        present = present & ~is_stale(values)
+    times = np.broadcast_to(times, values.shape)
+    return Lookup(Frame(block.labels, values, present.copy()), times, np.broadcast_to(np.int64(0), values.shape))
+
+
+def _mixed_lookup(series: list[MixedSeries], moments: Ints, lookback: int) -> Lookup:
+    shape = (len(series), len(moments))
+    values, present = np.zeros(shape), np.zeros(shape, dtype=np.bool_)
+    histograms: Objects = np.full(shape, None, dtype=object)
+    times, starts = np.zeros(shape, dtype=np.int64), np.zeros(shape, dtype=np.int64)
+    stale_bits = np.float64(STALE).tobytes()
+    for row, one in enumerate(series):
+        for column, moment in enumerate(moments.tolist()):
+            index = bisect_right(one.times, moment) - 1
+            if index < 0 or one.times[index] <= moment - lookback:
+                continue
+            value = one.values[index]
+            if isinstance(value, Histogram):
+                histograms[row, column] = value
+            elif np.float64(value).tobytes() == stale_bits:
+                continue
+            else:
+                values[row, column] = value
+            present[row, column] = True
+            times[row, column] = one.times[index]
+            starts[row, column] = one.start_times[index] if one.start_times else 0
+    return Lookup(Frame([one.labels for one in series], values, present, histograms), times, starts)
+
+
+def smoothed_samples(samples: Samples, moments: Ints, lookback: int, span: Span, notes: Annotations) -> Frame:
+    """Return for each moment the value on the line between the samples around it."""
+    rows = [*samples.mixed, *(series for block in samples.blocks for series in series_of(block))]
+    shape = (len(rows), len(moments))
+    values, present = np.zeros(shape), np.zeros(shape, dtype=np.bool_)
+    histograms: Objects = np.full(shape, None, dtype=object)
+    for row, series in enumerate(rows):
+        for column, moment in enumerate(moments.tolist()):
+            window = window_of(series, moment - lookback, moment + lookback, span, notes)
+            found = _smoothed_at(window, moment)
+            if found is None:
+                continue
+            present[row, column] = True
+            if isinstance(found, Histogram):
+                histograms[row, column] = found
+            else:
+                values[row, column] = found
+    return Frame([series.labels for series in rows], values, present, histograms).without_empty_rows()
+
+
+def _smoothed_at(window: Window, moment: int) -> float | Histogram | None:
+    if window.is_mixed:
+        window.warn(mixed_samples(window.metric))
+        return None
+    points = window.histograms if window.histograms.values else window.floats
+    index = bisect_left(points.times, moment)
+    if index < len(points.times) and points.times[index] == moment:
+        return points.values[index]
+    if index == 0:
+        return None
+    if index == len(points.times):
+        last = points.values[-1]
+        return _forgetful(last) if isinstance(last, Histogram) else last
+    if not window.histograms.values:
+        return float_between(window.floats, index, moment)
+    around = window.histograms.values[index - 1 : index + 1]
+    if is_custom(around[0]) != is_custom(around[1]):
+        window.warn(mixed_schemas(window.metric))
+        return None
+    is_counter = any(histogram.reset_hint is not ResetHint.GAUGE for histogram in around)
+    return histogram_between(window, index, moment, is_counter=is_counter)
+
+
+def _forgetful(histogram: Histogram) -> Histogram:
+    return Histogram(
+        histogram.schema,
+        histogram.count,
+        histogram.sum,
+        histogram.zero_threshold,
+        histogram.zero_count,
+        histogram.positive,
+        histogram.negative,
+        histogram.custom_values,
+    )
+
+
+def series_of(block: Block) -> list[MixedSeries]:
+    """Return the series of a block one by one."""
+    shared = block.times[0].tolist() if block.is_shared else None
+    found: list[MixedSeries] = []
+    for row, labels in enumerate(block.labels):
+        count = block.values.shape[1] if block.counts is None else int(block.counts[row])
+        times = block.times[row, :count].tolist() if shared is None else shared
+        values: Floats = block.values[row, :count]
+        drops_name = bool(block.drops_name[row]) if block.drops_name is not None else False
+        found.append(MixedSeries(labels, times, values.tolist(), drops_name=drops_name))
+    return found
+
+
+def window_of(series: MixedSeries, after: int, until: int, span: Span, notes: Annotations) -> Window:
+    """Return the samples of a series later than ``after`` and not later than ``until``, with these as borders."""
+    floats, histograms = FloatPoints(), HistogramPoints()
+    for index in range(bisect_right(series.times, after), bisect_right(series.times, until)):
+        value = series.values[index]
+        if isinstance(value, Histogram):
+            histograms.values.append(value)
+        else:
+            floats.values.append(value)
+        points = histograms if isinstance(value, Histogram) else floats
+        points.times.append(series.times[index])
+        if series.start_times:
+            points.starts.append(series.start_times[index])
+    metric = next((value for name, value in series.labels if name == NAME), "")
+    return Window(after, until, floats, histograms, metric, span, notes)

@@ -1,0 +1,278 @@
+"""Operations between two vectors: which series belong together, and what comes of them."""
+
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+import numpy as np
+
+from sextant.metrics.promql.evaluation.operators import CHANGES_MEANING, Note, Operand, of_operands
+from sextant.metrics.promql.syntax.ast import Binary, Card, Matching, label_text
+from sextant.metrics.promql.syntax.errors import QueryError
+from sextant.metrics.promql.syntax.text import quote
+from sextant.metrics.promql.values.annotations import Annotations
+from sextant.metrics.promql.values.frames import (
+    Bools,
+    Floats,
+    Frame,
+    Ints,
+    drops_of,
+    empty_frame,
+    histograms_of,
+    merged,
+    stacked,
+    without_reserved,
+)
+from sextant.metrics.promql.values.grouping import Key, dropping, grouped, keeping
+from sextant.prometheus.model.labels import NAME, Labels, labels_of
+
+_MANY_MATCHES = "multiple matches for labels: many-to-one matching must be explicit (group_left/group_right)"
+_SAME_RESULT = "multiple matches for labels: grouping labels must ensure unique matches"
+
+
+def match_key(matching: Matching) -> Key:
+    return keeping(matching.labels) if matching.is_on else dropping(matching.labels)
+
+
+def combine_sets(op: str, left: Frame, right: Frame, matching: Matching) -> Frame:
+    """Evaluate ``and``, ``or`` and ``unless``."""
+    count = left.values.shape[1]
+    known: dict[Labels, int] = {}
+    key = match_key(matching)
+    left_ids, _ = grouped(left.labels, key, known)
+    right_ids, _ = grouped(right.labels, key, known)
+    if op == "or":
+        present = _any_present(left, left_ids, len(known))
+        rest = Frame(
+            right.labels, right.values, right.present & ~present[right_ids], right.histograms, right.drops_name
+        )
+        return merged(stacked([left.without_empty_rows(), rest.without_empty_rows()], count))
+    found = _any_present(right, right_ids, len(known))[left_ids]
+    kept = left.present & (found if op == "and" else ~found)
+    return Frame(left.labels, left.values, kept, left.histograms, left.drops_name).without_empty_rows()
+
+
+def _any_present(frame: Frame, ids: Ints, count: int) -> Bools:
+    found = np.zeros((count, frame.values.shape[1]), dtype=np.bool_)
+    if len(ids) == len(np.unique(ids)):
+        found[ids] = frame.present
+    else:
+        np.logical_or.at(found, ids, frame.present)
+    return found
+
+
+@dataclass(slots=True)
+class _Pairs:
+    """Rows of the side that may have many with rows of the other; ``one`` is -1 where a fill value stands in."""
+
+    many: Ints
+    one: Ints
+
+
+class VectorOperation:
+    """One arithmetic operation or comparison between vectors."""
+
+    def __init__(self, node: Binary, notes: Annotations, *, removes_names_late: bool) -> None:
+        assert node.matching is not None
+        self._node = node
+        self._matching = node.matching
+        self._notes = notes
+        self._removes_names_late = removes_names_late
+        self._is_swapped = self._matching.card is Card.ONE_TO_MANY
+        fills = (self._matching.fill_left, self._matching.fill_right)
+        self._fill_many, self._fill_one = fills[::-1] if self._is_swapped else fills
+        self._last_notes: dict[int, Note] = {}
+        self._served: Bools = np.zeros((0, 0), dtype=np.bool_)
+        """By group and step: whether an operation was defined for a pair."""
+
+    def evaluate(self, left: Frame, right: Frame) -> Frame:
+        """Return the result.
+
+        Raises:
+            QueryError: series match more than one of the side that may have only one.
+
+        """
+        many, one = (right, left) if self._is_swapped else (left, right)
+        many, one = self._with_both(many, one)
+        known: dict[Labels, int] = {}
+        key = match_key(self._matching)
+        many_ids, _ = grouped(many.labels, key, known)
+        one_ids, _ = grouped(one.labels, key, known)
+        self._check_one(one, one_ids, len(known))
+        one, one_ids = self._merged_one(one, one_ids)
+        count = left.values.shape[1]
+        self._served = np.zeros((len(known), count), dtype=np.bool_)
+        frames = [self._matched(many, one, many_ids, one_ids)]
+        if self._fill_one is not None:
+            is_alone = ~_any_present(one, one_ids, len(known))[many_ids]
+            frames.append(self._filled(many, many_ids, is_alone, is_one_missing=True))
+        if self._fill_many is not None:
+            frames.append(self._filled(one, one_ids, ~self._served[one_ids], is_one_missing=False))
+        _tell(self._last_notes, self._notes, self._node)
+        return merged(stacked(frames, count).without_empty_rows())
+
+    def _with_both(self, many: Frame, one: Frame) -> tuple[Frame, Frame]:
+        """Leave out steps at which a side is empty: nothing can match there, nor be wrong."""
+        if self._fill_many is not None or self._fill_one is not None:
+            return many, one
+        is_used = many.present.any(axis=0) & one.present.any(axis=0)
+        if is_used.all():
+            return many, one
+        return (
+            Frame(many.labels, many.values, many.present & is_used, many.histograms, many.drops_name),
+            Frame(one.labels, one.values, one.present & is_used, one.histograms, one.drops_name),
+        )
+
+    def _check_one(self, one: Frame, ids: Ints, count: int) -> None:
+        if len(np.unique(ids)) == len(ids):
+            return
+        counts = np.zeros((count, one.values.shape[1]), dtype=np.int64)
+        np.add.at(counts, ids, one.present)
+        wrong = np.argwhere(counts > 1)
+        if not len(wrong):
+            return
+        group, column = wrong[np.argmin(wrong[:, 1])].tolist()
+        rows = [row for row in np.flatnonzero(ids == group).tolist() if one.present[row, column]]
+        series = sorted(labels_text(one.labels[row]) for row in rows[:2])
+        side = "left" if self._is_swapped else "right"
+        matched = labels_text(match_key(self._matching)(one.labels[rows[0]]))
+        raise QueryError(
+            f"found duplicate series for the match group {matched} on the {side} hand-side of the operation: "
+            f"[{', '.join(series)}];many-to-many matching not allowed: matching labels must be unique on one side"
+        )
+
+    def _merged_one(self, one: Frame, ids: Ints) -> tuple[Frame, Ints]:
+        """Make series one that follow each other in time and give the same labels to the result."""
+        if len(np.unique(ids)) == len(ids):
+            return one, ids
+        included, key = keeping(self._matching.include), match_key(self._matching)
+        stand_ins = [
+            (("", str(group)), *sorted({*included(labels), *key(labels)}))
+            for group, labels in zip(ids.tolist(), one.labels, strict=True)
+        ]
+        frame = merged(Frame(stand_ins, one.values, one.present, one.histograms))
+        new_ids = np.fromiter((int(labels[0][1]) for labels in frame.labels), np.int64, len(frame.labels))
+        frame.labels = [labels[1:] for labels in frame.labels]
+        return frame, new_ids
+
+    def _matched(self, many: Frame, one: Frame, many_ids: Ints, one_ids: Ints) -> Frame:
+        by_id: defaultdict[int, list[int]] = defaultdict(list)
+        for row, group in enumerate(one_ids.tolist()):
+            by_id[group].append(row)
+        rows = [(row, other) for row, group in enumerate(many_ids.tolist()) for other in by_id.get(group, ())]
+        if not rows:
+            return empty_frame(many.values.shape[1])
+        pairs = np.array(rows, dtype=np.int64)
+        operands = [_operand(many, pairs[:, 0]), _operand(one, pairs[:, 1])]
+        labels = [self._result_labels(many.labels[row], one.labels[other]) for row, other in rows]
+        return self._operated(operands, labels, many_ids[pairs[:, 0]])
+
+    def _operated(self, operands: list[Operand], labels: list[Labels], ids: Ints) -> Frame:
+        left, right = operands[::-1] if self._is_swapped else operands
+        outcome = of_operands(self._node.op, left, right)
+        self._last_notes.update(outcome.notes)
+        defined = left.present & right.present
+        if outcome.failed is not None:
+            defined &= ~outcome.failed
+        self._check_many(ids, defined, labels)
+        if self._fill_many is not None:
+            np.logical_or.at(self._served, ids, defined)
+        drops = np.full(len(labels), self._node.is_bool)
+        if not self._node.is_bool:
+            return Frame(labels, outcome.values, outcome.kept, outcome.histograms, drops)
+        return Frame(labels, outcome.kept.astype(np.float64), defined, None, drops)
+
+    def _check_many(self, ids: Ints, present: Bools, labels: list[Labels]) -> None:
+        """Refuse results that could not be told apart."""
+        if self._matching.card is Card.ONE_TO_ONE:
+            if _has_double(ids, present):
+                raise QueryError(_MANY_MATCHES)
+            return
+        known: dict[tuple[int, Labels], int] = {}
+        keys = (known.setdefault(key, len(known)) for key in zip(ids.tolist(), labels, strict=True))
+        if _has_double(np.fromiter(keys, np.int64, len(labels)), present):
+            raise QueryError(_SAME_RESULT)
+
+    def _filled(self, frame: Frame, ids: Ints, is_alone: Bools, *, is_one_missing: bool) -> Frame:
+        """Return the results of series without a partner, for which a number stands in."""
+        present = frame.present & is_alone
+        side = Operand(frame.values, present, frame.histograms)
+        fill = self._fill_one if is_one_missing else self._fill_many
+        other = Operand(np.full(frame.values.shape, fill), present)
+        key = match_key(self._matching)
+        labels = [
+            self._result_labels(labels, key(labels)) if is_one_missing else self._result_labels(key(labels), labels)
+            for labels in frame.labels
+        ]
+        if not present.any():
+            return empty_frame(frame.values.shape[1])
+        return self._operated([side, other] if is_one_missing else [other, side], labels, ids)
+
+    def _result_labels(self, many: Labels, one: Labels) -> Labels:
+        matching = self._matching
+        drops_now = self._node.is_bool and not self._removes_names_late
+        labels = without_reserved(many) if drops_now or self._node.op in CHANGES_MEANING else many
+        if matching.card is Card.ONE_TO_ONE:
+            chosen = frozenset(matching.labels)
+            return tuple(pair for pair in labels if (pair[0] in chosen) == matching.is_on)
+        if not matching.include:
+            return labels
+        values = dict(labels)
+        given = dict(one)
+        for name in matching.include:
+            values[name] = given.get(name, "")
+        return labels_of(values)
+
+
+def _operand(frame: Frame, rows: Ints) -> Operand:
+    histograms = None if frame.histograms is None else histograms_of(frame)[rows]
+    if len(rows) == len(frame.labels) and (rows == np.arange(len(rows))).all():
+        return Operand(frame.values, frame.present, histograms)
+    return Operand(frame.values[rows], frame.present[rows], histograms)
+
+
+def _has_double(ids: Ints, present: Bools) -> bool:
+    """Whether two rows of the same number are present at the same time."""
+    if len(np.unique(ids)) == len(ids):
+        return False
+    counts = np.zeros((int(ids.max()) + 1, present.shape[1]), dtype=np.int64)
+    np.add.at(counts, ids, present)
+    return bool((counts > 1).any())
+
+
+def labels_text(labels: Labels) -> str:
+    """Return labels as Prometheus prints a series without its name in front."""
+    return "{" + ", ".join(f"{label_text(name)}={quote(value)}" for name, value in labels) + "}"
+
+
+def _tell(found: Mapping[int, Note], notes: Annotations, node: Binary) -> None:
+    for note in found.values():
+        (notes.warn if note.is_warning else notes.info)(note.text, node.span)
+
+
+def operate_with_scalar(
+    node: Binary, frame: Frame, scalar: Floats, notes: Annotations, *, is_left: bool, removes_names_late: bool
+) -> Frame:
+    """Evaluate an operation of a vector and a number, which is on the left if ``is_left``."""
+    side = Operand(frame.values, frame.present, frame.histograms)
+    number = Operand(np.broadcast_to(scalar, frame.values.shape), frame.present)
+    outcome = of_operands(node.op, *((number, side) if is_left else (side, number)))
+    _tell(outcome.notes, notes, node)
+    changes = node.op in CHANGES_MEANING or node.is_bool
+    values, present, histograms = outcome.values, outcome.kept, outcome.histograms
+    if node.is_bool:
+        is_refused = frame.is_histogram
+        values, present, histograms = present.astype(np.float64), frame.present & ~is_refused, None
+    elif is_left and node.op not in CHANGES_MEANING:
+        values = frame.values
+    labels = frame.labels
+    drops = drops_of(frame)
+    if changes:
+        labels = labels if removes_names_late else list(map(without_reserved, labels))
+        drops = np.ones_like(drops)
+    result = Frame(labels, values, present, histograms, drops).without_empty_rows()
+    return result if removes_names_late or not changes else merged(result)
+
+
+def metric_name(labels: Labels) -> str:
+    return next((value for name, value in labels if name == NAME), "")

@@ -1,0 +1,302 @@
+"""The notation of series in tests: ``http_requests_total{job="a"} 1+2x10 _ stale {{count:3 buckets:[1 2]}}``."""
+
+import math
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from sextant.metrics.model.samples import STALE
+from sextant.metrics.promql.histograms.arithmetic import IncompatibleHistogramsError, added, subtracted
+from sextant.metrics.promql.histograms.buckets import is_custom, without_empty
+from sextant.metrics.promql.syntax.errors import ParseError
+from sextant.metrics.promql.syntax.lexer import IDENTIFIER, METRICS, STRING, Lexer
+from sextant.metrics.promql.syntax.text import format_general, parse_duration, quote, unquote
+from sextant.metrics.promql.syntax.tokens import TokenReader
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.labels import NAME, Labels, labels_of
+
+MAX_VALUES: Final = 1_000_000
+"""How many values one line may mean."""
+_NUMBER: Final = r"(?:(?:\d[\d_]*(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?|(?i:inf|nan))"
+_METRIC: Final = re.compile(
+    r"""(?:[^\W\d]|:)?+[\w:.]*+(?:\{(?!\{)(?:[^"'`{}]|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`[^`]*`)*\})?(?!\{(?!\{))"""
+)
+_HISTOGRAM: Final = r"\{\{[^{}]*\}\}"
+_ITEM: Final = re.compile(
+    rf"(?:(?P<gap>_)|(?P<stale>stale)|(?P<first>[+-]?{_NUMBER}|{_HISTOGRAM})"
+    rf"(?:(?P<sign>[+-])(?P<change>{_NUMBER}|{_HISTOGRAM})(?=x))?)(?:x(?P<times>\d+))?(?=\s|$)"
+)
+_FIELD: Final = re.compile(r"(?P<key>[A-Za-z_]+):(?:\[(?P<list>[^\]]*)\]|(?P<value>[^\s\[\]]+))(?=\s|$)")
+_LISTS: Final = ("buckets", "n_buckets", "custom_values")
+_INTEGERS: Final = ("schema", "offset", "n_offset")
+_NUMBERS: Final = ("sum", "count", "z_bucket", "z_bucket_w")
+_HINTS: Final = {
+    "unknown": ResetHint.UNKNOWN,
+    "reset": ResetHint.RESET,
+    "not_reset": ResetHint.NO_RESET,
+    "gauge": ResetHint.GAUGE,
+}
+
+
+class NotationError(ValueError):
+    """The line describes no series; ``at`` is where it goes wrong."""
+
+    def __init__(self, reason: str, at: int = 0) -> None:
+        super().__init__(reason)
+        self.at = at
+
+    def placed(self, line: int = 1) -> str:
+        """Return the fault as Prometheus shows it, for a text that begins in ``line``."""
+        return f"{line}:{self.at + 1}: parse error: {self}"
+
+
+@dataclass(frozen=True, slots=True)
+class Value:
+    """One value of a series; None is a gap. ``has_hint`` tells whether a histogram says something of resets itself."""
+
+    sample: float | Histogram | None
+    has_hint: bool = False
+
+
+def parse_series(line: str) -> tuple[Labels, list[Value]]:
+    """Return the labels and the values of a line.
+
+    Raises:
+        NotationError: it describes no series.
+
+    """
+    labels, end = parse_metric(line)
+    return labels, parse_values(line, end)
+
+
+def parse_metric(line: str) -> tuple[Labels, int]:
+    """Return the labels at the beginning of a line, and where they end.
+
+    Raises:
+        NotationError: there are none.
+
+    """
+    found = _METRIC.match(line)
+    end = found.end() if found else len(line)
+    try:
+        reader = _LabelReader(line[:end], Lexer(line[:end], has_any_names=True).scan())
+        return reader.whole(reader.metric), end
+    except ParseError as error:
+        raise NotationError(error.reason, error.span[0]) from error
+
+
+class _LabelReader(TokenReader):
+    """Reads a metric with its labels: ``name{a="b", "c d"="e"}``."""
+
+    def metric(self) -> Labels:
+        pairs: dict[str, str] = {}
+        name = self.take().text if self.peek.kind in METRICS else ""
+        if self.accept("{"):
+            while self.accept("}") is None:
+                self._label(pairs)
+                if self.accept(",") is None and self.peek.kind != "}":
+                    self.unexpected(context="label set", expected='"," or "}"')
+        if name:
+            pairs[NAME] = name
+        return labels_of(pairs)
+
+    def _label(self, pairs: dict[str, str]) -> None:
+        key = self.take()
+        if key.kind not in (IDENTIFIER, STRING):
+            self.unexpected(key, context="label set", expected='identifier or "}"')
+        if self.accept("=") is None:
+            if key.kind == IDENTIFIER:
+                self.unexpected(context="label set", expected='"="')
+            pairs[NAME] = unquote(key.text)
+            return
+        value = self.take()
+        if value.kind != STRING:
+            self.unexpected(value, context="label set", expected="string")
+        pairs[key.text if key.kind == IDENTIFIER else unquote(key.text)] = unquote(value.text)
+
+
+def _skip(line: str, at: int) -> int:
+    while at < len(line) and line[at].isspace():
+        at += 1
+    return at
+
+
+def parse_values(text: str, start: int = 0) -> list[Value]:
+    """Return the values that a sequence means, from ``start`` on.
+
+    Raises:
+        NotationError: a part of it means none, or there are too many.
+
+    """
+    values: list[Value] = []
+    at = _skip(text, start)
+    while at < len(text):
+        item = _ITEM.match(text, at)
+        if item is None:
+            raise NotationError(f"unexpected {quote(text[at : at + 10].split(maxsplit=1)[0])}", at)
+        if len(values) + int(item["times"] or 0) > MAX_VALUES:
+            raise NotationError(f"too many series values: limit {MAX_VALUES}", at)
+        values += _repeated(item)
+        at = _skip(text, item.end())
+    return values
+
+
+def _repeated(item: re.Match[str]) -> Iterator[Value]:
+    """Yield the values of one item: ``ax3`` means four, as the first one is that of time zero."""
+    times = int(item["times"] or 0)
+    if item["gap"]:
+        yield from [Value(None)] * (times if item["times"] else 1)
+        return
+    if item["stale"]:
+        yield from [Value(STALE)] * (times + 1)
+        return
+    change = item["change"]
+    if item["first"].startswith("{{"):
+        yield from _histograms(item["first"], item["sign"], change, times)
+        return
+    value, step = _float(item["first"]), _float(change) if change else 0.0
+    for _ in range(times + 1):
+        yield Value(value)
+        if change:
+            value += -step if item["sign"] == "-" else step
+
+
+def _histograms(first: str, sign: str | None, change: str | None, times: int) -> Iterator[Value]:
+    current, has_hint = parse_histogram(first)
+    if change is None:
+        yield from [Value(current, has_hint)] * (times + 1)
+        return
+    step, has_hint = parse_histogram(change)
+    yield Value(current, has_hint)
+    for _ in range(times):
+        if current.schema > step.schema:
+            text = f"cannot merge from schema {step.schema} to {current.schema}"
+            raise NotationError(f"error combining histograms: {text}")
+        try:
+            current = (subtracted if sign == "-" else added)(current, step).histogram
+        except IncompatibleHistogramsError as error:
+            raise NotationError(f"error combining histograms: {error}") from error
+        yield Value(current, has_hint)
+
+
+def _float(text: str) -> float:
+    return float(text)
+
+
+def parse_histogram(text: str) -> tuple[Histogram, bool]:
+    """Return the histogram of ``{{key:value ...}}``, and whether it says something of resets.
+
+    Raises:
+        NotationError: a key or a value is none.
+
+    """
+    fields: dict[str, str] = {}
+    body = text[2:-2]
+    at = _skip(body, 0)
+    while at < len(body):
+        field = _FIELD.match(body, at)
+        if field is None:
+            raise NotationError(f"bad histogram descriptor found: {quote(body[at:].split()[0])}")
+        key = field["key"].lower()
+        if (key in _LISTS) != (field["list"] is not None) or key not in (
+            *_LISTS,
+            *_INTEGERS,
+            *_NUMBERS,
+            "counter_reset_hint",
+        ):
+            raise NotationError(f"bad histogram descriptor found: {quote(field['key'])}")
+        if key in fields:
+            raise NotationError(f"duplicate key {quote(key)} in histogram")
+        fields[key] = field["list"] if field["list"] is not None else field["value"]
+        at = _skip(body, field.end())
+    return _histogram(fields), "counter_reset_hint" in fields
+
+
+def _histogram(fields: Mapping[str, str]) -> Histogram:
+    try:
+        integers = {key: int(fields.get(key, "0")) for key in _INTEGERS}
+        numbers = {key: float(fields.get(key, "0")) for key in _NUMBERS}
+        lists = {key: [float(value) for value in fields.get(key, "").split()] for key in _LISTS}
+        hint = _HINTS[fields.get("counter_reset_hint", "unknown").lower()]
+    except (KeyError, ValueError) as error:
+        raise NotationError(f"bad value in histogram description: {error}") from error
+    return without_empty(
+        Histogram(
+            schema=integers["schema"],
+            count=numbers["count"],
+            sum=numbers["sum"],
+            zero_threshold=numbers["z_bucket_w"],
+            zero_count=numbers["z_bucket"],
+            positive=dict(enumerate(lists["buckets"], integers["offset"])),
+            negative=dict(enumerate(lists["n_buckets"], integers["n_offset"])),
+            custom_values=tuple(lists["custom_values"]),
+            reset_hint=hint,
+        )
+    )
+
+
+_START: Final = re.compile(
+    r"(?:(?P<gap>_)|(?P<first>[+-]?\d+[a-z]*?)(?:(?P<sign>[+-])(?P<change>[+-]?\d+[a-z]*?)(?=x))?)(?:x(?P<times>\d+))?"
+)
+
+
+def parse_start_times(text: str) -> list[int | None]:
+    """Return the distances, in milliseconds, from samples to the starts of their counters: ``-1m _x2 0s-1mx3``.
+
+    Raises:
+        NotationError: a part means none.
+
+    """
+    found: list[int | None] = []
+    for item in text.split():
+        match = _START.fullmatch(item)
+        if match is None:
+            raise NotationError(f"invalid ST item {quote(item)}")
+        times = int(match["times"] or 0)
+        if len(found) + times > MAX_VALUES:
+            raise NotationError(f"too many series values: limit {MAX_VALUES}")
+        if match["gap"]:
+            found += [None] * (times if match["times"] else 1)
+            continue
+        distance = _signed_duration(match["first"])
+        step = _signed_duration(match["change"] or "0") * (-1 if match["sign"] == "-" else 1)
+        found += [distance + step * index for index in range(times + 1)]
+    return found
+
+
+def _signed_duration(text: str) -> int:
+    try:
+        return parse_duration(text.lstrip("+-")) * (-1 if text.startswith("-") else 1)
+    except ValueError as error:
+        raise NotationError(str(error)) from error
+
+
+def describe_values(value: float | Histogram | None) -> str:
+    """Return a sample in the notation."""
+    if value is None:
+        return "_"
+    if not isinstance(value, Histogram):
+        return "NaN" if math.isnan(value) else format_general(value)
+    return "{{" + " ".join(_fields(value)) + "}}"
+
+
+def _fields(histogram: Histogram) -> Iterator[str]:
+    numbers = {
+        "schema": histogram.schema,
+        "count": histogram.count,
+        "sum": histogram.sum,
+        "z_bucket": 0 if is_custom(histogram) else histogram.zero_count,
+        "z_bucket_w": histogram.zero_threshold,
+    }
+    yield from (f"{key}:{format_general(number)}" for key, number in numbers.items() if number)
+    if histogram.custom_values:
+        yield f"custom_values:[{' '.join(format_general(value) for value in histogram.custom_values)}]"
+    if histogram.reset_hint is not ResetHint.UNKNOWN:
+        yield f"counter_reset_hint:{next(name for name, hint in _HINTS.items() if hint is histogram.reset_hint)}"
+    for prefix, buckets in (("", histogram.positive), ("n_", histogram.negative)):
+        if buckets:
+            first, last = min(buckets), max(buckets)
+            counts = " ".join(format_general(buckets.get(index, 0.0)) for index in range(first, last + 1))
+            yield from (f"{prefix}offset:{first}",) if first else ()
+            yield f"{prefix}buckets:[{counts}]"

@@ -1,0 +1,42 @@
+"""Native histograms without their buckets, where a query asks only for count and sum.
+
+Prometheus reads them so, and it shows: resets are settled before the buckets go, and bounds that differ need no reconciling.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from sextant.metrics.promql.histograms.arithmetic import is_reset
+from sextant.metrics.promql.syntax.ast import Aggregation, Binary, Call, Expr, Span, Subquery, VectorSelector, children
+from sextant.metrics.promql.values.samples import MixedSeries
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+
+_NEED_TOTALS: Final = ("histogram_count", "histogram_sum", "histogram_avg", "timestamp", "start_timestamp", "absent")
+_NEED_BUCKETS: Final = (
+    *("histogram_quantile", "histogram_quantiles", "histogram_fraction", "histogram_stddev", "histogram_stdvar"),
+    *("changes", "count_values", "</", ">/", "==", "!="),
+)
+
+
+def selectors_of_totals(expr: Expr) -> Iterator[Span]:
+    """Yield the places of the selectors whose buckets nothing looks at."""
+    waiting = [(expr, False)]
+    while waiting:
+        node, is_enough = waiting.pop()
+        name = (
+            node.function.name if isinstance(node, Call) else node.op if isinstance(node, Aggregation | Binary) else ""
+        )
+        if isinstance(node, VectorSelector) and is_enough:
+            yield node.span
+        elif name not in _NEED_BUCKETS and not isinstance(node, Subquery):
+            waiting += [(child, is_enough or name in _NEED_TOTALS) for child in children(node)]
+
+
+def drop_buckets(series: MixedSeries) -> None:
+    before: Histogram | None = None
+    for place, value in enumerate(series.values):
+        if isinstance(value, Histogram):
+            hint = value.reset_hint
+            if hint is ResetHint.UNKNOWN and before is not None:
+                hint = ResetHint.RESET if is_reset(value, before) else ResetHint.NO_RESET
+            series.values[place], before = Histogram(value.schema, value.count, value.sum, reset_hint=hint), value

@@ -1,0 +1,63 @@
+"""Numbers, times and tables as promtool prints them."""
+
+import math
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Final
+
+from sextant.foundation.go.durations import format_nanoseconds
+
+_UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB")
+_LEAST_WIDTH: Final = 13
+
+
+def table(rows: Sequence[Sequence[object]]) -> str:
+    """Return rows with columns of equal width, 2 apart, each line with its newline."""
+    texts = [[str(cell) for cell in row] for row in rows]
+    widths = [max(_LEAST_WIDTH, *(len(cell) + 2 for cell in column)) for column in zip(*texts, strict=True)]
+    lines = []
+    for row in texts:
+        cells = [cell.ljust(width) for cell, width in zip(row[:-1], widths, strict=False)]
+        lines.append("".join((*cells, row[-1], "\n")))
+    return "".join(lines)
+
+
+def shown_time(milliseconds: int, *, is_readable: bool) -> str:
+    if not is_readable:
+        return str(milliseconds)
+    return f"{datetime.fromtimestamp(milliseconds // 1000, UTC):%Y-%m-%d %H:%M:%S} +0000 UTC"
+
+
+def shown_bytes(count: int, *, is_readable: bool) -> str:
+    """Return the bytes, or what they are in each unit: ``1MiB20KiB3B``."""
+    if not is_readable:
+        return str(count)
+    parts = []
+    for unit in _UNITS:
+        count, rest = divmod(count, 1024)
+        if rest or (unit == "B" and not count):
+            parts.append(f"{rest}{unit}")
+        if not count:
+            break
+    return "".join(reversed(parts))
+
+
+def shown_duration(milliseconds: int) -> str:
+    """Return a duration as Go does: ``1h59m45.5s``."""
+    return format_nanoseconds(milliseconds * 10**6)
+
+
+def shown_float(value: float) -> str:
+    """Return a float as Go's ``%g`` does: in the fewest digits, with an exponent below 1e-4 and from 1e6 on."""
+    if math.isnan(value):
+        return "NaN"
+    if math.isinf(value):
+        return "+Inf" if value > 0 else "-Inf"
+    sign, digits, _ = Decimal(repr(value)).normalize().as_tuple()
+    exponent = Decimal(repr(value)).adjusted()
+    if value == 0 or -4 <= exponent < 6:
+        return repr(value).removesuffix(".0")
+    text = "".join(map(str, digits))
+    mantissa = text[0] + (f".{text[1:]}" if len(text) > 1 else "")
+    return f"{'-' if sign else ''}{mantissa}e{'-' if exponent < 0 else '+'}{abs(exponent):02}"

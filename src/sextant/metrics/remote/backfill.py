@@ -1,0 +1,41 @@
+"""Samples that were stored while a receiver could not take them, read again from the storage."""
+
+from collections.abc import Iterator
+from typing import Final
+
+import numpy as np
+
+from sextant.metrics.model.samples import is_absent
+from sextant.metrics.model.storage import Queryable
+from sextant.prometheus.model.batch import Batch
+from sextant.prometheus.model.labels import NAME, Matcher, MatchOp
+
+_EVERYTHING: Final = (Matcher(NAME, MatchOp.NOT_EQUAL, ""),)
+
+
+def batches(storage: Queryable, start: int, end: int) -> Iterator[tuple[int, Batch]]:
+    """Yield what was stored in a range of time, both ends included, and the number of the group that it belongs to.
+
+    The batches of a group come in the order of their times.
+    """
+    for number, group in enumerate(storage.select(_EVERYTHING, start, end)):
+        absent = is_absent(group.values)
+        whole = tuple(group.labels)
+        for column, time in enumerate(group.times.tolist()):
+            histograms = {at: found[column] for at, found in group.histograms.items() if column in found}
+            is_missing = absent[:, column].copy()
+            is_missing[list(histograms)] = False
+            places = np.flatnonzero(~is_missing)
+            if not len(places):
+                continue
+            series = whole if len(places) == len(whole) else tuple(whole[place] for place in places.tolist())
+            index = {place: at for at, place in enumerate(places.tolist())}
+            starts: dict[int, int] = {}
+            if group.start_times is not None:
+                column_starts = group.start_times[places, column]
+                starts = {at: int(column_starts[at]) for at in np.flatnonzero(column_starts).tolist()}
+            values = group.values[places, column]
+            yield (
+                number,
+                Batch(time, series, values, (), {index[at]: found for at, found in histograms.items()}, {}, starts),
+            )

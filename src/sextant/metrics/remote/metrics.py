@@ -1,0 +1,54 @@
+"""What became of samples for other stores, under the names of Prometheus."""
+
+from collections.abc import Sequence
+
+from sextant.foundation.exposition import family
+from sextant.metrics.remote.queue_manager import RemoteWriter
+from sextant.prometheus.scrape.metrics import labelled
+
+
+def write_lines(writers: Sequence[RemoteWriter]) -> list[str]:
+    """Return the figures of all receivers in the text format."""
+    lines: list[str] = []
+    for name, is_counter, text in _FAMILIES:
+        values = [
+            labelled(_figures(writer)[name], remote_name=writer.settings.name, url=str(writer.settings.url))
+            for writer in writers
+        ]
+        lines += family(f"prometheus_remote_storage_{name}", "counter" if is_counter else "gauge", text, *values)
+    return lines
+
+
+_FAMILIES = (
+    ("samples_total", True, "Samples sent."),
+    ("samples_failed_total", True, "Samples that will never arrive."),
+    ("samples_retried_total", True, "Samples that were sent again."),
+    ("samples_pending", False, "Samples that wait."),
+    ("bytes_total", True, "Bytes sent, after compression."),
+    ("queue_highest_timestamp_seconds", False, "The newest time of samples to be sent."),
+    ("queue_highest_sent_timestamp_seconds", False, "The newest time that has arrived."),
+    ("shards", False, "Requests at a time."),
+    ("shards_desired", False, "Requests at a time that would be of use."),
+    ("shards_min", False, "The fewest requests at a time."),
+    ("shards_max", False, "The most requests at a time."),
+    ("shard_capacity", False, "Samples that may wait for each of them."),
+)
+
+
+def _figures(writer: RemoteWriter) -> dict[str, float]:
+    sent, queue = writer.endpoint.statistics, writer.settings.queue_config
+    is_behind = writer.pending > writer.senders * queue.max_samples_per_send
+    return {
+        "samples_total": sent.sent,
+        "samples_failed_total": sent.dropped,
+        "samples_retried_total": sent.retried,
+        "samples_pending": writer.pending,
+        "bytes_total": sent.bytes,
+        "queue_highest_timestamp_seconds": writer.latest / 1000,
+        "queue_highest_sent_timestamp_seconds": sent.latest_sent / 1000,
+        "shards": writer.senders,
+        "shards_desired": writer.senders + is_behind,
+        "shards_min": queue.min_shards,
+        "shards_max": queue.max_shards,
+        "shard_capacity": queue.capacity,
+    }

@@ -1,0 +1,93 @@
+"""The handler of ``/api/v1/otlp/v1/metrics``."""
+
+import asyncio
+import base64
+import json
+from collections.abc import Callable
+from typing import Any, Final
+
+from google.protobuf import json_format
+from google.protobuf.message import DecodeError
+from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportMetricsServiceRequest
+
+from sextant.foundation.clock import Clock
+from sextant.metrics.config.sections import Otlp
+from sextant.metrics.model.storage import Appendable
+from sextant.metrics.remote.compression import LARGEST_BODY
+from sextant.metrics.remote.otlp.translator import translate
+from sextant.metrics.remote.write_handler import Received, WriteReceiver
+from sextant.prometheus.httpclient.compression import unpacked
+from sextant.prometheus.httpclient.errors import BodyTooLargeError as UnpackedTooLargeError
+from sextant.prometheus.httpclient.errors import RequestError
+from sextant.wire.http.messages import BodyTooLargeError, Request, Response
+
+PROTOBUF: Final = "application/x-protobuf"
+JSON: Final = "application/json"
+_DEEPEST: Final = 100
+_IDS: Final = ("traceId", "spanId", "trace_id", "span_id")
+
+
+class OtlpReceiver:
+    """Stores metrics of OpenTelemetry: what is not valid is left out and told, the rest is stored.
+
+    ``settings`` returns the configuration as it is at the time of a request.
+    """
+
+    def __init__(self, storage: Appendable, clock: Clock, settings: Callable[[], Otlp]) -> None:
+        self._writing = WriteReceiver(storage, clock)
+        self._clock = clock
+        self._settings = settings
+
+    async def __call__(self, request: Request) -> Response:
+        """Answer one request."""
+        kind = request.headers.get("content-type").partition(";")[0].strip()
+        encoding = request.headers.get("content-encoding")
+        if kind not in {PROTOBUF, JSON}:
+            return _refusal(400, f"unsupported content type: {kind}, supported: [{JSON}, {PROTOBUF}]")
+        if encoding not in {"", "gzip"}:
+            return _refusal(400, f'unsupported compression: {encoding}. Only "gzip" or no compression supported')
+        try:
+            body = await unpacked(await request.body(LARGEST_BODY), encoding, LARGEST_BODY, self._clock)
+            received = await asyncio.to_thread(_read, body, kind, self._settings())
+        except (BodyTooLargeError, UnpackedTooLargeError):
+            return _refusal(413, f"request body exceeds the {LARGEST_BODY} bytes limit")
+        except (RequestError, DecodeError, ValueError, RecursionError) as error:
+            return _refusal(400, str(error))
+        reply = self._writing.store(received, tells_counts=False)
+        if reply.status != 204:
+            return reply
+        return Response(200, [("content-type", kind)], b"{}" if kind == JSON else b"")
+
+
+def _read(body: bytes, kind: str, settings: Otlp) -> Received:
+    return translate(from_json(body) if kind == JSON else ExportMetricsServiceRequest.FromString(body), settings)
+
+
+def from_json(body: bytes) -> Any:
+    """Return the message of a JSON request.
+
+    Raises:
+        ValueError: it is none.
+
+    """
+    document = json.loads(body, object_hook=_with_usual_ids)
+    if not isinstance(document, dict):
+        raise ValueError("the request is not a JSON object")  # noqa: TRY004 - the input is at fault
+    try:
+        return json_format.ParseDict(
+            document, ExportMetricsServiceRequest(), ignore_unknown_fields=True, max_recursion_depth=_DEEPEST
+        )
+    except json_format.ParseError as error:
+        raise ValueError(str(error)) from error
+
+
+def _with_usual_ids(value: dict[str, Any]) -> dict[str, Any]:
+    """Write ids as protobuf's JSON has them; OpenTelemetry's has hexadecimal digits."""
+    for name in _IDS:
+        if isinstance(value.get(name), str):
+            value[name] = base64.b64encode(bytes.fromhex(value[name])).decode()
+    return value
+
+
+def _refusal(status: int, text: str) -> Response:
+    return Response(status, [("content-type", "text/plain; charset=utf-8")], f"{text}\n".encode())

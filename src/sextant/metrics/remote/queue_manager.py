@@ -1,0 +1,237 @@
+"""Remote write to one receiver: what waits, who sends it, and what happens when the receiver cannot keep up."""
+
+import asyncio
+import logging
+from collections.abc import Hashable, Mapping, Sequence
+from itertools import groupby
+from typing import Final
+
+import numpy as np
+
+from sextant.foundation.backoff import Backoff
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.tasks import TaskSet, guard
+from sextant.metrics.config.sections import WRITE_2, RemoteWrite
+from sextant.metrics.model.storage import Queryable, Sample
+from sextant.metrics.remote import backfill
+from sextant.metrics.remote.backlog import Backlog
+from sextant.metrics.remote.compression import pack
+from sextant.metrics.remote.shards import Lanes
+from sextant.metrics.remote.write_batches import PartMaker
+from sextant.metrics.remote.write_client import Endpoint
+from sextant.prometheus.model.batch import Batch, Metadata
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.prompb import TYPES, V1
+
+IDLE_SECONDS: Final = 30.0
+"""A sender beyond the smallest number ends when there was nothing to do for so long."""
+LOOK_SECONDS: Final = 0.1
+_SAMPLES: Final = "samples"
+
+
+class RemoteWriter:
+    """Implements ``subscription.Listener``.
+
+    Memory is bounded by ``capacity`` times ``max_shards`` samples. When there are more, nothing is queued until the receiver has taken
+    all; then the storage is asked for what it missed. Without a storage to ask, that is lost and counted.
+    """
+
+    def __init__(
+        self, settings: RemoteWrite, external_labels: Mapping[str, str], clock: Clock, past: Queryable | None = None
+    ) -> None:
+        self.settings = settings
+        self.external_labels = dict(external_labels)
+        self.endpoint = Endpoint(settings, clock)
+        self.metadata: dict[str, Metadata] = {}
+        self._clock = clock
+        self._past = past
+        self._queue = settings.queue_config
+        self._most = self._queue.capacity * self._queue.max_shards
+        self._lanes = Lanes()
+        self._makers: dict[Hashable, PartMaker] = {}
+        self._senders = 0
+        self.latest = 0
+        """The newest time that it has heard of, in milliseconds."""
+        self._idle = 0
+        self._wake = asyncio.Condition()
+        self._is_flushing = False
+        self._backlog: Backlog | None = None
+        self._logger = logging.getLogger("sextant.metrics.remote")
+        self._tasks = TaskSet(self._on_failure)
+
+    # what it hears
+
+    def hear_batch(self, source: Hashable, batch: Batch) -> None:
+        """Queue a batch."""
+        if self._backlog is None and self._lanes.samples > self._most:
+            # all up to the latest time is queued, or will be held
+            self._backlog = Backlog(min(self.latest, self._now()) + 1, self._most)
+            self._logger.warning("remote storage cannot keep up", extra={"url": str(self.settings.url)})
+            self._tasks.spawn(self._catch_up(self._backlog), name="remote write of the past")
+        self.latest = max(self.latest, batch.time)
+        if self._backlog is None:
+            self._add(source, batch)
+        elif self._past is None:
+            self.endpoint.statistics.dropped += len(batch.series)
+        else:
+            self._backlog.add(source, batch)
+
+    def hear_samples(self, samples: Sequence[Sample]) -> None:
+        """Queue samples of rules and others."""
+        for time, found in groupby(sorted(samples, key=lambda sample: sample.time), key=lambda sample: sample.time):
+            unique = {sample.labels: sample for sample in found}
+            items = list(unique.values())
+            values = np.array([0.0 if isinstance(item.value, Histogram) else item.value for item in items])
+            batch = Batch(
+                time,
+                tuple(unique),
+                values,
+                histograms={at: item.value for at, item in enumerate(items) if isinstance(item.value, Histogram)},
+                start_times={at: item.start_time for at, item in enumerate(items) if item.start_time},
+                exemplars={at: item.exemplars for at, item in enumerate(items) if item.exemplars},
+            )
+            self.hear_batch(_SAMPLES, batch)
+
+    def hear_metadata(self, metric: str, metadata: Metadata) -> None:
+        self.metadata[metric] = metadata
+
+    # its life
+
+    def start(self) -> None:
+        for _ in range(self._queue.min_shards):
+            self._begin_sender()
+        self._tasks.spawn(self._wake_late_ones(), name="remote write deadline")
+        if self.settings.metadata_config.send and self.settings.protobuf_message != WRITE_2:
+            self._tasks.spawn(self._send_metadata_always(), name="remote write metadata")
+
+    async def stop(self, flush_seconds: float) -> None:
+        """Send what waits, if the receiver takes it in time."""
+        self._is_flushing = True
+        deadline = self._clock.monotonic() + flush_seconds
+        while (self._is_busy() or self._backlog is not None) and self._clock.monotonic() < deadline:
+            await self._notify()
+            await self._clock.sleep(LOOK_SECONDS)
+        await self._tasks.cancel()
+        dropped = self._lanes.clear()
+        self.endpoint.statistics.dropped += dropped
+        if dropped:
+            self._logger.warning("Failed to flush all samples on shutdown", extra={"count": dropped})
+        await self.endpoint.close()
+
+    @property
+    def pending(self) -> int:
+        """Samples that wait."""
+        return self._lanes.samples
+
+    @property
+    def senders(self) -> int:
+        return self._senders
+
+    # sending
+
+    def _add(self, source: Hashable, batch: Batch) -> None:
+        if source not in self._makers:
+            self._makers[source] = PartMaker(self.settings, self.external_labels, self.metadata)
+        self._lanes.add(source, list(self._makers[source].parts(batch)), self._clock.monotonic())
+        if not batch.series and batch.vanished:
+            del self._makers[source]  # the target is gone
+
+    def _begin_sender(self) -> None:
+        self._senders += 1
+        work = guard("remote write", self._send_always, self._clock, Backoff(maximum=5.0), self._logger)
+        self._tasks.spawn(work, name="remote write")
+
+    async def _send_always(self) -> None:
+        """Send until there is nothing to do for long. One more sender begins when this one leaves enough for it."""
+        is_needed = self._senders <= self._queue.min_shards
+        idle_since = self._clock.monotonic()
+        while True:
+            load = self._lanes.take(self._queue.max_samples_per_send) if self._is_due() else None
+            if load is None:
+                self._idle += 1
+                try:
+                    async with self._wake:
+                        await self._wake.wait()
+                finally:
+                    self._idle -= 1
+                if not is_needed and self._clock.monotonic() - idle_since > IDLE_SECONDS:
+                    self._senders -= 1
+                    return
+                continue
+            if self._is_due() and not self._idle and self._senders < self._queue.max_shards:
+                self._begin_sender()
+            try:
+                await self.endpoint.send(load.parts)
+            finally:
+                self._lanes.release(load)
+            idle_since = self._clock.monotonic()
+
+    def _is_due(self) -> bool:
+        """Whether there is enough for a request, or something has waited for long enough."""
+        oldest = self._lanes.oldest()
+        if oldest is None:
+            return False
+        is_late = self._clock.monotonic() - oldest >= self._queue.batch_send_deadline
+        is_urgent = self._is_flushing or self._backlog is not None
+        return is_urgent or is_late or self._lanes.samples >= self._queue.max_samples_per_send
+
+    async def _notify(self) -> None:
+        async with self._wake:
+            self._wake.notify_all()
+
+    async def _wake_late_ones(self) -> None:
+        while True:
+            await self._clock.sleep(LOOK_SECONDS)
+            if self._is_due() or self._senders > self._queue.min_shards:
+                await self._notify()
+
+    # the past
+
+    async def _catch_up(self, backlog: Backlog) -> None:
+        """Send what was missed, slice by slice, until the present is near; then go on with what is queued."""
+        try:
+            await self._send_all(())
+            while self._past is not None and not backlog.is_read:
+                held = backlog.take_held()
+                stored = backfill.batches(self._past, *backlog.take_slice(self._now()))
+                found: list[tuple[int, Batch]] = await asyncio.to_thread(list, stored)
+                await self._send_all(held)
+                await self._send_all(found)
+        finally:
+            self._backlog = None
+        for source, batch in backlog.take_held():
+            self._add(source, batch)
+
+    async def _send_all(self, batches: Sequence[tuple[Hashable, Batch]]) -> None:
+        """Queue batches, and return when nothing waits or is under way."""
+        for source, batch in batches:
+            self._add(source, batch)
+            while self._lanes.samples > self._most:
+                await self._clock.sleep(LOOK_SECONDS)
+        while self._is_busy():
+            await self._clock.sleep(LOOK_SECONDS)
+        self._makers.clear()
+
+    def _is_busy(self) -> bool:
+        return bool(self._lanes.samples) or self._idle < self._senders
+
+    def _now(self) -> int:
+        return int(self._clock.now() * 1000)
+
+    # metadata, which 1.0 sends apart from samples
+
+    async def _send_metadata_always(self) -> None:
+        settings = self.settings.metadata_config
+        while True:
+            await self._clock.sleep(settings.send_interval)
+            items = list(self.metadata.items())
+            for start in range(0, len(items), settings.max_samples_per_send):
+                request = V1["WriteRequest"]()
+                for name, found in items[start : start + settings.max_samples_per_send]:
+                    kind = TYPES.index(found.type) if found.type in TYPES else 0
+                    request.metadata.add(type=kind, metric_family_name=name, help=found.help, unit=found.unit)
+                await self.endpoint.post(pack(request.SerializeToString()), 0)
+
+    def _on_failure(self, error: BaseException) -> None:
+        self._logger.error("%s", one_sentence(error), exc_info=error)

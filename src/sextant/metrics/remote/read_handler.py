@@ -1,0 +1,127 @@
+"""Answers remote read: others query what is stored here."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from typing import Any, Final
+
+from google.protobuf.message import DecodeError
+
+from sextant.metrics.model.samples import SeriesGroup
+from sextant.metrics.model.storage import Queryable
+from sextant.metrics.remote.compression import LARGEST_BODY, pack, unpack
+from sextant.metrics.remote.read_response import (
+    SAMPLES,
+    STREAMED_CHUNKS,
+    TooManySamplesError,
+    encode_result,
+    stream,
+)
+from sextant.prometheus.model.labels import Matcher, MatchOp
+from sextant.prometheus.prompb import V1
+from sextant.wire.http.messages import BodyTooLargeError, Request, Response
+from sextant.wire.proto.codec import length_delimited
+
+OPERATORS: Final = (MatchOp.EQUAL, MatchOp.NOT_EQUAL, MatchOp.REGEX, MatchOp.NOT_REGEX)
+"""In the order of their numbers."""
+MOST_SAMPLES: Final = 50_000_000
+MOST_AT_ONCE: Final = 10
+STREAM_TYPE: Final = "application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse"
+_FORMS: Final = {SAMPLES: "SAMPLES", STREAMED_CHUNKS: "STREAMED_XOR_CHUNKS"}
+
+
+class ReadHandler:
+    """The handler of ``/api/v1/read``.
+
+    ``external_labels`` are on every series of an answer, and a query for them finds the series without them.
+    """
+
+    def __init__(
+        self,
+        storage: Queryable,
+        external_labels: Callable[[], Mapping[str, str]],
+        *,
+        most_samples: int = MOST_SAMPLES,
+        most_at_once: int = MOST_AT_ONCE,
+    ) -> None:
+        self._storage = storage
+        self._external_labels = external_labels
+        self._most_samples = most_samples
+        self._gate = asyncio.Semaphore(most_at_once)
+
+    async def __call__(self, request: Request) -> Response:
+        """Answer one request."""
+        try:
+            message = V1["ReadRequest"].FromString(unpack(await request.body(LARGEST_BODY)))
+            form = _form(message.accepted_response_types)
+            external = dict(self._external_labels())
+            queries = [(_matchers(query.matchers, external), query) for query in message.queries]
+        except BodyTooLargeError:
+            return _refusal(413, f"request body exceeds the {LARGEST_BODY} bytes limit")
+        except (DecodeError, ValueError) as error:
+            return _refusal(400, str(error))
+        if form == STREAMED_CHUNKS:
+            return Response(200, [("content-type", STREAM_TYPE)], self._stream(queries, external))
+        async with self._gate:
+            return await asyncio.to_thread(self._samples, queries, external)
+
+    def _samples(self, queries: Sequence[tuple[list[Matcher], Any]], external: Mapping[str, str]) -> Response:
+        try:
+            results = [
+                encode_result(self._select(matchers, query), external, self._most_samples)
+                for matchers, query in queries
+            ]
+        except TooManySamplesError as error:
+            return _refusal(400, str(error))
+        body = pack(b"".join(length_delimited(b"\x0a", result) for result in results))
+        return Response(200, [("content-type", "application/x-protobuf"), ("content-encoding", "snappy")], body)
+
+    async def _stream(
+        self, queries: Sequence[tuple[list[Matcher], Any]], external: Mapping[str, str]
+    ) -> AsyncIterator[bytes]:
+        async with self._gate:
+            for number, (matchers, query) in enumerate(queries):
+                pieces = stream(self._select(matchers, query), external, number)
+                while piece := await asyncio.to_thread(next, pieces, b""):
+                    yield piece
+
+    def _select(self, matchers: Sequence[Matcher], query: Any) -> Iterable[SeriesGroup]:
+        """Ask the storage as late as the first series is wanted, and so in the thread that wants it."""
+        yield from self._storage.select(matchers, query.start_timestamp_ms, query.end_timestamp_ms)
+
+
+def _form(accepted: Sequence[int]) -> int:
+    """Return the first form that is known here.
+
+    Raises:
+        ValueError: there is none.
+
+    """
+    if not accepted:
+        return SAMPLES
+    for form in accepted:
+        if form in _FORMS:
+            return form
+    raise ValueError(
+        f"server does not support any of the requested response types: {list(accepted)}; supported: {_FORMS}"
+    )
+
+
+def _matchers(messages: Sequence[Any], external: Mapping[str, str]) -> list[Matcher]:
+    """Return conditions as the storage knows them, where external labels are not stored.
+
+    Raises:
+        ValueError: one has an operator that there is not, or no regular expression.
+
+    """
+    found: list[Matcher] = []
+    for message in messages:
+        if not 0 <= message.type < len(OPERATORS):
+            raise ValueError("invalid matcher type")
+        operator = OPERATORS[message.type]
+        is_external = operator is MatchOp.EQUAL and external.get(message.name) == message.value
+        found.append(Matcher(message.name, operator, "" if is_external else message.value))
+    return found
+
+
+def _refusal(status: int, text: str) -> Response:
+    return Response(status, [("content-type", "text/plain; charset=utf-8")], f"{text}\n".encode())

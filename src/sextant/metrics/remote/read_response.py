@@ -1,0 +1,203 @@
+"""The two forms in which remote read answers: all samples at once, or a stream of compressed chunks. Pure."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.metrics.model.samples import ABSENT, SeriesGroup, is_absent
+from sextant.metrics.remote.chunked import frame, frames
+from sextant.metrics.remote.histograms import to_message, value_of
+from sextant.metrics.remote.rows import Row, grouped
+from sextant.metrics.remote.write_request import LATEST_TIME, TIME_WIDTH, encode_labels
+from sextant.metrics.tsdb.prometheus.chunks import Encoding, decode_chunks
+from sextant.metrics.tsdb.prometheus.histograms import encode_histograms
+from sextant.metrics.tsdb.prometheus.xor_writer import encode_xor
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import Labels, labels_of
+from sextant.prometheus.prompb import V1
+from sextant.wire.proto.codec import length_delimited
+
+SAMPLES: Final = 0
+STREAMED_CHUNKS: Final = 1
+CHUNK_SAMPLES: Final = 120
+LARGEST_FRAME: Final = 1 << 20
+"""About so many bytes are in a frame, unless a single chunk has more."""
+_WIDEST_TIME: Final = 10
+
+Chunk = tuple[int, int, int, bytes]
+"""The first and the last time, the encoding, the data."""
+
+
+class TooManySamplesError(ValueError):
+    """An answer would have more samples than it may."""
+
+
+def _with(labels: Labels, external: Mapping[str, str]) -> Labels:
+    return labels_of({**external, **dict(labels)}) if external else labels
+
+
+def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], most_samples: int) -> bytes:
+    """Return a ``prometheus.QueryResult`` with all samples.
+
+    Raises:
+        TooManySamplesError: see there.
+
+    """
+    pieces: list[bytes] = []
+    count = 0
+    for group in groups:
+        count += int((~is_absent(group.values)).sum()) + sum(map(len, group.histograms.values()))
+        if count > most_samples:
+            raise TooManySamplesError(f"exceeded sample limit ({most_samples})")
+        records = _records(group.times)
+        for place, labels in enumerate(group.labels):
+            values = np.ascontiguousarray(group.values[place], "<f8")
+            records[:, 3:11] = values.view(np.uint8).reshape(-1, 8)
+            series = encode_labels(_with(labels, external)) + records[~is_absent(values)].tobytes()
+            for at, histogram in sorted(group.histograms.get(place, {}).items()):
+                message = V1["Histogram"]()
+                to_message(histogram, int(group.times[at]), message)
+                series += length_delimited(b"\x22", message.SerializeToString())
+            pieces.append(length_delimited(b"\x0a", series))
+    return b"".join(pieces)
+
+
+def _records(times: NDArray[np.int64]) -> NDArray[np.uint8]:
+    """Return a ``Sample`` for each time, its value still to be filled in."""
+    is_usual = not len(times) or (times[0] >= 0 and times[-1] < LATEST_TIME)
+    width = TIME_WIDTH if is_usual else _WIDEST_TIME
+    shifts = (np.arange(width) * 7).astype(np.uint64)
+    numbers = (times.astype(np.uint64)[:, None] >> shifts) & np.uint64(0x7F)
+    numbers[:, :-1] |= np.uint64(0x80)
+    records = np.empty((len(times), 12 + width), np.uint8)
+    records[:, :3] = (0x12, 10 + width, 0x09)
+    records[:, 11] = 0x10
+    records[:, 12:] = numbers
+    return records
+
+
+def chunks_of(group: SeriesGroup) -> list[list[Chunk]]:
+    """Return the chunks of each series of a group, in the order of time."""
+    found: list[list[Chunk]] = [[] for _ in group.labels]
+    rows, columns = np.nonzero(~is_absent(group.values))
+    runs = np.zeros(len(rows), np.int64)
+    for row, by_time in group.histograms.items():
+        first, last = np.searchsorted(rows, [row, row + 1])
+        floats, own = columns[first:last], sorted(by_time)
+        # chunks of floats and of histograms must not overlap
+        runs[first:last] = np.searchsorted(own, floats)
+        before = np.searchsorted(floats, own)
+        for run in np.unique(before).tolist():
+            part = [(int(group.times[at]), by_time[at]) for at, mine in zip(own, before, strict=True) if mine == run]
+            found[row] += [(begin, end, Encoding.FLOAT_HISTOGRAM, data) for begin, end, data in encode_histograms(part)]
+    if len(rows):
+        times, values = group.times[columns], group.values[rows, columns]
+        is_edge = np.append(True, (np.diff(rows) != 0) | (np.diff(runs) != 0))
+        starts = np.flatnonzero(is_edge)
+        sizes = np.diff(np.append(starts, len(rows)))
+        parts = -(-sizes // CHUNK_SAMPLES)
+        within = np.arange(parts.sum()) - np.repeat(np.cumsum(parts) - parts, parts)
+        firsts = np.repeat(starts, parts) + within * CHUNK_SAMPLES
+        counts = np.diff(np.append(firsts, len(rows)))
+        data, ends = encode_xor(times, values, counts)
+        begin = 0
+        for first, size, end in zip(firsts.tolist(), counts.tolist(), ends.tolist(), strict=True):
+            chunk = size.to_bytes(2, "big") + data[begin:end]
+            found[rows[first]].append((int(times[first]), int(times[first + size - 1]), Encoding.XOR, chunk))
+            begin = end
+    for row in group.histograms:
+        found[row].sort(key=lambda chunk: chunk[0])
+    return found
+
+
+def stream(groups: Iterable[SeriesGroup], external: Mapping[str, str], query: int) -> Iterator[bytes]:
+    """Yield frames with the series sorted, as they have to be; only compressed samples are held."""
+    found = [
+        (_with(labels, external), chunks)
+        for group in groups
+        for labels, chunks in zip(group.labels, chunks_of(group), strict=True)
+    ]
+    found.sort(key=lambda one: one[0])
+    for labels, chunks in found:
+        names = [{"name": name, "value": value} for name, value in labels]
+        part: list[dict[str, Any]] = []
+        size = 0
+        for number, (begin, end, encoding, data) in enumerate(chunks, 1):
+            part.append({"min_time_ms": begin, "max_time_ms": end, "type": encoding, "data": data})
+            size += len(data)
+            if size >= LARGEST_FRAME or number == len(chunks):
+                series = {"labels": names, "chunks": part}
+                yield frame(V1["ChunkedReadResponse"](chunked_series=[series], query_index=query).SerializeToString())
+                part, size = [], 0
+
+
+def read_result(data: bytes) -> list[SeriesGroup]:
+    """Return the series of the only result of a ``prometheus.ReadResponse``.
+
+    Raises:
+        ValueError: it has another number of results, or a histogram that is none.
+        DecodeError: it is no such message.
+
+    """
+    response = V1["ReadResponse"].FromString(data)
+    if len(response.results) != 1:
+        raise ValueError(f"responses: want 1, got {len(response.results)}")
+    rows: dict[Labels, Row] = {}
+    for series in response.results[0].timeseries:
+        found = [(one.timestamp, one.value) for one in series.samples]
+        found += [(one.timestamp, value_of(one)) for one in series.histograms]
+        histograms = {time: value for time, value in found if isinstance(value, Histogram)}
+        values = np.array([ABSENT if isinstance(value, Histogram) else value for _, value in found], np.float64)
+        _add(rows, _labels(series), np.array([time for time, _ in found], np.int64), values, histograms)
+    return grouped(rows)
+
+
+def read_stream(data: bytes, largest_frame: int, start: int, end: int) -> list[SeriesGroup]:
+    """Return the series of a stream of chunks, as far as their samples are in the range.
+
+    Raises:
+        ValueError: a frame or a chunk is damaged.
+        DecodeError: a frame holds no such message.
+
+    """
+    numbers: dict[Labels, int] = {}
+    chunks: list[tuple[int, int, memoryview]] = []
+    for piece in frames(data, largest_frame):
+        for series in V1["ChunkedReadResponse"].FromString(piece).chunked_series:
+            number = numbers.setdefault(_labels(series), len(numbers))
+            chunks += [(number, chunk.type, memoryview(chunk.data)) for chunk in series.chunks]
+    samples = decode_chunks(chunks)
+    values = samples.values.copy()
+    values[list(samples.histograms)] = ABSENT
+    kept = np.flatnonzero((samples.times >= start) & (samples.times <= end))
+    order = kept[np.argsort(samples.refs[kept], kind="stable")]
+    edges = np.searchsorted(samples.refs[order], np.arange(len(numbers) + 1))
+    rows: dict[Labels, Row] = {}
+    for labels, number in numbers.items():
+        mine = order[edges[number] : edges[number + 1]]
+        histograms: dict[int, Histogram] = {}
+        if samples.histograms:
+            places = [place for place in mine.tolist() if place in samples.histograms]
+            histograms = {int(samples.times[place]): samples.histograms[place] for place in places}
+        _add(rows, labels, samples.times[mine], values[mine], histograms)
+    return grouped(rows)
+
+
+def _labels(series: Any) -> Labels:
+    return labels_of((label.name, label.value) for label in series.labels)
+
+
+def _add(
+    rows: dict[Labels, Row],
+    labels: Labels,
+    times: NDArray[np.int64],
+    values: NDArray[np.float64],
+    histograms: Mapping[int, Histogram],
+) -> None:
+    if len(times) > 1 and not (np.diff(times) > 0).all():
+        times, first = np.unique(times, return_index=True)
+        values = values[first]
+    row = Row(times, values, histograms)
+    rows[labels] = rows[labels].joined(row) if labels in rows else row

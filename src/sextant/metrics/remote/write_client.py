@@ -1,0 +1,130 @@
+"""One receiver of remote write: requests that are repeated until they arrive, or cannot."""
+
+import logging
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from sextant.foundation.backoff import Backoff
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.metrics.config.sections import WRITE_2, RemoteWrite
+from sextant.metrics.remote.write_batches import Part, request_body
+from sextant.prometheus.httpclient.client import WebClient
+from sextant.prometheus.httpclient.errors import RequestError, StatusError
+from sextant.prometheus.httpclient.user_agent import USER_AGENT
+
+_WRITTEN: Final = tuple(f"x-prometheus-remote-write-{kind}-written" for kind in ("samples", "histograms", "exemplars"))
+LONGEST_WAIT: Final = 600.0
+"""A receiver may ask for a pause of so many seconds."""
+
+
+@dataclass(slots=True)
+class WriteStatistics:
+    """What became of samples for one receiver."""
+
+    sent: int = 0
+    retried: int = 0
+    dropped: int = 0
+    """Refused by the receiver for good, too old, or too many."""
+    requests: int = 0
+    bytes: int = 0
+    latest_sent: int = 0
+    """The newest time that has arrived, in milliseconds."""
+    last_error: str = ""
+
+
+class UnconfirmedError(RequestError):
+    """A receiver answered with success and wrote nothing."""
+
+
+class UnsupportedSignatureError(SextantError):
+    """Requests would have to be signed in a way that this project does not know."""
+
+
+class Endpoint:
+    """Sends parts to one URL."""
+
+    def __init__(self, settings: RemoteWrite, clock: Clock) -> None:
+        for name in ("sigv4", "azuread", "google_iam"):
+            if getattr(settings, name) is not None:
+                raise UnsupportedSignatureError(
+                    f"remote_write {settings.url}: {name} is read but not carried out; use a proxy that signs requests"
+                )
+        self.settings = settings
+        self.statistics = WriteStatistics()
+        self._clock = clock
+        self._client = WebClient(settings.http, clock, USER_AGENT)
+        self._is_second = settings.protobuf_message == WRITE_2
+        self._headers = [
+            ("content-encoding", "snappy"),
+            (
+                "content-type",
+                f"application/x-protobuf;proto={settings.protobuf_message}"
+                if self._is_second
+                else "application/x-protobuf",
+            ),
+            ("x-prometheus-remote-write-version", "2.0.0" if self._is_second else "0.1.0"),
+            *settings.headers.items(),
+        ]
+        self._logger = logging.getLogger("sextant.metrics.remote")
+
+    async def close(self) -> None:
+        await self._client.close()
+
+    async def send(self, parts: Sequence[Part]) -> None:
+        """Return when the samples have arrived, or never will."""
+        limit = self.settings.queue_config.sample_age_limit
+        oldest = (self._clock.now() - limit) * 1000 if limit else 0
+        wanted = [part for part in parts if part.latest >= oldest]
+        self.statistics.dropped += sum(map(len, parts)) - sum(map(len, wanted))
+        if wanted:
+            count, latest = sum(map(len, wanted)), max(part.latest for part in wanted)
+            if await self.post(request_body(wanted, is_second=self._is_second), count):
+                self.statistics.latest_sent = max(self.statistics.latest_sent, latest)
+
+    async def post(self, body: bytes, count: int) -> bool:
+        """Send a body until it arrives; False if the receiver does not want it."""
+        queue = self.settings.queue_config
+        backoff = Backoff(queue.min_backoff, max(queue.max_backoff, queue.min_backoff))
+        statistics = self.statistics
+        while True:
+            try:
+                await self._post_once(body)
+            except RequestError as error:
+                statistics.last_error = one_sentence(error)
+                if not self._is_worth_another(error):
+                    statistics.dropped += count
+                    self._logger.error(  # noqa: TRY400 - the other side is the reason
+                        "non-recoverable error",
+                        extra={"url": str(self.settings.url), "count": count, "err": str(error)},
+                    )
+                    return False
+                wait = backoff.next()
+                if isinstance(error, StatusError) and error.retry_after is not None:
+                    wait = max(wait, min(error.retry_after, LONGEST_WAIT))
+                statistics.retried += count
+                self._logger.warning(
+                    "Failed to send batch, retrying", extra={"url": str(self.settings.url), "err": str(error)}
+                )
+                await self._clock.sleep(wait)
+            else:
+                statistics.sent += count
+                statistics.bytes += len(body)
+                statistics.last_error = ""
+                return True
+
+    async def _post_once(self, body: bytes) -> None:
+        url = self.settings.url
+        self.statistics.requests += 1
+        reply = await self._client.request(
+            "POST", url.reveal(), headers=self._headers, body=body, timeout_seconds=self.settings.remote_timeout
+        )
+        reply.check(str(url))
+        if self._is_second and all(reply.headers.get(name) in ("", "0") for name in _WRITTEN):
+            raise UnconfirmedError(f"{url} confirms no sample of remote write 2.0: it may know 1.0 only")
+
+    def _is_worth_another(self, error: RequestError) -> bool:
+        if not isinstance(error, StatusError):
+            return not isinstance(error, UnconfirmedError)
+        return error.status >= 500 or (error.status == 429 and self.settings.queue_config.retry_on_http_429)

@@ -1,0 +1,274 @@
+"""Takes samples that others write: remote write 1.0 and 2.0."""
+
+import asyncio
+import logging
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import islice
+from typing import Any, Final
+
+from google.protobuf.message import DecodeError
+
+from sextant.foundation.clock import Clock
+from sextant.metrics.model.storage import Appendable, Refusal, Sample
+from sextant.metrics.remote.compression import LARGEST_BODY, BodyError, unpack
+from sextant.metrics.remote.histograms import HistogramError, value_of
+from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import NAME, Labels, labels_of
+from sextant.prometheus.prompb import TYPES, V1, V2
+from sextant.wire.http.messages import BodyTooLargeError, Request, Response
+
+AHEAD_MILLISECONDS: Final = 10 * 60 * 1000
+"""A sample may be so far in the future."""
+LONG_BODY: Final = 256 * 1024
+"""Longer bodies are read beside the event loop."""
+MOST_WAITING: Final = 10_000
+"""So many series may have exemplars that wait for a sample, and each has at most ``MOST_EACH``."""
+MOST_EACH: Final = 10
+_MOST_TOLD: Final = 20
+"""Problems that a reply names."""
+_MESSAGE_TYPES: Final = ("prometheus.WriteRequest", "io.prometheus.write.v2.Request")
+_MEDIA_TYPE: Final = "application/x-protobuf"
+_V1_NAME: Final = "prometheus.WriteRequest"
+_V2_NAME: Final = "io.prometheus.write.v2.Request"
+
+
+@dataclass(slots=True)
+class Received:
+    """The samples of one request, and what in it was not valid."""
+
+    samples: list[Sample] = field(default_factory=list)
+    exemplars: dict[Labels, list[Exemplar]] = field(default_factory=dict)
+    """Those that came beside samples, or without any."""
+    metadata: dict[str, Metadata] = field(default_factory=dict)
+    problems: list[str] = field(default_factory=list)
+
+
+def read_v1(body: bytes) -> Received:
+    """Read a ``prometheus.WriteRequest``.
+
+    Raises:
+        DecodeError: it is none.
+
+    """
+    request = V1["WriteRequest"].FromString(body)
+    received = Received()
+    for series in request.timeseries:
+        pairs = [(label.name, label.value) for label in series.labels]
+        labels = _checked(pairs, received)
+        if labels is None:
+            continue
+        if series.exemplars:
+            received.exemplars.setdefault(labels, []).extend(
+                Exemplar(labels_of((label.name, label.value) for label in item.labels), item.value, item.timestamp)
+                for item in series.exemplars
+            )
+        _add(labels, series, received)
+    for item in request.metadata:
+        received.metadata[item.metric_family_name] = Metadata(_type(item.type), item.help, item.unit)
+    return received
+
+
+def read_v2(body: bytes) -> Received:
+    """Read an ``io.prometheus.write.v2.Request``.
+
+    Raises:
+        DecodeError: it is none.
+
+    """
+    request = V2["Request"].FromString(body)
+    symbols = list(request.symbols)
+    received = Received()
+    if symbols and symbols[0]:
+        received.problems.append("the first symbol is not the empty string")
+        return received
+    for series in request.timeseries:
+        try:
+            labels = _checked(_pairs(series.labels_refs, symbols), received)
+            if labels is None:
+                continue
+            exemplars = [
+                Exemplar(labels_of(_pairs(item.labels_refs, symbols)), item.value, item.timestamp)
+                for item in series.exemplars
+            ]
+            metadata = series.metadata
+            described = Metadata(_type(metadata.type), symbols[metadata.help_ref], symbols[metadata.unit_ref])
+        except IndexError:
+            received.problems.append(
+                f"parsing labels for series {list(series.labels_refs)}: reference beyond the symbols"
+            )
+            continue
+        if exemplars:
+            received.exemplars.setdefault(labels, []).extend(exemplars)
+        elif not series.samples and not series.histograms:
+            received.problems.append(
+                f"TimeSeries must contain at least one sample or histogram for series {_shown(labels)}"
+            )
+            continue
+        _add(labels, series, received)
+        if described != Metadata():
+            received.metadata[_family(dict(labels)[NAME], described.type)] = described
+    return received
+
+
+def _family(name: str, kind: str) -> str:
+    """Return the metric that a series belongs to."""
+    if kind in {"histogram", "summary"}:
+        return next((name.removesuffix(end) for end in ("_bucket", "_sum", "_count") if name.endswith(end)), name)
+    return name
+
+
+def _pairs(references: Sequence[int], symbols: Sequence[str]) -> list[tuple[str, str]]:
+    if len(references) % 2:
+        raise IndexError
+    return [(symbols[name], symbols[value]) for name, value in zip(references[::2], references[1::2], strict=True)]
+
+
+def _type(number: int) -> str:
+    return TYPES[number] if 0 <= number < len(TYPES) else "unknown"
+
+
+def _checked(pairs: list[tuple[str, str]], received: Received) -> Labels | None:
+    labels = labels_of(pairs)
+    names = {name for name, _ in pairs}
+    if len(names) != len(pairs):
+        received.problems.append(f"invalid labels for series, a label stands in it twice: {_shown(tuple(pairs))}")
+    elif "" in names or not any(name == NAME for name, _ in labels):
+        received.problems.append(f"invalid metric name or labels, got {_shown(labels)}")
+    else:
+        return labels
+    return None
+
+
+def _add(labels: Labels, series: Any, received: Received) -> None:
+    """Add the samples of a series."""
+    received.samples += [
+        Sample(labels, item.timestamp, item.value, getattr(item, "start_timestamp", 0)) for item in series.samples
+    ]
+    for item in series.histograms:
+        try:
+            value = value_of(item)
+        except HistogramError as error:
+            received.problems.append(f"{error} for series {_shown(labels)}")
+            continue
+        received.samples.append(Sample(labels, item.timestamp, value, getattr(item, "start_timestamp", 0)))
+
+
+def _shown(labels: Iterable[tuple[str, str]]) -> str:
+    values = dict(labels)
+    name = values.pop(NAME, "")
+    return name + "{" + ", ".join(f'{key}="{value}"' for key, value in values.items()) + "}"
+
+
+class WriteReceiver:
+    """The handler of ``/api/v1/write``: what is not valid is left out and told, the rest is stored."""
+
+    def __init__(self, storage: Appendable, clock: Clock, accepted: Sequence[str] = _MESSAGE_TYPES) -> None:
+        self._accepted = accepted
+        self._storage = storage
+        self._clock = clock
+        self._exemplars: dict[Labels, list[Exemplar]] = {}
+        self._logger = logging.getLogger("sextant.metrics.remote")
+
+    async def __call__(self, request: Request) -> Response:
+        """Answer one request."""
+        encoding = request.headers.get("content-encoding")
+        if encoding not in {"", "snappy"}:
+            text = f"{encoding} encoding (compression) is not accepted by this server; only snappy is acceptable"
+            return _refusal(415, text)
+        try:
+            is_second = _is_second(request.headers.get("content-type") or _MEDIA_TYPE)
+        except ValueError as error:
+            return _refusal(415, str(error))
+        if (message := _MESSAGE_TYPES[is_second]) not in self._accepted:
+            return _refusal(
+                415,
+                f"{message} protobuf message is not accepted by this server; only accepts {', '.join(self._accepted)}",
+            )
+        try:
+            body = unpack(await request.body(LARGEST_BODY))
+            read = read_v2 if is_second else read_v1
+            received = await asyncio.to_thread(read, body) if len(body) > LONG_BODY else read(body)
+        except BodyTooLargeError:
+            return _refusal(413, f"request body exceeds the {LARGEST_BODY} bytes limit")
+        except (BodyError, DecodeError, UnicodeDecodeError) as error:
+            return _refusal(400, str(error))
+        return self.store(received, tells_counts=is_second)
+
+    def store(self, received: Received, *, tells_counts: bool) -> Response:
+        """Store what was received and say what came of it."""
+        latest = int(self._clock.now() * 1000) + AHEAD_MILLISECONDS
+        samples = [sample for sample in received.samples if sample.time <= latest]
+        self._join_exemplars(samples, received.exemplars)
+        problems = received.problems
+        problems += [
+            f"{Refusal.OUT_OF_BOUNDS}: timestamp is too far in the future for series {_shown(sample.labels)}"
+            for sample in received.samples
+            if sample.time > latest
+        ]
+        try:
+            refused = self._storage.append(samples)
+        except OSError as error:
+            self._logger.error("Error while storing the remote write request", extra={"err": str(error)})  # noqa: TRY400 - the place is known
+            return _refusal(500, str(error), _counts((), 0) if tells_counts else [])
+        for family, metadata in received.metadata.items():
+            self._storage.set_metadata(family, metadata)
+        problems += [f"{reason} for series {_shown(sample.labels)}" for sample, reason in refused]
+        gone = {id(sample) for sample, _ in refused}
+        taken = (sample for sample in samples if id(sample) not in gone)
+        headers = _counts(taken, sum(map(len, received.exemplars.values()))) if tells_counts else []
+        if not problems:
+            return Response(204, headers)
+        more = [f"… and {len(problems) - _MOST_TOLD} more"] if len(problems) > _MOST_TOLD else []
+        return _refusal(400, "\n".join([*problems[:_MOST_TOLD], *more]), headers)
+
+    def _join_exemplars(self, samples: list[Sample], exemplars: Mapping[Labels, list[Exemplar]]) -> None:
+        """Put exemplars to samples of their series. Senders may tell both apart: then the next sample gets them."""
+        waiting = self._exemplars
+        for labels, found in exemplars.items():
+            waiting.setdefault(labels, []).extend(found)
+        if not waiting:
+            return
+        for place in range(len(samples) - 1, -1, -1):
+            sample = samples[place]
+            if sample.labels in waiting:
+                samples[place] = replace(sample, exemplars=tuple(waiting.pop(sample.labels)))
+        for labels in list(islice(waiting, max(0, len(waiting) - MOST_WAITING))):
+            del waiting[labels]
+        for labels in exemplars.keys() & waiting.keys():
+            del waiting[labels][:-MOST_EACH]
+
+
+def _is_second(content_type: str) -> bool:
+    """Whether a content type means remote write 2.0.
+
+    Raises:
+        ValueError: it is not one of remote write.
+
+    """
+    media_type, *parameters = (part.strip() for part in content_type.split(";"))
+    if media_type != _MEDIA_TYPE:
+        raise ValueError(f"expected {_MEDIA_TYPE} as the first (media) part, got {content_type} content-type")
+    for parameter in parameters:
+        name, _, value = parameter.partition("=")
+        if name == "proto":
+            if value not in {_V1_NAME, _V2_NAME}:
+                raise ValueError(
+                    f"got {content_type} content type; unknown type for remote write protobuf message {value}, "
+                    f"supported: {_V1_NAME}, {_V2_NAME}"
+                )
+            return value == _V2_NAME
+    return False
+
+
+def _counts(samples: Iterable[Sample], exemplars: int) -> list[tuple[str, str]]:
+    """Return the headers by which remote write 2.0 tells what was written."""
+    written = {"samples": 0, "histograms": 0, "exemplars": exemplars}
+    for sample in samples:
+        written["histograms" if isinstance(sample.value, Histogram) else "samples"] += 1
+    return [(f"x-prometheus-remote-write-{kind}-written", str(count)) for kind, count in written.items()]
+
+
+def _refusal(status: int, text: str, headers: Sequence[tuple[str, str]] = ()) -> Response:
+    return Response(status, [("content-type", "text/plain; charset=utf-8"), *headers], f"{text}\n".encode())

@@ -1,0 +1,76 @@
+"""All receivers of remote write: a component that follows its configuration."""
+
+import asyncio
+import logging
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from sextant.foundation.component import Host, Status
+from sextant.metrics.config.sections import RemoteWrite
+from sextant.metrics.model.storage import Queryable
+from sextant.metrics.remote.fanout import HeardStorage
+from sextant.metrics.remote.queue_manager import RemoteWriter
+from sextant.metrics.remote.write_client import UnsupportedSignatureError
+
+FLUSH_SECONDS: Final = 60.0
+"""How long a stop waits for receivers that are slow."""
+
+
+class RemoteWriters:
+    """Sends what ``storage`` takes in. ``past`` is asked for what a receiver has missed.
+
+    ``apply`` may be called before the start and at any time after it; receivers whose settings have not changed notice nothing.
+    """
+
+    def __init__(
+        self, storage: HeardStorage, past: Queryable | None = None, *, flush_seconds: float = FLUSH_SECONDS
+    ) -> None:
+        self.writers: list[RemoteWriter] = []
+        self.problems: list[str] = []
+        """Receivers to which nothing is sent, and why."""
+        self._storage = storage
+        self._past = past
+        self._flush_seconds = flush_seconds
+        self._settings: Sequence[RemoteWrite] = ()
+        self._external_labels: Mapping[str, str] = {}
+        self._host: Host | None = None
+        self._logger = logging.getLogger("sextant.metrics.remote")
+
+    async def start(self, host: Host) -> None:
+        self._host = host
+        await self.apply(self._settings, self._external_labels)
+        host.report(Status.READY)
+
+    async def stop(self) -> None:
+        self._host = None
+        writers, self.writers = self.writers, []
+        await self._end(writers)
+
+    async def apply(self, settings: Sequence[RemoteWrite], external_labels: Mapping[str, str]) -> None:
+        """Send to these receivers from now on."""
+        self._settings, self._external_labels = settings, dict(external_labels)
+        if self._host is None:
+            return
+        self.problems = []
+        old, self.writers = self.writers, []
+        for wanted in settings:
+            known = next((w for w in old if w.settings == wanted and w.external_labels == external_labels), None)
+            if known is not None:
+                old.remove(known)
+                self.writers.append(known)
+                continue
+            try:
+                writer = RemoteWriter(wanted, external_labels, self._host.clock, self._past)
+            except UnsupportedSignatureError as error:
+                self.problems.append(str(error))
+                self._logger.error("%s", error)  # noqa: TRY400 - the configuration is the reason
+                continue
+            writer.start()
+            self._storage.listeners.append(writer)
+            self.writers.append(writer)
+        await self._end(old)
+
+    async def _end(self, writers: Sequence[RemoteWriter]) -> None:
+        for writer in writers:
+            self._storage.listeners.remove(writer)
+        await asyncio.gather(*(writer.stop(self._flush_seconds) for writer in writers))

@@ -1,0 +1,79 @@
+"""Groups from rule files."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from sextant.foundation.errors import SextantError
+from sextant.metrics.promql import Dialect, parse
+from sextant.metrics.rules import files
+from sextant.metrics.rules.evaluation import AlertingRule, RecordingRule, Rule, Surroundings
+from sextant.metrics.rules.groups import Group
+from sextant.prometheus.model.names import NameScheme
+
+
+class RulesError(SextantError):
+    """Rule files are not what Prometheus takes; ``problems`` has one line for each fault."""
+
+    def __init__(self, problems: tuple[str, ...]) -> None:
+        super().__init__("\n".join(problems))
+        self.problems = problems
+
+
+@dataclass(frozen=True, slots=True)
+class Defaults:
+    """What groups and rules have that do not say it themselves."""
+
+    interval: float = 60.0
+    query_offset: float = 0.0
+    surroundings: Surroundings = field(default_factory=Surroundings)
+    names: NameScheme = NameScheme.UTF8
+    dialect: Dialect = field(default_factory=Dialect)
+    is_strict: bool = True
+    """Whether unknown fields in rule files are refused."""
+
+
+def load_groups(paths: Iterable[Path], defaults: Defaults) -> list[Group]:
+    """Read rule files.
+
+    Raises:
+        RulesError: one of them does not fit; none is taken then.
+
+    """
+    groups: list[Group] = []
+    problems: list[str] = []
+    for path in paths:
+        reading = files.read_rules(path, defaults.names, defaults.dialect, is_strict=defaults.is_strict)
+        problems += reading.problems
+        if not problems:
+            groups += [_group(str(path), group, defaults) for group in reading.file.groups]
+    if problems:
+        raise RulesError(tuple(problems))
+    return groups
+
+
+def _group(file: str, group: files.Group, defaults: Defaults) -> Group:
+    return Group(
+        name=group.name,
+        file=file,
+        interval=float(group.interval) or defaults.interval,
+        rules=[_rule(rule, group, defaults) for rule in group.rules],
+        limit=group.limit,
+        query_offset=defaults.query_offset if group.query_offset is None else float(group.query_offset),
+    )
+
+
+def _rule(rule: files.Rule, group: files.Group, defaults: Defaults) -> Rule:
+    expr = parse(rule.expr, defaults.dialect)
+    labels = {**group.labels, **rule.labels}
+    if not rule.alert:
+        return RecordingRule(rule.record, expr, labels)
+    return AlertingRule(
+        name=rule.alert,
+        expr=expr,
+        hold=float(rule.for_),
+        keep_firing_for=float(rule.keep_firing_for),
+        labels=labels,
+        annotations=dict(rule.annotations),
+        surroundings=defaults.surroundings,
+    )

@@ -1,0 +1,69 @@
+"""How long alerts were pending before a restart, from the series that rules write about it."""
+
+from dataclasses import dataclass
+
+import numpy as np
+
+from sextant.metrics.model.samples import is_absent, is_stale
+from sextant.metrics.model.storage import Queryable
+from sextant.metrics.rules.alerts import Alert
+from sextant.metrics.rules.evaluation import ALERTS_FOR_STATE, AlertingRule
+from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp
+
+
+@dataclass(frozen=True, slots=True)
+class Tolerance:
+    """How much is taken over, in seconds."""
+
+    outage: float = 3600.0
+    """How long the server may have been away."""
+    grace: float = 600.0
+    """How long an alert stays pending at least after a restart, if its rule asks for as much."""
+
+
+def restore(rule: AlertingRule, storage: Queryable, now: float, tolerance: Tolerance) -> None:
+    """Let the alerts of a rule be pending since they first were.
+
+    Raises:
+        OSError: the storage cannot be read.
+
+    """
+    matchers = [Matcher(NAME, MatchOp.EQUAL, ALERTS_FOR_STATE), Matcher("alertname", MatchOp.EQUAL, rule.name)]
+    matchers += [Matcher(name, MatchOp.EQUAL, value) for name, value in rule.labels.items() if "{{" not in value]
+    last = _last_samples(storage, matchers, round((now - tolerance.outage) * 1000), round(now * 1000))
+    for labels, alert in rule.active.items():
+        found = last.get(labels)
+        if found is not None:
+            _restore_alert(alert, found[0], found[1], rule.hold, now, tolerance)
+
+
+def _last_samples(
+    storage: Queryable, matchers: list[Matcher], start: int, end: int
+) -> dict[Labels, tuple[float, float]]:
+    """Return the time and value of each series' last sample; series that ended are left out."""
+    found: dict[Labels, tuple[float, float]] = {}
+    for group in storage.select(matchers, start, end):
+        is_there = ~is_absent(group.values)
+        for row in np.flatnonzero(is_there.any(axis=1)).tolist():
+            column = int(np.flatnonzero(is_there[row])[-1])
+            if not is_stale(group.values[row, column : column + 1])[0]:
+                time = float(group.times[column]) / 1000
+                found[tuple(pair for pair in group.labels[row] if pair[0] != NAME)] = (
+                    time,
+                    float(group.values[row, column]),
+                )
+    return found
+
+
+def _restore_alert(
+    alert: Alert, down_at: float, active_at: float, hold: float, now: float, tolerance: Tolerance
+) -> None:
+    remaining = hold - (int(down_at) - active_at)
+    if remaining > 0:
+        if hold < tolerance.grace:
+            return  # a short time begins anew
+        if remaining < tolerance.grace:
+            active_at = now + tolerance.grace - hold
+        else:
+            active_at += now - int(down_at)
+    alert.active_at = active_at

@@ -1,0 +1,256 @@
+"""Keeps a storage's directory in order: heads become blocks, blocks are joined, logs and old blocks go."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.files import fsync_dir, make_dir
+from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.core.options import MINUTE, Options
+from sextant.metrics.tsdb.disk.blocks import Blocks
+from sextant.metrics.tsdb.disk.meta import read_meta
+from sextant.metrics.tsdb.head.head import NEVER, Head
+from sextant.metrics.tsdb.prometheus.migration import (
+    has_prometheus_log,
+    prometheus_blocks,
+    put_aside,
+    put_log_aside,
+    read_heads,
+    read_log,
+)
+from sextant.metrics.tsdb.wal import checkpoint
+from sextant.metrics.tsdb.wal.log import TORN, LogWriter
+from sextant.metrics.tsdb.wal.replay import Replayed, replay
+from sextant.metrics.tsdb.writer import Writer
+from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus.model.labels import Labels
+
+SPARE_PARTS: Final = 4
+"""A head is written to a block so many times in the span of a block."""
+
+CHURN_SERIES: Final = 100_000
+"""A head may get so many series more than twice those that it began with; then it is written, and forgets those that ended."""
+SETTLED_SECONDS: Final = 120.0
+"""After so long all targets have been scraped into a new head."""
+MOST_WAITING: Final = 4
+"""So many times ``Options.head_bytes`` may wait in memory for room on the disk before no more samples are taken in."""
+
+
+@dataclass(frozen=True, slots=True)
+class OlderHead:
+    """A head that is not written to any more, and its log, which goes when it is in blocks."""
+
+    head: Head
+    log: Path
+    is_damaged: bool = False
+
+
+class Upkeep:
+    """The work that is done beside taking in and answering, one thing at a time, in worker threads."""
+
+    def __init__(self, directory: Path, options: Options, writer: Writer, report: Callable[[Damage], None]) -> None:
+        self.older: tuple[OlderHead, ...] = ()
+        """Newest first. What leaves it is in ``blocks`` before."""
+        self.blocks = Blocks(directory / "blocks", options, report)
+        self.logs = directory / "log"
+        self._keepsakes = directory / "keepsakes"
+        self.problem = ""
+        """Why heads cannot be written to blocks; empty if they can."""
+        self._directory = directory
+        self._options = options
+        self._writer = writer
+        self._report = report
+        self._busy = asyncio.Lock()
+        self._clock: Clock
+        self._closing: list[LogWriter] = []
+        self._watched: Head | None = None
+        self._begun = 0.0
+        self._settled = 0
+        self._turned_at = NEVER
+        """The newest time when the head began: samples that come late do not make it older."""
+
+    def configure(self, options: Options) -> None:
+        self._options = options
+        self.blocks.configure(options)
+
+    async def open(self, clock: Clock) -> list[Path]:
+        """Open the blocks, begin a new log, and return those that are left from before, oldest first."""
+        self._clock = clock
+        make_dir(self.logs)
+        await asyncio.to_thread(self.blocks.open)
+        left = sorted(path for path in self.logs.glob("*.log") if path.stem.isdecimal())
+        self._number = int(left[-1].stem) if left else 0
+        if self.blocks.last_time is not None:
+            self._writer.newest = max(self._writer.newest, self.blocks.last_time)
+        self._writer.begin(self._next_log())
+        fsync_dir(self.logs)
+        return left
+
+    def load_keepsakes(self) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]]:
+        try:
+            return checkpoint.load(self._keepsakes)
+        except DamagedError as exc:
+            self._report(Damage(str(self._keepsakes), 0, self._keepsakes.stat().st_size, str(exc)))
+            return [], {}
+
+    async def replay(self, path: Path) -> Replayed:
+        """Read a log that is left from before; its head answers queries from then on."""
+        found = await asyncio.to_thread(replay, path)
+        for damage in found.damages:
+            self._report(damage)
+        is_damaged = any(damage.reason != TORN for damage in found.damages)
+        older = OlderHead(found.head, path, is_damaged)
+        self.older = tuple(sorted((*self.older, older), key=lambda one: one.log.name, reverse=True))
+        self._writer.newest = max(self._writer.newest, found.head.last_time)
+        return found
+
+    async def take_over(self) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]]:
+        """Make blocks of what a Prometheus left in the directory, newest first, and put its files aside."""
+        directory = self._directory
+        exemplars: list[tuple[Labels, Exemplar]] = []
+        metadata: dict[str, Metadata] = {}
+        async with self._busy:
+            if await asyncio.to_thread(has_prometheus_log, directory):
+                found = await asyncio.to_thread(read_log, directory, self._report)
+                exemplars, metadata = found.exemplars, found.metadata
+                await asyncio.to_thread(self.blocks.write_head, found.head, self._now())
+                await asyncio.to_thread(put_log_aside, directory)
+                self._writer.newest = max(self._writer.newest, found.head.last_time)
+            for block in await asyncio.to_thread(prometheus_blocks, directory):
+                await asyncio.to_thread(self._take_block, block)
+        return exemplars, metadata
+
+    def _take_block(self, block: Path) -> None:
+        meta = read_meta(block)
+        for head in read_heads(block, self._report):
+            self.blocks.write_head(head, self._now(), meta.end - meta.start)
+        put_aside(self._directory, block.name)
+
+    async def run_once(self, *, is_forced: bool = False) -> None:
+        """Do what is due; ``is_forced`` writes the head whatever its age."""
+        async with self._busy:
+            newest = min(self._writer.newest, self._now())
+            # first what makes room
+            await asyncio.to_thread(self.blocks.retire, newest, self._writer.log.size if self._writer.log else 0)
+            if self._is_due() or (is_forced and not self._writer.head.is_empty):
+                self.turn()
+                await asyncio.to_thread(fsync_dir, self.logs)
+                await asyncio.to_thread(self._sync_closing)
+            try:
+                await self._write_heads()
+            finally:
+                self._hold_back()
+            for block in await asyncio.to_thread(prometheus_blocks, self._directory):
+                # made by a promtool meanwhile
+                await asyncio.to_thread(self._take_block, block)
+            while newest != NEVER and await asyncio.to_thread(self.blocks.compact, self._now(), newest):
+                pass
+
+    def turn(self) -> None:
+        """Write to a new head and log from now on."""
+        log = self._writer.log
+        if log is None:
+            return
+        before = self.older
+        # a reader must find the head at one place at least
+        self.older = (OlderHead(self._writer.head, log.path), *before)
+        try:
+            self._writer.begin(self._next_log())
+        except OSError:
+            self.older = before
+            raise
+        self._closing.append(log)
+        self._turned_at = min(self._writer.newest, self._now())
+
+    def _sync_closing(self) -> None:
+        """Make the ends of older logs durable: their blocks may take long, or find no room."""
+        for log in self._closing:
+            if not log.is_broken:
+                log.sync()
+
+    async def delete(self, delete: Callable[[], None]) -> None:
+        """Call ``delete`` when all but the present head is in blocks, and nothing is being written."""
+        async with self._busy:
+            await self._write_heads()
+            delete()
+
+    async def clean(self) -> None:
+        async with self._busy:
+            await asyncio.to_thread(self.blocks.clean, self._now())
+
+    async def snapshot(self, target: Path) -> None:
+        async with self._busy:
+            await asyncio.to_thread(self.blocks.link, target / "blocks")
+
+    async def close(self) -> None:
+        """Stop what is being done, and make all samples durable."""
+        self.blocks.is_stopping = True
+        async with self._busy:
+            log = self._writer.log
+            for one in [*self._closing, *([log] if log else [])]:
+                await asyncio.to_thread(one.sync)
+                one.close()
+            self._closing.clear()
+
+    async def _write_heads(self) -> None:
+        """Write all older heads to blocks, the oldest first.
+
+        Raises:
+            OSError: there is no room; they stay in memory and in their logs.
+
+        """
+        for older in reversed(self.older):
+            try:
+                await asyncio.to_thread(self.blocks.write_head, older.head, self._now())
+            except OSError as exc:
+                self.problem = f"the head cannot be written to a block: {exc}"
+                raise
+            self.problem = ""
+            exemplars, metadata = self._writer.exemplars.all(), dict(self._writer.metadata)
+            await asyncio.to_thread(checkpoint.save, self._keepsakes, exemplars, metadata)
+            self.older = tuple(one for one in self.older if one is not older)
+            self._drop_log(older)
+
+    def _drop_log(self, older: OlderHead) -> None:
+        for log in [one for one in self._closing if one.path == older.log]:
+            log.close()
+            self._closing.remove(log)
+        if older.is_damaged:
+            older.log.replace(older.log.with_suffix(".damaged"))
+        else:
+            older.log.unlink()
+
+    def _has_churned(self) -> bool:
+        """Whether most series of the head came after it had begun."""
+        head, now = self._writer.head, self._clock.monotonic()
+        if head is not self._watched:
+            self._watched, self._begun, self._settled = head, now, 0
+        if now - self._begun < SETTLED_SECONDS:
+            self._settled = head.index.count
+        return head.index.count > 2 * self._settled + CHURN_SERIES
+
+    def _is_due(self) -> bool:
+        head = self._writer.head
+        span = self._options.min_block_duration // SPARE_PARTS
+        log = self._writer.log
+        return not head.is_empty and (
+            head.size > self._options.head_bytes
+            or head.last_time - max(head.first_time, self._turned_at) >= max(span, MINUTE)
+            or (log is not None and log.is_broken)
+            or self._has_churned()
+        )
+
+    def _hold_back(self) -> None:
+        """Let no more samples in when too many wait to be written to blocks."""
+        waiting = sum(older.head.size for older in self.older)
+        self._writer.is_held = waiting > MOST_WAITING * self._options.head_bytes
+
+    def _next_log(self) -> Path:
+        self._number += 1
+        return self.logs / f"{self._number:08}.log"
+
+    def _now(self) -> int:
+        return int(self._clock.now() * 1000)

@@ -1,0 +1,79 @@
+"""What a native histogram tells of the one before it."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from itertools import pairwise
+
+from sextant.metrics.tsdb.core.shapes import Refs
+from sextant.prometheus.model.histogram import Histogram, ResetHint
+
+
+def continues(before: Histogram, after: Histogram) -> bool:
+    """Whether two neighbours have buckets of the same form, and no counter of the later one is less."""
+    if _form(before) != _form(after) or after.reset_hint is ResetHint.RESET:
+        return False
+    return after.reset_hint is ResetHint.GAUGE or not (
+        after.count < before.count
+        or after.zero_count < before.zero_count
+        or any(after.positive.get(bucket, 0) < value for bucket, value in before.positive.items())
+        or any(after.negative.get(bucket, 0) < value for bucket, value in before.negative.items())
+    )
+
+
+def rechecked(histograms: Mapping[int, Histogram]) -> dict[int, Histogram]:
+    """Return a series' histograms, keyed by time or place, with "no reset" only where it is true of these neighbours.
+
+    A hint speaks of the histogram written before, which is another one after a late sample, a deletion or a merge.
+    """
+    checked = dict(sorted(histograms.items()))
+    for (_, before), (at, after) in pairwise(list(checked.items())):
+        if after.reset_hint is ResetHint.NO_RESET and not continues(before, after):
+            checked[at] = replace(after, reset_hint=ResetHint.UNKNOWN)
+    return checked
+
+
+def _form(histogram: Histogram) -> tuple[object, ...]:
+    is_gauge = histogram.reset_hint is ResetHint.GAUGE
+    return histogram.schema, histogram.zero_threshold, histogram.custom_values, is_gauge
+
+
+class LastHistograms:
+    """The newest histogram of each series, so that each can say whether it goes on from the one before."""
+
+    def __init__(self) -> None:
+        self._last: dict[int, Histogram] = {}
+
+    def is_last(self, ref: int, histogram: Histogram) -> bool:
+        """Whether a histogram is the newest of its series, whatever it says of the one before."""
+        last = self._last.get(ref)
+        return last is not None and replace(histogram, reset_hint=last.reset_hint) == last
+
+    def remember(self, ref: int, histogram: Histogram) -> None:
+        """Note the newest histogram of a series that is stored elsewhere."""
+        self._last[ref] = histogram
+
+    def forget(self, refs: Refs) -> None:
+        """Series have ended, or go on with floats."""
+        for ref in refs.tolist() if self._last else ():
+            self._last.pop(ref, None)
+
+    def with_hints(
+        self, refs: Refs, histograms: Mapping[int, Histogram], late: Collection[int] = ()
+    ) -> dict[int, Histogram]:
+        """Return the histograms, given by their places in ``refs``: "no reset" is sure, a reset is left to who reads both.
+
+        Of those at the places ``late`` the neighbours are not known.
+        """
+        settled = {}
+        for place, histogram in histograms.items():
+            if place in late:
+                settled[place] = histogram
+                continue
+            ref = int(refs[place])
+            if histogram.reset_hint is not ResetHint.GAUGE:
+                before = self._last.get(ref)
+                is_next = before is not None and continues(before, histogram)
+                hint = ResetHint.NO_RESET if is_next else ResetHint.UNKNOWN
+                histogram = replace(histogram, reset_hint=hint)  # noqa: PLW2901 - the same, better known
+            settled[place] = self._last[ref] = histogram
+        return settled

@@ -1,0 +1,24 @@
+"""Which native histograms make sense."""
+
+import math
+from itertools import pairwise
+from typing import Final
+
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
+
+_LEAST_SCHEMA: Final = -4
+_GREATEST_SCHEMA: Final = 52
+
+
+def is_valid(histogram: Histogram) -> bool:
+    """Whether the counts are none below 0, and the buckets are such as the schema has."""
+    counts = (histogram.count, histogram.zero_count, *histogram.positive.values(), *histogram.negative.values())
+    if any(count < 0 for count in counts):
+        return False
+    bounds = histogram.custom_values
+    if histogram.schema != CUSTOM_BUCKETS:
+        return _LEAST_SCHEMA <= histogram.schema <= _GREATEST_SCHEMA and not bounds
+    is_plain = not (histogram.zero_count or histogram.zero_threshold or histogram.negative)
+    is_ascending = all(lower < upper for lower, upper in pairwise(bounds))
+    is_finite = not any(math.isnan(bound) or bound == math.inf for bound in bounds)
+    return is_plain and is_ascending and is_finite and all(0 <= bucket <= len(bounds) for bucket in histogram.positive)

@@ -1,0 +1,45 @@
+"""The answers to queries, put together from heads and blocks."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from sextant.metrics.model.samples import SeriesGroup
+from sextant.metrics.tsdb.core.merge import answer
+from sextant.metrics.tsdb.core.series_set import Source
+from sextant.prometheus.model.labels import Labels, Matcher
+
+
+class Queries(ABC):
+    """Implements ``metrics.model.storage.Queryable`` on sources. Any thread may ask."""
+
+    @abstractmethod
+    def sources(self, start: int, end: int) -> list[Source]:
+        """Return what has samples in the range, newest first."""
+
+    def select(self, matchers: Sequence[Matcher], start: int, end: int) -> Iterator[SeriesGroup]:
+        return answer(self.sources(start, end), matchers, start, end)
+
+    def series(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[Labels]:
+        """Return the series that fulfil one of the sets and have samples in the range, as far as is known without reading."""
+        found: set[Labels] = set()
+        for source in self.sources(start, end):
+            for matchers in matcher_sets or [()]:
+                refs = source.select(matchers)
+                members = [refs[piece.members] for piece in source.pieces(refs, start, end)]
+                if members:
+                    found.update(source.labels(np.unique(np.concatenate(members))))
+        return sorted(found)[: limit or None]
+
+    def label_names(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[str]:
+        sources = self.sources(start, end)
+        found = [source.label_names(matchers) for source in sources for matchers in matcher_sets or [()]]
+        return sorted(set().union(*found))[: limit or None]
+
+    def label_values(
+        self, name: str, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0
+    ) -> list[str]:
+        sources = self.sources(start, end)
+        found = [source.label_values(name, matchers) for source in sources for matchers in matcher_sets or [()]]
+        return sorted(set().union(*found))[: limit or None]

@@ -1,0 +1,66 @@
+"""What was deleted and is still there: tombstones, applied to whatever is read."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.metrics.model.samples import ABSENT
+from sextant.metrics.tsdb.core.counter_resets import rechecked
+from sextant.metrics.tsdb.core.series_set import Histograms, Piece, Times, Values
+from sextant.metrics.tsdb.core.shapes import Refs
+
+
+@dataclass(frozen=True, slots=True)
+class Deletion:
+    """Samples of ``refs``, which ascends, from ``start`` to ``end``, both included, are gone."""
+
+    refs: Refs
+    start: int
+    end: int
+
+
+@dataclass(frozen=True, slots=True)
+class MaskedPiece:
+    """A piece without what was deleted."""
+
+    piece: Piece
+    refs: Refs
+    """Of the members."""
+    deletions: Sequence[Deletion]
+
+    @property
+    def members(self) -> NDArray[np.intp]:
+        return self.piece.members
+
+    @property
+    def times(self) -> Times:
+        return self.piece.times
+
+    def read(self, places: NDArray[np.intp]) -> tuple[Values, Histograms]:
+        values, histograms = self.piece.read(places)
+        values = np.array(values)
+        left = {series: dict(by_time) for series, by_time in histograms.items()}
+        for deletion in self.deletions:
+            first = int(np.searchsorted(self.times, deletion.start))
+            last = int(np.searchsorted(self.times, deletion.end, side="right"))
+            gone = np.flatnonzero(np.isin(self.refs[places], deletion.refs))
+            values[gone, first:last] = ABSENT
+            for series in set(gone.tolist()) & left.keys():
+                left[series] = rechecked({at: value for at, value in left[series].items() if not first <= at < last})
+        return values, {series: by_time for series, by_time in left.items() if by_time}
+
+
+def masked(piece: Piece, refs: Refs, deletions: Sequence[Deletion]) -> Piece:
+    """Return ``piece``, whose members are places in ``refs``, without what was deleted."""
+    if not deletions:
+        return piece
+    mine = refs[piece.members]
+    first, last = int(piece.times[0]), int(piece.times[-1])
+    touching = [
+        deletion
+        for deletion in deletions
+        if deletion.start <= last and deletion.end >= first and np.isin(mine, deletion.refs).any()
+    ]
+    return MaskedPiece(piece, mine, touching) if touching else piece

@@ -1,0 +1,116 @@
+"""Samples of the head that share their times: one row for each scrape."""
+
+from collections.abc import Mapping
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.metrics.model.samples import ABSENT, is_absent
+from sextant.metrics.tsdb.core.series_set import Histograms, Times, Values
+from sextant.metrics.tsdb.core.shapes import Refs, grown
+from sextant.prometheus.model.histogram import Histogram
+
+KEY_ROWS: Final = 16
+"""Every so many rows of a panel one is logged in full; the others as their difference to it."""
+
+_FIRST_ROWS: Final = 16
+
+
+class Panel:
+    """The samples of one target; one thread writes, others may read what is there.
+
+    Rows are never changed once ``count`` includes them.
+    """
+
+    __slots__ = ("_histograms", "_times", "_values", "count", "number", "refs")
+
+    def __init__(self, number: int, refs: Refs) -> None:
+        self.number = number
+        self.refs = refs
+        """Which series the columns are."""
+        self.count = 0
+        self._times: Times = np.zeros(_FIRST_ROWS, np.int64)
+        self._values: Values = np.empty((_FIRST_ROWS, len(refs)))
+        self._histograms: dict[int, dict[int, Histogram]] = {}
+
+    @property
+    def last_time(self) -> int | None:
+        return int(self._times[self.count - 1]) if self.count else None
+
+    @property
+    def times(self) -> Times:
+        count = self.count
+        return self._times[:count]
+
+    @property
+    def size(self) -> int:
+        return self.count * len(self.refs) * 8
+
+    def add_columns(self, refs: Refs) -> None:
+        """Take in more series, which have no samples before the next row."""
+        width = len(self.refs) + len(refs)
+        if width > self._values.shape[1]:
+            values = np.empty((len(self._values), width + width // 4))
+            values[: self.count] = ABSENT
+            values[: self.count, : len(self.refs)] = self._values[: self.count, : len(self.refs)]
+            self._values = values
+        self.refs = np.concatenate((self.refs, refs))
+
+    def append(self, time: int, values: Values, histograms: Mapping[int, Histogram]) -> None:
+        """Add a row; ``time`` is later than all before, and there is a value for each column."""
+        row = self.count
+        if row == len(self._times):
+            self._times = grown(self._times, 2 * row)
+            more = np.empty((2 * row, self._values.shape[1]))
+            more[:row] = self._values
+            self._values = more
+        self._times[row] = time
+        self._values[row, : len(values)] = values
+        self._values[row, len(values) :] = ABSENT
+        for column, histogram in histograms.items():
+            self._histograms.setdefault(column, {})[row] = histogram
+        self.count = row + 1
+
+    def newest(self, columns: NDArray[np.integer]) -> tuple[NDArray[np.intp], Values]:
+        """Return in which row each column has its newest sample, -1 for none, and its value, ``ABSENT`` for a histogram."""
+        rows = np.full(len(columns), -1, np.intp)
+        values = np.full(len(columns), ABSENT)
+        if self._histograms:
+            rows[:] = [max(self._histograms.get(column, (-1,))) for column in columns.tolist()]
+        left = np.arange(len(columns))
+        for row in range(self.count - 1, -1, -1):
+            left = left[rows[left] < row]
+            if not len(left):
+                break
+            found = self._values[row, columns[left]]
+            is_there = ~is_absent(found)
+            rows[left[is_there]] = row
+            values[left[is_there]] = found[is_there]
+        return rows, values
+
+    def key_row(self) -> Values | None:
+        """Return the row that the next one is compared with in the log; None if it is to be such a row."""
+        key = self.count - self.count % KEY_ROWS
+        return None if key == self.count else self._values[key, : len(self.refs)]
+
+    def between(self, start: int, end: int) -> tuple[int, int]:
+        """Return the first row in the range and the one after it."""
+        times = self.times
+        return int(np.searchsorted(times, start)), int(np.searchsorted(times, end, side="right"))
+
+    def read(self, columns: NDArray[np.intp], first: int, last: int) -> tuple[Values, Histograms]:
+        """Return the samples of ``columns`` in the rows from ``first`` to before ``last``, a row for each column."""
+        if len(columns) * 2 > len(self.refs):
+            values = np.ascontiguousarray(self._values[first:last].T)[columns]
+        else:
+            values = np.ascontiguousarray(self._values[first:last, columns].T)
+        if not self._histograms:
+            return values, {}
+        histograms = {}
+        for place, column in enumerate(columns.tolist()):
+            by_row = self._histograms.get(column)
+            if by_row:
+                found = {row - first: value for row, value in list(by_row.items()) if first <= row < last}
+                histograms.update({place: found} if found else {})
+        return values, histograms

@@ -1,0 +1,205 @@
+"""The series of the head: their labels, numbered in the order of their coming."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.metrics.tsdb.core.postings import ShapeView, Verdicts, label_names, label_values, select
+from sextant.metrics.tsdb.core.shapes import Ids, Refs, Shape, grown
+from sextant.metrics.tsdb.core.symbols import Symbols
+from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp
+
+UNKNOWN: Final = -1
+
+
+@dataclass(frozen=True, slots=True)
+class Addition:
+    """Series that were added at once, as another index can take them in."""
+
+    first_text: int
+    texts: Sequence[str]
+    """Those that no series before had, numbered from ``first_text`` on."""
+    tables: Sequence[tuple[tuple[int, ...], Ids, Refs]]
+    """Numbers of the names, then of the values, a row for each series; then the series' own numbers."""
+
+
+class HeadIndex:
+    """A growing set of series. One thread adds; any may ask."""
+
+    def __init__(self) -> None:
+        self.symbols = Symbols()
+        self.count = 0
+        self._shapes: list[Shape] = []
+        self._by_names: dict[tuple[str, ...], int] = {}
+        self._by_metric: dict[str, list[Shape]] = {}
+        self._shape_of: Refs = np.zeros(64, np.int32)
+        self._row_of: Refs = np.zeros(64, np.int32)
+        self._labels: list[Labels | None] = []
+        self._verdicts = Verdicts(self.symbols)
+
+    def find(self, series: Sequence[Labels]) -> Refs:
+        """Return the number of each series, ``UNKNOWN`` for those that are not here."""
+        found: Refs = np.full(len(series), UNKNOWN, np.int32)
+        for names, (places, values) in _by_names(series).items():
+            number = self._by_names.get(names)
+            if number is None:
+                continue
+            ids = map(self.symbols.find, values)
+            known = np.array([-1 if text is None else text for text in ids], np.int64).reshape(len(places), len(names))
+            at = np.flatnonzero((known >= 0).all(axis=1))
+            shape = self._shapes[number]
+            rows = shape.find(known[at].astype(np.uint32))
+            refs = shape.view()[1]
+            is_found = rows >= 0
+            found[np.array(places)[at[is_found]]] = refs[rows[is_found]]
+        return found
+
+    def resolve(self, series: Sequence[Labels], *, keeps_objects: bool = False) -> tuple[Refs, Addition | None]:
+        """Return the number of each series, none of which is given twice, and what was added; new ones get the next numbers.
+
+        ``keeps_objects`` spares queries the making of labels, for the price of memory unless somebody else holds them too.
+        """
+        known_texts = len(self.symbols)
+        tables = []
+        for names, (places, values) in _by_names(series).items():
+            rows = np.array(self.symbols.add(values), np.uint32).reshape(len(places), len(names))
+            tables.append((names, np.array(places, np.intp), rows))
+        return self._settle(tables, series if keeps_objects else [None] * len(series), known_texts)
+
+    def adopt(self, other: "HeadIndex", refs: Refs, series: Sequence[Labels]) -> tuple[Refs, Addition | None]:
+        """Do the same for series that have the numbers ``refs`` in another index, many times as fast."""
+        known_texts = len(self.symbols)
+        tables = []
+        for names, places, rows in other.rows(refs):
+            # from the numbers of the other's texts to ours
+            ours = np.zeros(len(other.symbols), np.uint32)
+            ours[rows] = 1
+            used = np.flatnonzero(ours)
+            ours[used] = self.symbols.add([other.symbols.text(number) for number in used.tolist()])
+            tables.append((tuple(map(other.symbols.text, names)), places, ours[rows]))
+        return self._settle(tables, series, known_texts)
+
+    def _settle(
+        self,
+        tables: Sequence[tuple[tuple[str, ...], NDArray[np.intp], Ids]],
+        objects: Sequence[Labels | None],
+        known_texts: int,
+    ) -> tuple[Refs, Addition | None]:
+        """Find or add series, given by names, places in ``objects``, and values."""
+        found: Refs = np.full(len(objects), UNKNOWN, np.int32)
+        for names, places, rows in tables:
+            number = self._by_names.get(names)
+            if number is not None:
+                at = self._shapes[number].find(rows)
+                found[places[at >= 0]] = self._shapes[number].view()[1][at[at >= 0]]
+        missing = np.flatnonzero(found == UNKNOWN)
+        if not len(missing):
+            return found, None
+        first = self.count
+        found[missing] = np.arange(first, first + len(missing), dtype=np.int32)
+        self._reserve(first + len(missing))
+        self._labels.extend(objects if len(missing) == len(objects) else [objects[at] for at in missing.tolist()])
+        added = []
+        for names, places, rows in tables:
+            is_new = found[places] >= first
+            if is_new.any():
+                new = rows[is_new], found[places[is_new]]
+                added.append((tuple(self.symbols.add(names)), *new))
+                self._add_rows(names, *new)
+        self.count = first + len(missing)
+        return found, Addition(known_texts, self.symbols.since(known_texts), added)
+
+    def repeat(self, addition: Addition) -> None:
+        """Add what another index was given. Of what it was given before and this one was not, the series are left out."""
+        self.symbols.skip(addition.first_text - len(self.symbols))
+        for text in addition.texts:
+            self.symbols.add([text])
+        self.skip_to(max((int(refs.max()) + 1 for _, _, refs in addition.tables), default=0))
+        hashes = self.symbols.hashes()
+        for name_ids, rows, refs in addition.tables:
+            is_known = (hashes[rows] != 0).all(axis=1)
+            if hashes[list(name_ids)].all():
+                self._add_rows(tuple(map(self.symbols.text, name_ids)), rows[is_known], refs[is_known])
+
+    def skip_to(self, count: int) -> None:
+        """Take the numbers up to ``count`` for series whose labels are lost, unless they are taken."""
+        self._reserve(count)
+        self._labels.extend([None] * (count - self.count))
+        self.count = max(self.count, count)
+
+    def _reserve(self, size: int) -> None:
+        if size > len(self._shape_of):
+            self._shape_of = grown(self._shape_of, max(size, 2 * len(self._shape_of)))
+            self._row_of = grown(self._row_of, max(size, 2 * len(self._row_of)))
+
+    def _add_rows(self, names: tuple[str, ...], rows: Ids, refs: Refs) -> None:
+        number = self._by_names.get(names)
+        if number is None:
+            number = len(self._shapes)
+            self._shapes.append(Shape(names, tuple(self.symbols.add(names))))
+            self._by_names[names] = number
+        shape = self._shapes[number]
+        # readers learn of a series from its shape: that comes last
+        self._shape_of[refs] = number
+        self._row_of[refs] = np.arange(shape.count, shape.count + len(rows), dtype=np.int32)
+        shape.add(rows, refs)
+        if NAME in names:
+            for metric in np.unique(rows[:, names.index(NAME)]).tolist():
+                shapes = self._by_metric.setdefault(self.symbols.text(metric), [])
+                if shape not in shapes:
+                    shapes.append(shape)
+
+    def select(self, matchers: Sequence[Matcher]) -> Refs:
+        """Return the series that fulfil all ``matchers``, in ascending order."""
+        return select(self._candidates(matchers), self._verdicts, matchers)
+
+    def shapes(self) -> Sequence[ShapeView]:
+        return list(self._shapes)
+
+    def label_names(self, matchers: Sequence[Matcher]) -> set[str]:
+        return label_names(self._candidates(matchers), self._verdicts, matchers)
+
+    def label_values(self, name: str, matchers: Sequence[Matcher]) -> set[str]:
+        numbers = label_values(self._candidates(matchers), self._verdicts, name, matchers)
+        return set(map(self.symbols.text, numbers.tolist()))
+
+    def _candidates(self, matchers: Sequence[Matcher]) -> Iterable[ShapeView]:
+        for matcher in matchers:
+            if matcher.name == NAME and matcher.op is MatchOp.EQUAL and matcher.value:
+                return list(self._by_metric.get(matcher.value, ()))
+        return list(self._shapes)
+
+    def labels(self, refs: Refs) -> list[Labels]:
+        known = self._labels
+        return [known[ref] or self._build(ref) for ref in refs.tolist()]
+
+    def _build(self, ref: int) -> Labels:
+        shape = self._shapes[self._shape_of[ref]]
+        text = self.symbols.text
+        values = shape.row(int(self._row_of[ref])).tolist()
+        return tuple(zip(shape.names, map(text, values), strict=True))
+
+    def rows(self, refs: Refs) -> Iterator[tuple[tuple[int, ...], NDArray[np.intp], Ids]]:
+        """Return the series by the names of their labels: the names, which of ``refs`` have them, and the values."""
+        numbers = self._shape_of[refs]
+        for number in np.unique(numbers).tolist():
+            places = np.flatnonzero(numbers == number)
+            shape = self._shapes[number]
+            yield shape.name_ids, places, shape.view()[0][self._row_of[refs[places]]]
+
+
+def _by_names(series: Sequence[Labels]) -> dict[tuple[str, ...], tuple[list[int], list[str]]]:
+    """Put series with the same names together: their places, and their values one series after the other."""
+    groups: dict[tuple[str, ...], tuple[list[int], list[str]]] = {}
+    for place, labels in enumerate(series):
+        names, values = zip(*labels, strict=True) if labels else ((), ())
+        group = groups.get(names)
+        if group is None:
+            groups[names] = [place], list(values)
+        else:
+            group[0].append(place)
+            group[1].extend(values)
+    return groups

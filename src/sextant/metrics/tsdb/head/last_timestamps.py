@@ -1,0 +1,66 @@
+"""Where the series of a head left off in earlier heads and blocks, so that the order of samples holds across them."""
+
+from collections.abc import Callable, Iterator, Sequence
+from weakref import WeakKeyDictionary
+
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.metrics.model.samples import is_absent
+from sextant.metrics.tsdb.core.merge import prints_of
+from sextant.metrics.tsdb.core.series_set import Piece, Source
+from sextant.metrics.tsdb.core.shapes import Refs
+from sextant.prometheus.model.histogram import Histogram
+
+Last = tuple[int, float, Histogram | None]
+"""Time and value of a series' last sample."""
+
+
+class Earlier:
+    """``sources`` gives the parts of the storage that have samples at or after a time. Mostly that is the head alone."""
+
+    def __init__(self, sources: Callable[[int], Sequence[Source]]) -> None:
+        self._sources = sources
+        self._tables: WeakKeyDictionary[Source, tuple[NDArray[np.uint64], Refs]] = WeakKeyDictionary()
+        """The series of each source in the order of their fingerprints."""
+
+    def forget(self) -> None:
+        """Free what was kept to find series quickly."""
+        self._tables.clear()
+
+    def last_samples(self, head: Source, refs: Refs, since: int) -> dict[int, Last]:
+        """Return, by the place in ``refs``, the last sample outside ``head`` of series with one at or after ``since``."""
+        found: dict[int, Last] = {}
+        for source in self._sources(since):
+            if source is head:
+                continue
+            places, theirs = self._find(source, prints_of(head, refs))
+            for piece in source.pieces(theirs, since, source.last_time):
+                for member, last in _last_of(piece):
+                    place = int(places[member])
+                    if place not in found or last[0] > found[place][0]:
+                        found[place] = last
+        return found
+
+    def _find(self, source: Source, wanted: NDArray[np.uint64]) -> tuple[NDArray[np.intp], Refs]:
+        """Return which of the fingerprints a source has, and its numbers of them, ascending."""
+        if source not in self._tables:
+            refs = source.select(())
+            prints = prints_of(source, refs)
+            order = np.argsort(prints)
+            self._tables[source] = prints[order], refs[order]
+        prints, refs = self._tables[source]
+        at = np.searchsorted(prints, wanted)
+        places = np.flatnonzero(np.searchsorted(prints, wanted, side="right") > at)
+        places = places[np.argsort(refs[at[places]])]
+        return places, refs[at[places]]
+
+
+def _last_of(piece: Piece) -> Iterator[tuple[int, Last]]:
+    values, histograms = piece.read(np.arange(len(piece.members)))
+    last_floats = np.where(is_absent(values), -1, np.arange(len(piece.times))).max(axis=1).tolist()
+    for row, member in enumerate(piece.members.tolist()):
+        own = histograms.get(row, {})
+        at = max([last_floats[row], *own])
+        if at >= 0:
+            yield member, (int(piece.times[at]), float(values[row, at]), own.get(at))

@@ -1,0 +1,122 @@
+"""Samples that came one by one, each with a time of its own: from rules, remote write and OTLP, or out of order."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.metrics.tsdb.core.counter_resets import rechecked
+from sextant.metrics.tsdb.core.series_set import Histograms, Piece, Times, Values
+from sextant.metrics.tsdb.core.shapes import Refs, mix
+from sextant.prometheus.model.histogram import Histogram
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """Samples in the order of series, then of time, none of them twice."""
+
+    refs: Refs
+    times: Times
+    values: Values
+
+    def of(self, wanted: Refs, start: int, end: int) -> "Run":
+        """Return the samples of ``wanted``, which ascends, in the range."""
+        if len(wanted) * 8 < len(self.refs):
+            firsts = np.searchsorted(self.refs, wanted)
+            at = ranges(firsts, np.searchsorted(self.refs, wanted, side="right") - firsts)
+        else:
+            at = np.flatnonzero(np.isin(self.refs, wanted))
+        at = at[(self.times[at] >= start) & (self.times[at] <= end)]
+        return Run(self.refs[at], self.times[at], self.values[at])
+
+
+def ranges(firsts: NDArray[np.intp], counts: NDArray[np.intp]) -> NDArray[np.intp]:
+    """Return ``firsts[0], firsts[0]+1, ...``, ``counts[0]`` numbers, and so on for each."""
+    ends = np.cumsum(counts)
+    total = int(ends[-1]) if len(ends) else 0
+    numbers: NDArray[np.intp] = np.arange(total) + np.repeat(firsts - (ends - counts), counts)
+    return numbers
+
+
+def merged(runs: Sequence[Run]) -> Run:
+    """Join runs, oldest first: of two samples of a series at one time the later one counts."""
+    refs = np.concatenate([run.refs for run in runs])
+    times = np.concatenate([run.times for run in runs])
+    values = np.concatenate([run.values for run in runs])
+    order = np.lexsort((times, refs))
+    refs, times = refs[order], times[order]
+    is_last = np.ones(len(refs), np.bool_)
+    is_last[:-1] = (refs[1:] != refs[:-1]) | (times[1:] != times[:-1])
+    return Run(refs[is_last], times[is_last], values[order[is_last]])
+
+
+@dataclass(frozen=True, slots=True)
+class LoosePiece:
+    """Series of a run that have exactly the same times."""
+
+    members: NDArray[np.intp]
+    times: Times
+    firsts: NDArray[np.intp]
+    run: Run
+    histograms: Mapping[tuple[int, int], Histogram]
+
+    def read(self, places: NDArray[np.intp]) -> tuple[Values, Histograms]:
+        firsts = self.firsts[places]
+        values = self.run.values[firsts[:, None] + np.arange(len(self.times))]
+        if not self.histograms:
+            return values, {}
+        found = {}
+        times = self.times.tolist()
+        for place, ref in enumerate(self.run.refs[firsts].tolist()):
+            mine = {at: self.histograms[ref, time] for at, time in enumerate(times) if (ref, time) in self.histograms}
+            found.update({place: rechecked(mine)} if mine else {})
+        return values, found
+
+
+def pieces_of(run: Run, wanted: Refs, histograms: Mapping[tuple[int, int], Histogram]) -> Iterator[Piece]:
+    """Put series with equal times together; ``members`` are places in ``wanted``, which ascends."""
+    if not len(run.refs):
+        return
+    firsts = np.flatnonzero(np.append(True, run.refs[1:] != run.refs[:-1]))
+    counts = np.diff(np.append(firsts, len(run.refs)))
+    signs = np.add.reduceat(mix(run.times.astype(np.uint64)), firsts)
+    _, one_of, kinds = np.unique(signs + mix(counts.astype(np.uint64)), return_index=True, return_inverse=True)
+    order = np.argsort(kinds, kind="stable")
+    edges = np.searchsorted(kinds[order], np.arange(len(one_of) + 1))
+    places = np.searchsorted(wanted, run.refs[firsts])
+    for kind, example in enumerate(one_of.tolist()):
+        mine = order[edges[kind] : edges[kind + 1]]
+        times = run.times[firsts[example] : firsts[example] + counts[example]]
+        yield LoosePiece(places[mine], times, firsts[mine], run, histograms)
+
+
+class Loose:
+    """The head's single samples. One thread adds; any may read."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._runs: tuple[Run, ...] = ()
+        """Oldest first, each at least twice as long as the next: so each sample is sorted few times."""
+        self._histograms: dict[tuple[int, int], Histogram] = {}
+
+    def add(self, refs: Refs, times: Times, values: Values, histograms: Mapping[int, Histogram]) -> None:
+        """Add samples; ``histograms`` are by their place."""
+        for place, histogram in histograms.items():
+            self._histograms[int(refs[place]), int(times[place])] = histogram
+        self.count += len(refs)
+        runs = [*self._runs, merged([Run(refs, times, values)])]
+        while len(runs) > 1 and len(runs[-2].refs) < 2 * len(runs[-1].refs):
+            runs[-2:] = [merged(runs[-2:])]
+        self._runs = tuple(runs)
+
+    def times(self) -> list[Times]:
+        return [run.times for run in self._runs]
+
+    def of(self, wanted: Refs, start: int, end: int) -> Run:
+        """Return the samples of ``wanted``, which ascends, in the range."""
+        empty = Run(np.zeros(0, np.int32), np.zeros(0, np.int64), np.zeros(0))
+        return merged([empty, *(run.of(wanted, start, end) for run in self._runs)])
+
+    def pieces(self, wanted: Refs, start: int, end: int) -> Iterator[Piece]:
+        yield from pieces_of(self.of(wanted, start, end), wanted, self._histograms)

@@ -1,0 +1,151 @@
+"""Chunks of floats: differences of times, and values XORed with the one before. Many chunks at once."""
+
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.metrics.model.samples import STALE_BITS
+from sextant.metrics.tsdb.core.series_set import Times, Values
+from sextant.metrics.tsdb.prometheus.parallel_bitstreams import Lanes, Numbers, Places
+
+_TIME_BITS: Final = {1: 14, 2: 17, 3: 20, 4: 64}
+"""How many bits a difference of differences takes, by the ones before it."""
+_START_BITS: Final = {1: 3, 2: 6, 3: 9, 4: 12, 5: 18, 6: 25, 7: 56, 8: 64}
+_JOINT_BITS: Final = {2: 13, 3: 20, 4: 64}
+
+
+class _Decoder:
+    """Chunks in step. Results are matrices with a row for each sample's number, so that a step writes in one place."""
+
+    def __init__(self, data: NDArray[np.uint8], starts: Places, counts: Places) -> None:
+        self.lanes = Lanes(data, starts * 8)
+        self.counts = counts
+        chunks, most = len(starts), int(counts.max(initial=0))
+        self.times = np.zeros((most, chunks), np.int64)
+        self.bits = np.zeros((most, chunks), np.uint64)
+        self.base = np.zeros(chunks, np.uint64)
+        """The value that the next one is compared with."""
+        self._deltas = np.zeros(chunks, np.int64)
+        self._leading = np.zeros(chunks, np.int64)
+        self._significant = np.zeros(chunks, np.int64)
+
+    def first(self) -> Places:
+        who = np.flatnonzero(self.counts > 0)
+        self.times[0, who] = self.lanes.varint(who)
+        self.bits[0, who] = self.base[who] = self.lanes.take(who, 64)
+        return who
+
+    def move(self, step: int, who: Places, change: Places) -> None:
+        self._deltas[who] += change
+        self.times[step, who] = self.times[step - 1, who] + self._deltas[who]
+
+    def keep(self, step: int, who: Places) -> None:
+        self.bits[step, who] = self.base[who]
+
+    def change(self, step: int, who: Places, is_new: NDArray[np.bool_]) -> None:
+        """Read the bits that differ; which they are is said anew, or is as before."""
+        new = who[is_new]
+        self._leading[new] = self.lanes.take(new, 5).astype(np.int64)
+        significant = self.lanes.take(new, 6).astype(np.int64)
+        self._significant[new] = np.where(significant == 0, 64, significant)
+        count = self._significant[who]
+        trailing = 64 - self._leading[who] - count
+        if len(who) and int(trailing.min()) < 0:
+            raise ValueError("a value has more than 64 bits")
+        self.base[who] ^= self.lanes.take(who, count) << trailing.astype(np.uint64)
+        self.bits[step, who] = self.base[who]
+
+    def result(self) -> tuple[Times, Values]:
+        is_there = np.arange(len(self.times))[None, :] < self.counts[:, None]
+        return self.times.T[is_there], self.bits.T[is_there].view(np.float64)
+
+
+def decode_xor(data: NDArray[np.uint8], starts: Places, counts: Places) -> tuple[Times, Values]:
+    """Return the samples of all chunks in turn; ``starts`` is where each chunk's first time is.
+
+    Raises:
+        ValueError: a chunk does not hold its samples.
+
+    """
+    reader = _Decoder(data, starts, counts)
+    lanes = reader.lanes
+    reader.first()
+    for step in range(1, len(reader.times)):
+        who = np.flatnonzero(counts > step)
+        reader.move(step, who, lanes.uvarint(who).astype(np.int64) if step == 1 else _coded(lanes, who, _TIME_BITS))
+        ones = _ones(lanes.peek(who), 2)
+        lanes.at[who] += np.minimum(ones + 1, 2)
+        reader.keep(step, who[ones == 0])
+        reader.change(step, who[ones > 0], ones[ones > 0] == 2)
+    return reader.result()
+
+
+def decode_xor2(data: NDArray[np.uint8], starts: Places, counts: Places) -> tuple[Times, Values]:
+    """Do the same for chunks of the second form; ``starts`` is where each chunk's byte on start times is.
+
+    Start times are passed over.
+    """
+    reader = _Decoder(data, starts + 1, counts)
+    lanes = reader.lanes
+    heads = data[starts]
+    changes_at = (heads & 0x7F).astype(np.int64)
+    who = reader.first()
+    lanes.varint(who[heads[who] >= 0x80])
+    for step in range(1, len(reader.times)):
+        who = np.flatnonzero(counts > step)
+        if step == 1:
+            reader.move(step, who, lanes.uvarint(who).astype(np.int64))
+            _second_value(reader, step, who)
+        else:
+            _joint(reader, step, who)
+        _coded(lanes, who[(changes_at[who] > 0) & (changes_at[who] <= step)], _START_BITS)
+    return reader.result()
+
+
+def _joint(reader: _Decoder, step: int, who: Places) -> None:
+    """Read a sample whose first bits say how both time and value change."""
+    lanes = reader.lanes
+    ones = _ones(lanes.peek(who), 5)
+    lanes.at[who] += np.minimum(ones + 1, 5)
+    change = np.zeros(len(who), np.int64)
+    for number, bits in _JOINT_BITS.items():
+        mine = np.flatnonzero(ones == number)
+        difference = lanes.take(who[mine], bits).astype(np.int64)
+        change[mine] = difference if bits == 64 else difference - ((difference >> (bits - 1)) << bits)
+    reader.move(step, who, change)
+    reader.keep(step, who[ones == 0])
+    reader.bits[step, who[ones == 5]] = STALE_BITS
+    changed = who[ones == 1]
+    reader.change(step, changed, lanes.take(changed, 1) == 1)
+    _second_value(reader, step, who[(ones > 1) & (ones < 5)])
+
+
+def _second_value(reader: _Decoder, step: int, who: Places) -> None:
+    ones = _ones(reader.lanes.peek(who), 3)
+    reader.lanes.at[who] += np.minimum(ones + 1, 3)
+    reader.keep(step, who[ones == 0])
+    reader.bits[step, who[ones == 3]] = STALE_BITS
+    is_changed = (ones == 1) | (ones == 2)
+    reader.change(step, who[is_changed], ones[is_changed] == 2)
+
+
+def _ones(head: Numbers, most: int) -> Places:
+    """Return how many ones each begins with, ``most`` at most."""
+    count = np.zeros(len(head), np.int64)
+    for ones in range(1, most + 1):
+        count += head >> np.uint64(64 - ones) == (1 << ones) - 1
+    return count
+
+
+def _coded(lanes: Lanes, who: Places, sizes: dict[int, int]) -> Places:
+    """Read numbers whose sizes the ones before them tell; none is 0."""
+    most = max(sizes)
+    ones = _ones(lanes.peek(who), most)
+    lanes.at[who] += np.minimum(ones + 1, most)
+    numbers = np.zeros(len(who), np.int64)
+    for count, bits in sizes.items():
+        mine = np.flatnonzero(ones == count)
+        if len(mine):
+            numbers[mine] = lanes.signed(who[mine], bits)
+    return numbers

@@ -1,0 +1,109 @@
+"""A storage's files, read without changing them: while its server runs, or without one."""
+
+import contextlib
+from collections.abc import Callable
+from pathlib import Path
+
+from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.core.querier import Queries
+from sextant.metrics.tsdb.core.series_set import Source
+from sextant.metrics.tsdb.disk.block import Block
+from sextant.metrics.tsdb.disk.meta import BlockMeta, read_meta
+from sextant.metrics.tsdb.disk.ulids import ULID
+from sextant.metrics.tsdb.head.head import Head
+from sextant.metrics.tsdb.prometheus.migration import has_prometheus_log, prometheus_blocks, read_heads, read_log
+from sextant.metrics.tsdb.wal.log import TORN
+from sextant.metrics.tsdb.wal.replay import replay
+
+
+class View(Queries):
+    """What a data directory holds when it is opened: ours, a Prometheus', or a snapshot. Nothing is written.
+
+    Blocks of a Prometheus are read into memory when a query needs them.
+    """
+
+    def __init__(self, directory: Path, report: Callable[[Damage], None] = lambda _: None) -> None:
+        if not directory.is_dir():
+            raise DamagedError(f"{directory} is no directory with samples")
+        self._report = report
+        self.blocks = _open_blocks(directory / "blocks", report)
+        self.heads = _read_logs(directory, report)
+        self._foreign = {path: _Foreign(path, report) for path in prometheus_blocks(directory)}
+
+    @property
+    def metas(self) -> list[BlockMeta]:
+        """What is known of the blocks, in the order of time."""
+        found = [block.meta for block in self.blocks] + [one.meta for one in self._foreign.values()]
+        return sorted(found, key=lambda meta: (meta.start, meta.end, meta.ulid))
+
+    def sizes(self) -> dict[str, int]:
+        """Return the bytes of each block, by its ULID."""
+        sizes = {block.meta.ulid: block.size for block in self.blocks}
+        for path, one in self._foreign.items():
+            sizes[one.meta.ulid] = sum(file.stat().st_size for file in path.rglob("*") if file.is_file())
+        return sizes
+
+    def of_block(self, ulid: str) -> list[Source]:
+        """Return what a block holds; nothing if there is none of this name."""
+        found: list[Source] = [block for block in self.blocks if block.meta.ulid == ulid]
+        for one in self._foreign.values():
+            found += one.heads() if one.meta.ulid == ulid else []
+        return found
+
+    def sources(self, start: int, end: int) -> list[Source]:
+        found: list[Source] = [*self.heads, *self.blocks]
+        for one in self._foreign.values():
+            if one.meta.start <= end and one.meta.end > start:
+                found += one.heads()
+        return [source for source in found if source.first_time <= end and source.last_time >= start]
+
+    @property
+    def last_time(self) -> int | None:
+        """The time of the newest sample."""
+        times = [head.last_time for head in self.heads] + [meta.end - 1 for meta in self.metas]
+        return max(times, default=None)
+
+
+class _Foreign:
+    """A block of a Prometheus, read when it is asked for."""
+
+    def __init__(self, path: Path, report: Callable[[Damage], None]) -> None:
+        self.meta = read_meta(path)
+        self._path = path
+        self._report = report
+        self._heads: list[Head] | None = None
+
+    def heads(self) -> list[Head]:
+        if self._heads is None:
+            self._heads = list(read_heads(self._path, self._report))
+        return self._heads
+
+
+def _open_blocks(directory: Path, report: Callable[[Damage], None]) -> list[Block]:
+    blocks = []
+    paths = sorted(directory.iterdir(), reverse=True) if directory.is_dir() else []
+    for path in paths:
+        if ULID.fullmatch(path.name):
+            # a server may delete one meanwhile
+            with contextlib.suppress(FileNotFoundError):
+                try:
+                    blocks.append(Block(path, report))
+                except DamagedError as exc:
+                    report(Damage(str(path), 0, 0, f"the block is left out: {exc}"))
+    replaced = {parent for block in blocks for parent in block.meta.compaction.parents}
+    return [block for block in blocks if block.meta.ulid not in replaced]
+
+
+def _read_logs(directory: Path, report: Callable[[Damage], None]) -> list[Head]:
+    heads = []
+    for path in sorted((directory / "log").glob("*.log"), reverse=True):
+        with contextlib.suppress(FileNotFoundError):
+            found = replay(path)
+            for damage in found.damages:
+                # a server may just be writing the end
+                if damage.reason != TORN:
+                    report(damage)
+            heads.append(found.head)
+    if has_prometheus_log(directory):
+        heads.append(read_log(directory, report).head)
+    return [head for head in heads if not head.is_empty]

@@ -1,0 +1,42 @@
+"""What is remembered beside samples, exemplars and metadata, as one file that is written when a log goes."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from isal.isal_zlib import crc32
+
+from sextant.foundation.files import write_atomic
+from sextant.metrics.tsdb.core.errors import DamagedError
+from sextant.metrics.tsdb.wal.records import read_exemplars
+from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus.model.labels import Labels
+
+VERSION: Final = 1
+
+
+def save(path: Path, exemplars: Sequence[tuple[Labels, Exemplar]], metadata: Mapping[str, Metadata]) -> None:
+    plain = [(series, found.labels, found.value, found.time) for series, found in exemplars]
+    described = {metric: (found.type, found.help, found.unit) for metric, found in metadata.items()}
+    body = msgspec.msgpack.encode((VERSION, plain, described))
+    write_atomic(path, crc32(body).to_bytes(4, "little") + body)
+
+
+def load(path: Path) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]]:
+    """Read what ``save`` wrote; nothing if there is no file.
+
+    Raises:
+        DamagedError: the file is damaged, or of another version.
+
+    """
+    if not path.exists():
+        return [], {}
+    data = path.read_bytes()
+    if crc32(data[4:]) != int.from_bytes(data[:4], "little"):
+        raise DamagedError(f"{path}: its checksum is wrong")
+    version, *fields = msgspec.msgpack.decode(data[4:])
+    if version != VERSION:
+        raise DamagedError(f"{path} has version {version} of the format; this program reads {VERSION}")
+    exemplars, described = fields
+    return read_exemplars(exemplars), {metric: Metadata(*found) for metric, found in described.items()}

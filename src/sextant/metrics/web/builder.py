@@ -1,0 +1,303 @@
+"""The site of one server put together."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final, NoReturn
+from urllib.parse import urlsplit
+
+import orjson
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import SextantError
+from sextant.foundation.exposition import family
+from sextant.metrics.config.document import Config
+from sextant.metrics.config.sections import Otlp
+from sextant.metrics.config_loader import query_budget
+from sextant.metrics.flags import Flags
+from sextant.metrics.model.storage import Queryable
+from sextant.metrics.notifier.manager import Notifier
+from sextant.metrics.promql import Engine
+from sextant.metrics.querycost import Budget, Estimate
+from sextant.metrics.querylog import QueryLog
+from sextant.metrics.remote.fanout import HeardStorage
+from sextant.metrics.remote.otlp.handler import OtlpReceiver
+from sextant.metrics.remote.read_handler import ReadHandler
+from sextant.metrics.remote.write_handler import WriteReceiver
+from sextant.metrics.remote.write_storage import RemoteWriters
+from sextant.metrics.rules.manager import RuleManager
+from sextant.metrics.tsdb.storage import Storage
+from sextant.metrics.web.features import features
+from sextant.metrics.web.federation import Federation
+from sextant.metrics.web.form import Form
+from sextant.metrics.web.notifications import Notifications
+from sextant.metrics.web.openapi import openapi
+from sextant.metrics.web.pages import Pages
+from sextant.metrics.web.queries import Exemplars, Queries
+from sextant.metrics.web.responses import Answer, ApiError, Kind
+from sextant.metrics.web.router import API, BOTH, READ, WRITE, Endpoint, Handler, Site
+from sextant.metrics.web.search import SUBJECTS, Search
+from sextant.metrics.web.self_metrics import as_documents, own_metrics
+from sextant.metrics.web.series import Series
+from sextant.metrics.web.state import Alerting, Targets
+from sextant.metrics.web.status import Administration, Runtime, Status, build_info
+from sextant.prometheus.config.encode import dump
+from sextant.prometheus.scrape.manager import ScrapeManager
+from sextant.wire.http.dispatch import plain
+from sextant.wire.http.messages import Reply, Request, Response
+
+_LOCAL: Final = frozenset({"localhost", "127.0.0.1", "::1"})
+_NEED_STORAGE: Final = (
+    "query",
+    "explain_",
+    "format_",
+    "parse_",
+    "label",
+    "series",
+    "alert",
+    "rules",
+    "status/tsdb",
+    "admin",
+)
+"""How the paths begin that an agent refuses."""
+
+
+@dataclass(frozen=True, slots=True)
+class Parts:
+    """What the site shows, and what it may ask for."""
+
+    flags: Flags
+    runtime: Runtime
+    clock: Clock
+    storage: Storage
+    heard: HeardStorage
+    source: Queryable
+    engine: Callable[[], Engine]
+    scrapes: ScrapeManager
+    rules: RuleManager
+    notifier: Notifier
+    writers: RemoteWriters
+    config: Callable[[], Config | None]
+    external_url: str
+    reload: Callable[[], Awaitable[None]]
+    quit: Callable[[], None]
+    query_log: QueryLog
+    notifications: Notifications
+    cluster: Handler | None
+
+    def budget(self) -> Budget:
+        return query_budget(self.flags, self.config())
+
+    def estimate(self) -> Estimate:
+        return Estimate(self.source, float((self.config() or Config()).global_.scrape_interval))
+
+    def external_labels(self) -> Mapping[str, str]:
+        config = self.config()
+        return config.global_.external_labels if config else {}
+
+    def own_metrics(self) -> str:
+        lines = own_metrics(self.runtime, self.storage, self.scrapes, self.rules, self.notifier, self.writers)
+        most = self.flags.number("query.max-concurrency")
+        lines += family("prometheus_engine_queries_concurrent_max", "gauge", "Queries that may run at once.", most)
+        return "\n".join([*lines, *self.query_log.meter.lines(), ""])
+
+    def is_ready(self) -> bool:
+        return self.runtime.configured_at > 0
+
+
+def build_site(parts: Parts) -> Site:
+    flags = parts.flags
+    prefix = flags.text("web.route-prefix") or urlsplit(parts.external_url).path
+    series = Series(parts.source)
+    site = Site(parts.is_ready, series.values, prefix.rstrip("/"), flags.text("web.cors.origin"))
+    for path, (methods, endpoint) in _endpoints(parts, series).items():
+        site.endpoints[API + path] = (methods, endpoint)
+    site.handlers |= _receivers(parts) | _service(parts) | _searches(parts, site.endpoints[f"{API}/metadata"][1])
+    site.handlers[f"{API}/notifications/live"] = (("GET",), parts.notifications.live)
+    site.handlers[f"{API}/openapi.yaml"] = (READ, partial(openapi, site))
+    if parts.cluster is not None:
+        site.handlers["/metrics/kube-state"] = (READ, parts.cluster)
+    if flags.is_on("agent"):
+        site.values_of_label = _not_in_agent
+        for path, (methods, _) in site.endpoints.items():
+            if path.removeprefix(f"{API}/").startswith(_NEED_STORAGE):
+                site.endpoints[path] = (methods, _not_in_agent)
+    site.always = {"/-/healthy", "/-/ready", "/metrics", f"{API}/status/walreplay"}
+    site.fallback = Pages(flags.text("web.page-title"), site.prefix, flags.text("web.user-assets"))
+    return site
+
+
+def _endpoints(parts: Parts, series: Series) -> dict[str, tuple[tuple[str, ...], Endpoint]]:
+    flags, has_cost = parts.flags, parts.flags.has_feature("query-cost")
+    queries = Queries(
+        parts.engine,
+        parts.source,
+        parts.clock,
+        parts.query_log,
+        budget=parts.budget,
+        estimate=parts.estimate if has_cost else None,
+        most_at_once=flags.number("query.max-concurrency"),
+    )
+    targets, alerting = Targets(parts.scrapes, _global_url(parts)), Alerting(parts.rules, parts.notifier)
+    status = Status(parts.storage, parts.runtime, flags.shown(), lambda: _shown(parts.config()), parts.clock)
+
+    async def self_metrics(form: Form) -> Answer:
+        return Answer(as_documents(parts.own_metrics(), form.text("metric_name_pattern")))
+
+    admin = Administration(parts.storage, is_enabled=flags.is_on("web.enable-admin-api"))
+    costs = {"/query_cost": (BOTH, queries.instant_cost), "/query_range_cost": (BOTH, queries.range_cost)}
+    return {
+        **(costs if has_cost else {}),
+        "/query": (BOTH, queries.instant),
+        "/query_range": (BOTH, queries.range),
+        "/query_exemplars": (BOTH, Exemplars(parts.storage)),
+        "/format_query": (BOTH, queries.format),
+        "/parse_query": (BOTH, queries.tree),
+        "/explain_query": (BOTH, queries.explain),
+        "/labels": (BOTH, series.names),
+        "/series": (BOTH, series.series),
+        "/scrape_pools": (READ, targets.pools),
+        "/scrape_pools/config": (READ, targets.pool_config),
+        "/targets": (READ, targets.targets),
+        "/targets/metadata": (READ, targets.target_metadata),
+        "/targets/relabel_steps": (READ, targets.relabel_steps),
+        "/metadata": (READ, targets.metadata),
+        "/alertmanagers": (READ, alerting.alertmanagers),
+        "/alerts": (READ, alerting.alerts),
+        "/rules": (READ, alerting.rules),
+        "/status/config": (READ, status.config),
+        "/status/flags": (READ, status.flags),
+        "/status/buildinfo": (READ, status.build),
+        "/status/runtimeinfo": (READ, status.runtime),
+        "/status/tsdb": (READ, status.tsdb),
+        "/status/tsdb/blocks": (READ, status.blocks),
+        "/status/walreplay": (READ, status.replay),
+        "/status/self_metrics": (READ, self_metrics),
+        "/notifications": (READ, parts.notifications.active),
+        "/features": (READ, lambda _form: _features(flags)),
+        "/admin/tsdb/delete_series": (WRITE, admin.delete),
+        "/admin/tsdb/clean_tombstones": (WRITE, admin.clean),
+        "/admin/tsdb/snapshot": (WRITE, admin.snapshot),
+    }
+
+
+async def _not_in_agent(*_request: object) -> NoReturn:
+    raise ApiError(Kind.EXECUTION, "unavailable with Prometheus Agent")
+
+
+def _searches(parts: Parts, metadata: Endpoint) -> dict[str, tuple[tuple[str, ...], Handler]]:
+    async def search(subject: str, request: Request) -> Reply:
+        if not parts.flags.has_feature("search-api"):
+            raise ApiError(Kind.UNAVAILABLE, "search API disabled")
+        if parts.flags.is_on("agent"):
+            await _not_in_agent()
+        most = parts.flags.number("web.search.max-limit")
+        return await Search(subject, parts.storage, metadata, parts.clock, most)(request)
+
+    return {f"{API}/search/{subject}": (BOTH, partial(search, subject)) for subject in SUBJECTS}
+
+
+async def _features(flags: Flags) -> Answer:
+    return Answer(features(flags))
+
+
+def _shown(config: Config | None) -> str:
+    return dump(config) if config is not None else ""
+
+
+def _global_url(parts: Parts) -> Callable[[str], str]:
+    """Return what makes the URL of a target useful to others: this server's own gets the name by which it is known."""
+    own = {address.rpartition(":")[2] for address in parts.flags.texts("web.listen-address")}
+
+    def global_url(url: str) -> str:
+        found, outside = urlsplit(url), urlsplit(parts.external_url)
+        if found.hostname not in _LOCAL:
+            return url
+        if str(found.port) in own:
+            return found._replace(scheme=outside.scheme, netloc=outside.netloc).geturl()
+        host = outside.hostname or "localhost"
+        return found._replace(netloc=f"{host}:{found.port}" if found.port else host).geturl()
+
+    return global_url
+
+
+def _receivers(parts: Parts) -> dict[str, tuple[tuple[str, ...], Handler]]:
+    """Return what takes samples in and gives them to other servers."""
+    flags, config = parts.flags, parts.config
+
+    def otlp() -> Otlp:
+        found = config()
+        return found.otlp if found else Otlp()
+
+    write: Handler = WriteReceiver(
+        parts.heard, parts.clock, flags.texts("web.remote-write-receiver.accepted-protobuf-messages")
+    )
+    take: Handler = OtlpReceiver(parts.heard, parts.clock, otlp)
+    if not flags.is_on("web.enable-remote-write-receiver"):
+        write = _disabled("remote write receiver needs to be enabled with --web.enable-remote-write-receiver")
+    if not flags.is_on("web.enable-otlp-receiver"):
+        take = _disabled("otlp write receiver needs to be enabled with --web.enable-otlp-receiver")
+    read = ReadHandler(
+        parts.storage,
+        parts.external_labels,
+        most_samples=flags.number("storage.remote.read-sample-limit") or 1 << 62,
+        most_at_once=flags.number("storage.remote.read-concurrent-limit") or 1 << 30,
+    )
+    lookback = flags.number("query.lookback-delta")
+    return {
+        f"{API}/read": (("POST",), read),
+        f"{API}/write": (("POST",), write),
+        f"{API}/otlp/v1/metrics": (("POST",), take),
+        "/federate": (READ, Federation(parts.storage, parts.external_labels, lookback, parts.clock)),
+    }
+
+
+def _disabled(text: str) -> Handler:
+    async def refuse(_request: Request) -> Reply:
+        return plain(404, text)
+
+    return refuse
+
+
+def _service(parts: Parts) -> dict[str, tuple[tuple[str, ...], Handler]]:
+    """Return what those who run the server ask for."""
+
+    async def healthy(_request: Request) -> Reply:
+        return plain(200, "Prometheus Server is Healthy.")
+
+    async def ready(_request: Request) -> Reply:
+        return plain(200, "Prometheus Server is Ready.") if parts.is_ready() else plain(503, "Service Unavailable")
+
+    async def metrics(_request: Request) -> Reply:
+        kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"
+        return Response(200, [("content-type", kind)], parts.own_metrics().encode())
+
+    async def build(_request: Request) -> Reply:
+        return Response(200, [("content-type", "application/json")], orjson.dumps(build_info()))
+
+    async def reload(_request: Request) -> Reply:
+        try:
+            await parts.reload()
+        except SextantError as error:
+            return plain(500, f"failed to reload config: {error}")
+        return Response(200)
+
+    async def leave(_request: Request) -> Reply:
+        parts.quit()
+        return plain(200, "Requesting termination... Goodbye!")
+
+    found: dict[str, tuple[tuple[str, ...], Any]] = {
+        "/-/healthy": (READ, healthy),
+        "/-/ready": (READ, ready),
+        "/metrics": (READ, metrics),
+        "/version": (READ, build),
+        "/-/reload": (WRITE, reload),
+        "/-/quit": (WRITE, leave),
+    }
+    if not parts.flags.is_on("web.enable-lifecycle"):
+
+        async def refuse(_request: Request) -> Reply:
+            return plain(403, "Lifecycle API is not enabled.")
+
+        found |= dict.fromkeys(("/-/reload", "/-/quit"), (WRITE, refuse))
+    return found

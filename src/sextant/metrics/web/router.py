@@ -1,0 +1,110 @@
+"""Which request goes where: the table of paths, and what every reply has in common."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import Final, TypeAlias
+from urllib.parse import unquote
+
+from isal import igzip as gzip
+
+from sextant.foundation.regex import Regex
+from sextant.metrics.web.form import Form
+from sextant.metrics.web.responses import Answer, ApiError, Kind, refusal, reply
+from sextant.wire.http.dispatch import plain
+from sextant.wire.http.messages import Reply, Request, Response
+
+Endpoint: TypeAlias = Callable[[Form], Awaitable[Answer]]
+Handler: TypeAlias = Callable[[Request], Awaitable[Reply]]
+READ: Final = ("GET", "HEAD")
+BOTH: Final = (*READ, "POST")
+WRITE: Final = ("POST", "PUT")
+API: Final = "/api/v1"
+_VALUES: Final = "/values"
+_SMALL: Final = 1400
+"""Shorter replies fit into one packet and are not compressed."""
+_LONG: Final = 64 * 1024
+_CORS: Final = (
+    ("access-control-allow-headers", "Accept, Authorization, Content-Type, Origin"),
+    ("access-control-allow-methods", "GET, POST, OPTIONS"),
+    ("access-control-expose-headers", "Date"),
+)
+
+
+@dataclass(slots=True)
+class Site:
+    """``endpoints`` are of the API, ``handlers`` write their replies themselves; both by path, with their methods.
+
+    ``is_ready`` tells whether the storage can be asked; what works without it is in ``always``.
+    """
+
+    is_ready: Callable[[], bool]
+    values_of_label: Callable[[Form, str], Awaitable[Answer]]
+    prefix: str = ""
+    origins: str = ".*"
+    endpoints: dict[str, tuple[tuple[str, ...], Endpoint]] = field(default_factory=dict)
+    handlers: dict[str, tuple[tuple[str, ...], Handler]] = field(default_factory=dict)
+    always: set[str] = field(default_factory=set)
+    fallback: Handler | None = None
+    """Answers every other path."""
+    _origin: Regex = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._origin = Regex(self.origins)
+
+    async def __call__(self, request: Request) -> Reply:
+        path = request.path
+        if self.prefix:
+            if path == "/":
+                return Response(302, [("location", f"{self.prefix}/")])
+            if not path.startswith(f"{self.prefix}/") and path != self.prefix:
+                return plain(404, "404 page not found")
+            path = path.removeprefix(self.prefix) or "/"
+        try:
+            found = await self._answer(request, path)
+        except ApiError as error:
+            found = refusal(error)
+        except OSError as error:
+            found = refusal(ApiError(Kind.INTERNAL, str(error)))
+        if not isinstance(found, Response):
+            return found
+        if path.startswith(API) and (origin := request.headers.get("origin")) and self._origin.fullmatch(origin):
+            found.headers += [*_CORS, ("access-control-allow-origin", origin), ("vary", "Origin")]
+        return await _compressed(request, found)
+
+    async def _answer(self, request: Request, path: str) -> Reply:
+        if path.startswith(API) and request.method == "OPTIONS":
+            return Response(204)
+        if path not in self.always and not self.is_ready() and (path in self.endpoints or path in self.handlers):
+            return plain(503, "Service Unavailable")
+        methods, handler = self.handlers.get(path, ((), None))
+        if handler is not None:
+            return await handler(request) if request.method in methods else _not_allowed(methods)
+        methods, endpoint = self.endpoints.get(path, ((), None))
+        if endpoint is None and path.startswith(f"{API}/label/") and path.endswith(_VALUES):
+            name = unquote(path.removeprefix(f"{API}/label/").removesuffix(_VALUES))
+            methods, endpoint = READ, lambda form: self.values_of_label(form, name)
+        if endpoint is None:
+            if self.fallback is not None and not path.startswith("/api/"):
+                return await self.fallback(request)
+            return plain(404, "404 page not found")
+        if request.method not in methods:
+            return _not_allowed(methods)
+        return reply(await endpoint(await Form.of(request)))
+
+
+def _not_allowed(methods: tuple[str, ...]) -> Response:
+    return plain(405, "Method Not Allowed", [("allow", ", ".join(methods))])
+
+
+async def _compressed(request: Request, response: Response) -> Response:
+    body = response.body
+    is_wanted = "gzip" in request.headers.get("accept-encoding").lower()
+    if not isinstance(body, bytes) or len(body) < _SMALL or not is_wanted:
+        return response
+    if any(name.lower() == "content-encoding" for name, _ in response.headers):
+        return response
+    packed = await asyncio.to_thread(gzip.compress, body, 1) if len(body) > _LONG else gzip.compress(body, 1)
+    return Response(
+        response.status, [*response.headers, ("content-encoding", "gzip"), ("vary", "Accept-Encoding")], packed
+    )

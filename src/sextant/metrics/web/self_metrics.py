@@ -1,0 +1,127 @@
+"""What the server exposes of itself, under the names that Prometheus' dashboards and alerts ask for."""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from sextant.foundation.exposition import family, process_lines
+from sextant.foundation.regex import PatternError, Regex
+from sextant.metrics.model.storage import Refusal
+from sextant.metrics.notifier.manager import Notifier
+from sextant.metrics.notifier.metrics import notification_lines
+from sextant.metrics.remote.metrics import write_lines
+from sextant.metrics.remote.write_storage import RemoteWriters
+from sextant.metrics.rules.manager import RuleManager
+from sextant.metrics.tsdb.storage import Storage
+from sextant.metrics.web.responses import ApiError, Kind
+from sextant.metrics.web.status import PROMETHEUS_VERSION, Runtime
+from sextant.prometheus.scrape.manager import ScrapeManager
+from sextant.prometheus.scrape.metrics import labelled
+
+
+def own_metrics(
+    runtime: Runtime,
+    storage: Storage,
+    scrapes: ScrapeManager,
+    rules: RuleManager,
+    notifier: Notifier,
+    writers: RemoteWriters,
+) -> list[str]:
+    pools = scrapes.pools
+    targets = (
+        labelled(len(pool.active) + pool.dropped_count, config=name, name="scrape") for name, pool in pools.items()
+    )
+    described = (
+        labelled(sum(len(one.state.metadata) for one in pool.active), scrape_job=name) for name, pool in pools.items()
+    )
+    return [
+        *_family("build_info", "The version whose API is served.", labelled(1, version=PROMETHEUS_VERSION)),
+        *_family("config_last_reload_successful", "Whether the last reload succeeded.", runtime.is_configured),
+        *_family("config_last_reload_success_timestamp_seconds", "When one last did.", runtime.configured_at),
+        *_family("target_scrape_pools_total", "Scrape pools.", len(pools)),
+        *_family("sd_discovered_targets", "Discovered targets.", *targets),
+        *_family("target_metadata_cache_entries", "Metrics with metadata.", *described),
+        *_storage_lines(storage),
+        *_rule_lines(rules),
+        *scrapes.figures.lines(),
+        *notification_lines(notifier),
+        *write_lines(writers.writers),
+        *process_lines(),
+    ]
+
+
+def _storage_lines(storage: Storage) -> Iterator[str]:
+    figures = storage.figures()
+    for name, text, value in (
+        ("head_series", "Series in memory.", figures.series),
+        ("head_chunks", "Pages in memory.", figures.pages),
+        ("head_min_time_seconds", "The oldest sample in memory.", figures.first_time / 1000),
+        ("head_max_time_seconds", "The newest sample in memory.", figures.last_time / 1000),
+        ("lowest_timestamp_seconds", "The oldest sample.", figures.oldest_time / 1000),
+        ("head_samples_appended_total", "Samples ingested.", figures.samples),
+        (
+            "out_of_order_samples_total",
+            "Samples refused as out of order.",
+            figures.refused.get(Refusal.OUT_OF_ORDER, 0),
+        ),
+        (
+            "out_of_bound_samples_total",
+            "Samples refused as out of bounds.",
+            figures.refused.get(Refusal.OUT_OF_BOUNDS, 0),
+        ),
+        ("too_old_samples_total", "Samples refused as too old.", figures.refused.get(Refusal.TOO_OLD, 0)),
+        ("wal_storage_size_bytes", "Size of the log.", figures.log_bytes),
+        ("wal_corruptions_total", "Damaged places in the log and in blocks.", len(storage.damages)),
+        ("storage_blocks_bytes", "Size of the blocks.", figures.block_bytes),
+        ("storage_failing", "Whether samples cannot be written.", bool(storage.problem)),
+        ("blocks_loaded", "Number of blocks.", figures.blocks),
+        ("exemplar_exemplars_in_storage", "Exemplars kept.", figures.exemplars),
+    ):
+        yield from _family(f"tsdb_{name}", text, value)
+
+
+def _rule_lines(rules: RuleManager) -> Iterator[str]:
+    groups = rules.groups
+    for name, text, values in (
+        ("last_duration_seconds", "Duration of the last evaluation.", [one.duration for one in groups]),
+        ("last_evaluation_timestamp_seconds", "Time of the last evaluation.", [one.evaluated_at for one in groups]),
+        ("interval_seconds", "The interval of a group.", [one.interval for one in groups]),
+        ("rules", "Number of rules.", [float(len(one.rules)) for one in groups]),
+    ):
+        samples = (labelled(value, rule_group=";".join(one.key)) for one, value in zip(groups, values, strict=True))
+        yield from _family(f"rule_group_{name}", text, *samples)
+    yield from rules.meter.lines()
+
+
+_LINE: Final = re.compile(r"([^{ ]+)(?:\{(.*)\})? (.+)")
+_LABEL: Final = re.compile(r'([^=,]+)="((?:[^"\\]|\\.)*)"')
+
+
+def as_documents(text: str, pattern: str) -> list[dict[str, Any]]:
+    """Return the families of an exposition of counters and gauges as JSON has them, those whose names fit.
+
+    Raises:
+        ApiError: the pattern is none.
+
+    """
+    try:
+        wanted = Regex(pattern or ".*")
+    except PatternError as error:
+        raise ApiError(Kind.BAD_DATA, f"invalid metric_name_pattern: {error}") from error
+    found: dict[str, dict[str, Any]] = {}
+    for line in text.splitlines():
+        if line.startswith("# "):
+            _, word, name, rest = line.split(" ", 3)
+            family_ = found.setdefault(name, {"name": name, "metric": []})
+            family_["help" if word == "HELP" else "type"] = rest if word == "HELP" else rest.upper()
+        elif (match := _LINE.fullmatch(line)) and match[1] in found:
+            family_ = found[match[1]]
+            sample: dict[str, Any] = {family_["type"].lower(): {"value": float(match[3])}}
+            if match[2]:
+                sample["label"] = [{"name": name, "value": value} for name, value in _LABEL.findall(match[2])]
+            family_["metric"].append(sample)
+    return [one for name, one in found.items() if one["metric"] and wanted.fullmatch(name)]
+
+
+def _family(name: str, text: str, *values: float | str) -> Sequence[str]:
+    return family(f"prometheus_{name}", "counter" if name.endswith("_total") else "gauge", text, *values)

@@ -1,0 +1,140 @@
+"""Ending a pod: hooks, signals, their times and their order.
+
+Upstream counterpart: kubelet's ``killContainersWithSyncResult`` and termination order of sidecars.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from typing import Any, Literal, Protocol
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import flatten
+from sextant.foundation.jsonio import JSONObject
+from sextant.node.cri import CRIClient
+from sextant.node.lifecycle.hooks import run_hook
+from sextant.node.pod.spec import every_container, grace_seconds, sidecars
+from sextant.node.runtime_status import Container, Observed, State
+
+MINIMUM_GRACE_SECONDS = 2
+
+
+class Means(Protocol):
+    """What it takes to end a pod."""
+
+    @property
+    def cri(self) -> CRIClient: ...
+
+    @property
+    def clock(self) -> Clock: ...
+
+    def event(
+        self,
+        pod: Mapping[str, Any],
+        kind: Literal["Normal", "Warning"],
+        reason: str,
+        message: str,
+        container: Mapping[str, Any] | None = None,
+    ) -> None: ...
+
+
+async def finished_before(work: Coroutine[Any, Any, None], event: asyncio.Event) -> bool:
+    """Run ``work`` until it ends or ``event`` is set, whichever is first; True when it ended. Its errors are raised."""
+    task = asyncio.ensure_future(work)
+    waiter = asyncio.ensure_future(event.wait())
+    try:
+        await asyncio.wait((task, waiter), return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        waiter.cancel()
+        if not task.done():
+            task.cancel()
+        await asyncio.wait((task, waiter))
+    if task.cancelled():
+        return False
+    task.result()
+    return True
+
+
+class PodEnder:
+    """The end of one pod. ``hurried`` is set when its time has become shorter: the end then starts over with less."""
+
+    def __init__(self, services: Means, pod: JSONObject) -> None:
+        self.hurried = asyncio.Event()
+        self._services = services
+        self._pod = pod
+        self._grace = grace_seconds(pod)
+        self._is_ending = False
+        self._pre_stopped: set[str] = set()
+
+    def update(self, pod: JSONObject) -> None:
+        """Take over a newer state of the pod; a shorter grace period counts at once."""
+        self._pod = pod
+        grace = grace_seconds(pod)
+        if self._is_ending:
+            self.hurry(grace)
+        else:
+            self._grace = grace
+
+    def hurry(self, grace: int) -> None:
+        """Leave the pod at most ``grace`` seconds."""
+        if grace < self._grace:
+            self._grace = grace
+            self.hurried.set()
+
+    async def end(self, observed: Observed) -> None:
+        """Stop everything that still runs: app containers together, then sidecars in reverse, then the sandbox."""
+        self._is_ending = True
+        self.hurried.clear()
+        clock = self._services.clock
+        deadline = clock.monotonic() + self._grace
+        last = [init["name"] for init in sidecars(self._pod)]
+        running = list(observed.running())
+
+        def left() -> int:
+            return max(0, round(deadline - clock.monotonic()))
+
+        await _together([self._stopper(run, left, observed) for run in running if run.name not in last])
+        for name in reversed(last):
+            await _together([self._stopper(run, left, observed) for run in running if run.name == name])
+        for sandbox in observed.sandboxes:
+            await self._services.cri.stop_sandbox(sandbox.id)
+
+    def _stopper(self, run: Container, left: Callable[[], int], observed: Observed) -> Callable[[], Awaitable[None]]:
+        return lambda: self.stop_run(run, left() if self._grace else 0, observed)
+
+    async def stop_run(self, run: Container, grace: int, observed: Observed) -> None:
+        """The preStop hook counts inside the grace period; at least two seconds are left for the signal."""
+        started = self._services.clock.monotonic()
+        spec = next((one for one in every_container(self._pod) if one["name"] == run.name), {})
+        hook = (spec.get("lifecycle") or {}).get("preStop")
+        if hook and grace > 0 and run.state is State.RUNNING and run.id not in self._pre_stopped:
+            self._pre_stopped.add(run.id)
+            await self._pre_stop(hook, spec, run, observed, grace)
+        left = grace - int(self._services.clock.monotonic() - started)
+        # a grace period of zero is a force deletion: even that leaves a second, as upstream does
+        least = MINIMUM_GRACE_SECONDS if grace else 1
+        await self._services.cri.stop_container(run.id, max(left, least))
+
+    async def _pre_stop(
+        self, hook: JSONObject, spec: JSONObject, run: Container, observed: Observed, grace: int
+    ) -> None:
+        """A failing preStop hook is told and does not keep the container."""
+        address = observed.sandbox.addresses[0] if observed.sandbox and observed.sandbox.addresses else ""
+        address = address or (self._pod.get("status") or {}).get("podIP", "")  # on the host's network
+        services = self._services
+        error = await run_hook(hook, spec, run.id, address, services.cri, services.clock, grace)
+        if error:
+            services.event(self._pod, "Warning", "FailedPreStopHook", f"PreStopHook failed: {error}", spec)
+
+
+async def _together(calls: list[Callable[[], Awaitable[None]]]) -> None:
+    """All at once; the first failure is raised after the others have been cancelled."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            for call in calls:
+                group.create_task(_call(call))
+    except BaseExceptionGroup as errors:
+        raise flatten(errors)[0] from errors
+
+
+async def _call(call: Callable[[], Awaitable[None]]) -> None:
+    await call()

@@ -1,0 +1,62 @@
+"""The restart rule ``RestartAllContainers``: a pod begins again in its sandbox, init containers first. Pure.
+
+Every run carries the number of its round, so that an agent that restarts in the middle comes to the same plan.
+"""
+
+from dataclasses import replace
+
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.node.pod.actions import has_ended
+from sextant.node.pod.spec import RESTART_ALL, app_containers, init_containers, rule_action, sidecars
+from sextant.node.runtime_status import Container, Observed, State
+
+
+def current_round(pod: JSONMapping, observed: Observed) -> int:
+    """The round that a run would belong to if it started now."""
+    runs = [(one, run) for one in _members(pod) if (run := observed.latest(one["name"])) is not None]
+    newest = max((run.round for _, run in runs), default=0)
+    causes = [
+        run
+        for one, run in runs
+        if run.round == newest and run.state is State.EXITED and rule_action(one, run.exit_code) == RESTART_ALL
+    ]
+    if causes and has_ended(pod, _marked(pod, observed, newest)):
+        # sidecars that were stopped because the pod was done do not bring it back
+        helpers = {one["name"] for one in sidecars(pod)}
+        end = max((run.finished_at for _, run in runs if run.name not in helpers), default=0.0)
+        causes = [run for run in causes if run.name not in helpers or run.finished_at < end]
+    return newest + bool(causes)
+
+
+def with_rounds(pod: JSONMapping, observed: Observed) -> Observed:
+    """With the runs of earlier rounds marked as superseded."""
+    return _marked(pod, observed, current_round(pod, observed)) if _has_rule(pod) else observed
+
+
+def restarting_conditions(pod: JSONMapping, observed: Observed) -> list[JSONObject]:
+    if not _has_rule(pod):
+        return []
+    condition = {"type": "AllContainersRestarting", "status": "False"}
+    if any(run.is_superseded for run in observed.running()):
+        text = "container exited with restart policy rule"
+        condition |= {"status": "True", "reason": "RestartAllContainersStarted", "message": text}
+    return [condition]
+
+
+def _members(pod: JSONMapping) -> list[JSONObject]:
+    return [*init_containers(pod), *app_containers(pod)]
+
+
+def _has_rule(pod: JSONMapping) -> bool:
+    return any(
+        rule.get("action") == RESTART_ALL for one in _members(pod) for rule in one.get("restartPolicyRules") or ()
+    )
+
+
+def _marked(pod: JSONMapping, observed: Observed, current: int) -> Observed:
+    names = {one["name"] for one in _members(pod)}
+
+    def mark(run: Container) -> Container:
+        return replace(run, is_superseded=run.name in names and run.round < current)
+
+    return replace(observed, containers={name: tuple(map(mark, runs)) for name, runs in observed.containers.items()})

@@ -1,0 +1,48 @@
+"""Which UDP flows the kernel must forget: it would go on sending them where no endpoint is any more. Pure.
+
+Upstream counterpart: kube-proxy's ``conntrack`` clean-up.
+"""
+
+from collections.abc import Collection, Iterable
+from collections.abc import Set as AbstractSet
+
+from sextant.foundation.conntrack import Flow
+from sextant.node.services.model import ServicePort
+
+
+class ServedFlows:
+    """Where the datagrams to every UDP service may go now."""
+
+    def __init__(self, ports: Iterable[ServicePort]) -> None:
+        self._by_address: dict[tuple[str, int], AbstractSet[str]] = {}
+        self._by_node_port: dict[int, AbstractSet[str]] = {}
+        for port in ports:
+            if port.protocol == "UDP":
+                endpoints = {endpoint.address for endpoint in port.endpoints}
+                for address in port.addresses:
+                    self._by_address[address, port.port] = endpoints
+                if port.node_port:
+                    self._by_node_port[port.node_port] = endpoints | {one.address for one in port.elsewhere}
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, ServedFlows) and self._places() == other._places()
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def _places(self) -> tuple[object, object]:
+        return self._by_address, self._by_node_port
+
+    def is_stale(self, flow: Flow, own_addresses: Collection[str], before: "ServedFlows") -> bool:
+        """Whether a flow to a service, of now or ``before``, does not end at one of its endpoints.
+
+        ``own_addresses`` are the machine's.
+        """
+        endpoints = self.endpoints_for(flow, own_addresses)
+        if endpoints is None:
+            return before.endpoints_for(flow, own_addresses) is not None
+        return flow.server not in endpoints
+
+    def endpoints_for(self, flow: Flow, own_addresses: Collection[str]) -> AbstractSet[str] | None:
+        """Where a flow may end, None if it is to no service."""
+        found = self._by_address.get((flow.destination, flow.port))
+        return self._by_node_port.get(flow.port) if found is None and flow.destination in own_addresses else found

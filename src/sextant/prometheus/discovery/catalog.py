@@ -1,0 +1,58 @@
+"""The kinds of discovery that there are, as sections of a configuration."""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from sextant.foundation.errors import SextantError
+from sextant.foundation.registry import Registry
+from sextant.prometheus.config.decode import FoundKinds, Kinds
+from sextant.prometheus.config.fields import Settings
+from sextant.prometheus.discovery.settings import StaticGroup
+from sextant.prometheus.discovery.target_group import KIND, Discoverer
+from sextant.prometheus.discovery.unsupported import KINDS, Elsewhere
+
+STATIC: Final = "static_configs"
+_SUFFIX: Final = "_sd_configs"
+BUILTIN: Final = {
+    (KIND, kind): f"sextant.prometheus.discovery.{kind}:FACTORY" for kind in ("dns", "file", "http", "kubernetes")
+}
+"""The factories of this package, for the list of the distribution and for those who need no other."""
+
+
+class NotCarriedOutError(SextantError):
+    """A kind of discovery of the original's that this project reads but does not carry out."""
+
+
+def sections(registry: Registry) -> Kinds:
+    """Return the settings of every kind by its key: ``static_configs``, ``http_sd_configs``, …"""
+    found: dict[str, type[Settings]] = {STATIC: StaticGroup}
+    found.update((f"{kind}{_SUFFIX}", settings) for kind, settings in KINDS.items())
+    for kind in registry.types(KIND):
+        settings: Any = registry.get(KIND, kind).default_config
+        found[f"{kind}{_SUFFIX}"] = settings
+    return found
+
+
+def static_groups(found: FoundKinds) -> list[StaticGroup]:
+    return list(found.by_key.get(STATIC, ()))
+
+
+def discoverers(found: FoundKinds, registry: Registry) -> Iterator[tuple[str, Discoverer]]:
+    """Yield what finds the targets of a job, with a name for each that tells its groups from others'.
+
+    Raises:
+        NotCarriedOutError: the job uses a kind that is only read; the others are yielded first.
+
+    """
+    problems: list[str] = []
+    for key, all_settings in found.by_key.items():
+        if key == STATIC:
+            continue
+        kind = key.removesuffix(_SUFFIX)
+        for place, settings in enumerate(all_settings):
+            if isinstance(settings, Elsewhere):
+                problems.append(settings.instead)
+                continue
+            yield f"{kind}/{place}", registry.get(KIND, kind).create(settings, {})
+    if problems:
+        raise NotCarriedOutError("; ".join(dict.fromkeys(problems)))

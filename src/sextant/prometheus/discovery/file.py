@@ -1,0 +1,76 @@
+"""``file_sd_configs``: groups of targets in files, read again soon after they change."""
+
+import asyncio
+import logging
+from collections.abc import Iterator
+from glob import glob
+from pathlib import Path
+from typing import Final
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.registry import Factory, Stability
+from sextant.prometheus.discovery.settings import FileDiscovery
+from sextant.prometheus.discovery.target_group import KIND, Publish, TargetGroup
+from sextant.prometheus.discovery.target_group_json import ListError, gone, read_groups
+
+LOOK_SECONDS: Final = 2.0
+"""How often files are looked at; they are read when they have changed, and at every refresh interval."""
+_PATH_LABEL: Final = "__meta_filepath"
+
+Stamp = tuple[int, int, int]
+
+_LOGGER = logging.getLogger("sextant.prometheus.discovery")
+
+
+class FileDiscoverer:
+    """Reads the files that match the patterns. One that cannot be read keeps the targets that it had."""
+
+    def __init__(self, settings: FileDiscovery) -> None:
+        self._settings = settings
+        self._stamps: dict[str, Stamp] = {}
+        self._sources: dict[str, list[str]] = {}
+
+    async def run(self, publish: Publish, clock: Clock) -> None:
+        """Look for changes until cancelled."""
+        interval = min(LOOK_SECONDS, self._settings.refresh_interval)
+        read_all_at = 0.0
+        while True:
+            if clock.monotonic() >= read_all_at:
+                self._stamps.clear()
+                read_all_at = clock.monotonic() + self._settings.refresh_interval
+            groups = await asyncio.to_thread(lambda: list(self._changes()))
+            if groups:
+                publish(groups)
+            await clock.sleep(interval)
+
+    def _changes(self) -> Iterator[TargetGroup]:
+        names = sorted({name for pattern in self._settings.files for name in glob(pattern)})  # noqa: PTH207 - it may be absolute
+        for name in names:
+            yield from self._read(name)
+        for name in self._sources.keys() - set(names):
+            self._stamps.pop(name, None)
+            yield from gone(self._sources.pop(name), ())
+
+    def _read(self, name: str) -> Iterator[TargetGroup]:
+        path = Path(name)
+        try:
+            stat = path.stat()
+            stamp = (stat.st_mtime_ns, stat.st_size, stat.st_ino)
+            if self._stamps.get(name) == stamp:
+                return
+            self._stamps[name] = stamp
+            is_yaml = path.suffix.lower() != ".json"
+            groups = read_groups(
+                path.read_bytes(), is_yaml=is_yaml, source=lambda place: f"{name}:{place}", labels={_PATH_LABEL: name}
+            )
+        except (OSError, ListError) as error:
+            _LOGGER.error("Error reading file", extra={"path": name, "err": str(error)})  # noqa: TRY400 - no fault of the program
+            return
+        yield from groups
+        yield from gone(self._sources.get(name, ()), groups)
+        self._sources[name] = [group.source for group in groups]
+
+
+FACTORY: Final = Factory(
+    KIND, "file", FileDiscovery, lambda settings, _: FileDiscoverer(settings), stability=Stability.BETA
+)

@@ -1,0 +1,55 @@
+"""``http_sd_configs``: groups of targets that a server lists as JSON."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.registry import Factory, Stability
+from sextant.prometheus.discovery.refresh import refresh_for_ever
+from sextant.prometheus.discovery.settings import HttpDiscovery
+from sextant.prometheus.discovery.target_group import KIND, Publish, TargetGroup
+from sextant.prometheus.discovery.target_group_json import gone, read_groups
+from sextant.prometheus.httpclient.client import WebClient
+from sextant.prometheus.httpclient.errors import RequestError
+from sextant.prometheus.httpclient.user_agent import USER_AGENT
+
+_URL_LABEL: Final = "__meta_url"
+
+
+class HttpDiscoverer:
+    """Asks the server at every refresh interval, which is also the most time that it may take."""
+
+    def __init__(self, settings: HttpDiscovery) -> None:
+        self._settings = settings
+        self._sources: list[str] = []
+
+    async def run(self, publish: Publish, clock: Clock) -> None:
+        """Ask until cancelled."""
+        client = WebClient(self._settings.http, clock, USER_AGENT)
+
+        async def refresh() -> Sequence[TargetGroup]:
+            return await self._refresh(client)
+
+        try:
+            await refresh_for_ever("http", self._settings.refresh_interval, refresh, publish, clock)
+        finally:
+            await client.close()
+
+    async def _refresh(self, client: WebClient) -> Sequence[TargetGroup]:
+        url, interval = self._settings.url, self._settings.refresh_interval
+        headers = [("accept", "application/json"), ("x-prometheus-refresh-interval-seconds", f"{float(interval):g}")]
+        reply = await client.request("GET", url.reveal(), headers=headers, timeout_seconds=interval)
+        content_type = reply.check(str(url)).headers.get("content-type")
+        if content_type.partition(";")[0].strip().lower() != "application/json":
+            raise RequestError(f'unsupported content type "{content_type}"')
+        groups = read_groups(
+            reply.body, is_yaml=False, source=lambda place: f"{url}:{place}", labels={_URL_LABEL: str(url)}
+        )
+        found = [*groups, *gone(self._sources, groups)]
+        self._sources = [group.source for group in groups]
+        return found
+
+
+FACTORY: Final = Factory(
+    KIND, "http", HttpDiscovery, lambda settings, _: HttpDiscoverer(settings), stability=Stability.BETA
+)

@@ -1,0 +1,57 @@
+"""Runs every discovery of one section: of a job, or of a set of Alertmanagers."""
+
+import logging
+from collections.abc import Callable, Sequence
+
+from sextant.foundation.backoff import Backoff
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.registry import Registry
+from sextant.foundation.tasks import TaskSet, guard
+from sextant.prometheus.config.decode import FoundKinds
+from sextant.prometheus.discovery.catalog import NotCarriedOutError, discoverers, static_groups
+from sextant.prometheus.discovery.target_group import ADDRESS, Discoverer, TargetGroup
+
+Take = Callable[[str, Sequence[TargetGroup]], None]
+"""Takes groups that have changed, and the name of what has found them: sources are unique only within it."""
+
+
+class Finder:
+    """Static groups are taken at the start, others as they are found."""
+
+    def __init__(self, name: str, sections: FoundKinds, registry: Registry, clock: Clock, take: Take) -> None:
+        self.problem = ""
+        """Why targets may be missing, in a sentence."""
+        self._name = name
+        self._sections = sections
+        self._registry = registry
+        self._clock = clock
+        self._take = take
+        self._logger = logging.getLogger("sextant.prometheus.discovery")
+        self._tasks = TaskSet(self._on_failure)
+
+    def start(self) -> None:
+        for place, group in enumerate(static_groups(self._sections)):
+            targets = [{ADDRESS: address} for address in group.targets]
+            self._take("static", [TargetGroup(str(place), targets, group.labels)])
+        try:
+            for name, discoverer in discoverers(self._sections, self._registry):
+                self._tasks.spawn(self._run(name, discoverer), name=f"{self._name} {name}")
+        except NotCarriedOutError as error:
+            self.problem = str(error)
+            self._logger.error("%s: %s", self._name, error)  # noqa: TRY400 - the configuration is the reason
+
+    async def stop(self) -> None:
+        await self._tasks.cancel()
+
+    async def _run(self, name: str, discoverer: Discoverer) -> None:
+        """Run a discoverer, and again after it has failed."""
+
+        async def run() -> None:
+            await discoverer.run(lambda groups: self._take(name, groups), self._clock)
+
+        await guard(f"discovery {name}", run, self._clock, Backoff(maximum=30.0), self._logger)
+
+    def _on_failure(self, error: BaseException) -> None:
+        self.problem = one_sentence(error)
+        self._logger.error("%s: %s", self._name, self.problem, exc_info=error)

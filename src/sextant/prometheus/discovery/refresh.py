@@ -1,0 +1,28 @@
+"""The loop of every kind of discovery that asks again and again."""
+
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import one_sentence
+from sextant.prometheus.discovery.target_group import Publish, TargetGroup
+
+_LOGGER = logging.getLogger("sextant.prometheus.discovery")
+
+
+async def refresh_for_ever(
+    kind: str,
+    interval: float,
+    refresh: Callable[[], Awaitable[Sequence[TargetGroup]]],
+    publish: Publish,
+    clock: Clock,
+) -> None:
+    """Publish what ``refresh`` returns, every ``interval`` seconds. When it fails, the targets known so far stay."""
+    while True:
+        try:
+            groups = await refresh()
+        except Exception as error:  # noqa: BLE001 - whatever it is, the next attempt may go well
+            _LOGGER.warning("Unable to refresh target groups", extra={"discovery": kind, "err": one_sentence(error)})
+        else:
+            publish(groups)
+        await clock.sleep(interval)

@@ -1,0 +1,204 @@
+"""Settings of the kinds of discovery that are built in."""
+
+import re
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import ClassVar, Final
+
+from sextant.prometheus.config.fields import ALWAYS, INLINE, Settings, SettingsError
+from sextant.prometheus.config.http_client import HttpClient
+from sextant.prometheus.config.scalars import NO_FILE, NO_URL, Duration, FileName, Url, quoted
+
+_MINUTE: Final = Duration(60)
+_FIVE_MINUTES: Final = Duration(300)
+_HALF_A_MINUTE: Final = Duration(30)
+_FILE_PATTERN: Final = re.compile(r"[^*]*(\*[^/]*)?\.(json|yml|yaml|JSON|YML|YAML)")
+_DNS_TYPES: Final = ("A", "AAAA", "MX", "NS")
+
+
+@dataclass(slots=True, kw_only=True)
+class StaticGroup(Settings):
+    """One item of ``static_configs``."""
+
+    go_type: ClassVar[str] = "struct { Targets []string; Labels model.LabelSet }"
+
+    targets: list[str] = field(default_factory=list, metadata=ALWAYS)
+    labels: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass(slots=True, kw_only=True)
+class FileDiscovery(Settings):
+    """Groups of targets in files that are read again when they change."""
+
+    go_type: ClassVar[str] = "file.plain"
+
+    files: list[FileName] = field(default_factory=list, metadata=ALWAYS)
+    refresh_interval: Duration = _FIVE_MINUTES
+
+    def check(self) -> None:
+        """Refuse names that are no patterns of JSON or YAML files."""
+        if not self.files:
+            raise SettingsError("file service discovery config must contain at least one path name")
+        for name in self.files:
+            if not _FILE_PATTERN.fullmatch(name):
+                raise SettingsError(f"path name {quoted(name)} is not valid for file discovery")
+
+
+@dataclass(slots=True, kw_only=True)
+class HttpDiscovery(Settings):
+    """Groups of targets that a server lists as JSON."""
+
+    go_type: ClassVar[str] = "http.plain"
+
+    http: HttpClient = field(default_factory=HttpClient, metadata=INLINE)
+    refresh_interval: Duration = _MINUTE
+    url: Url = NO_URL
+
+    def check(self) -> None:
+        """Refuse what is no URL of a server."""
+        check_server_url(self.url)
+        self.http.check()
+
+
+def check_server_url(url: Url) -> None:
+    """Refuse what is no URL of an HTTP server.
+
+    Raises:
+        SettingsError: in Prometheus' words.
+
+    """
+    if not url:
+        raise SettingsError("URL is missing")
+    if url.parts.scheme not in {"http", "https"}:
+        raise SettingsError("URL scheme must be 'http' or 'https'")
+    if not url.parts.hostname:
+        raise SettingsError("host is missing in URL")
+
+
+@dataclass(slots=True, kw_only=True)
+class DnsDiscovery(Settings):
+    """Targets from DNS records that are asked for regularly."""
+
+    go_type: ClassVar[str] = "dns.plain"
+
+    names: list[str] = field(default_factory=list, metadata=ALWAYS)
+    refresh_interval: Duration = _HALF_A_MINUTE
+    type: str = field(default="SRV", metadata=ALWAYS)
+    port: int = field(default=0, metadata=ALWAYS)
+
+    def check(self) -> None:
+        """Refuse records without an address."""
+        if not self.names:
+            raise SettingsError("DNS-SD config must contain at least one SRV record name")
+        if self.type.upper() in _DNS_TYPES:
+            if not self.port:
+                raise SettingsError("a port is required in DNS-SD configs for all record types except SRV")
+        elif self.type.upper() != "SRV":
+            raise SettingsError(f"invalid DNS-SD records type {self.type}")
+
+
+class Role(StrEnum):
+    """What Kubernetes objects become targets."""
+
+    POD = "pod"
+    SERVICE = "service"
+    ENDPOINTS = "endpoints"
+    ENDPOINT_SLICE = "endpointslice"
+    NODE = "node"
+    INGRESS = "ingress"
+    NONE = ""
+
+    @classmethod
+    def _missing_(cls, value: object) -> "Role":
+        raise ValueError(f'unknown Kubernetes SD role "{value}"')
+
+
+_SELECTABLE: Final = {
+    Role.POD: (Role.POD, Role.NODE),
+    Role.SERVICE: (Role.SERVICE,),
+    Role.ENDPOINT_SLICE: (Role.POD, Role.SERVICE, Role.ENDPOINT_SLICE),
+    Role.ENDPOINTS: (Role.POD, Role.SERVICE, Role.ENDPOINTS),
+    Role.NODE: (Role.NODE,),
+    Role.INGRESS: (Role.INGRESS,),
+}
+
+
+@dataclass(slots=True, kw_only=True)
+class Namespaces(Settings):
+    """In which namespaces objects are looked for; none means all."""
+
+    go_type: ClassVar[str] = "kubernetes.plain"
+
+    own_namespace: bool = field(default=False, metadata=ALWAYS)
+    names: list[str] = field(default_factory=list)
+
+
+@dataclass(slots=True, kw_only=True)
+class Selector(Settings):
+    """Which objects of a role are looked at."""
+
+    go_type: ClassVar[str] = "kubernetes.SelectorConfig"
+
+    role: Role = Role.NONE
+    label: str = ""
+    field: str = ""
+
+
+@dataclass(slots=True, kw_only=True)
+class AttachedMetadata(Settings):
+    """Labels of other objects that targets get too."""
+
+    go_type: ClassVar[str] = "kubernetes.plain"
+
+    node: bool = field(default=False, metadata=ALWAYS)
+    namespace: bool = field(default=False, metadata=ALWAYS)
+    deployment: bool = field(default=False, metadata=ALWAYS)
+    job: bool = field(default=False, metadata=ALWAYS)
+    cronjob: bool = field(default=False, metadata=ALWAYS)
+
+
+@dataclass(slots=True, kw_only=True)
+class KubernetesDiscovery(Settings):
+    """Targets from the objects of a cluster."""
+
+    go_type: ClassVar[str] = "kubernetes.plain"
+
+    api_server: Url = NO_URL
+    role: Role = field(default=Role.NONE, metadata=ALWAYS)
+    kubeconfig_file: FileName = field(default=NO_FILE, metadata=ALWAYS)
+    http: HttpClient = field(default_factory=HttpClient, metadata=INLINE)
+    namespaces: Namespaces = field(default_factory=Namespaces)
+    selectors: list[Selector] = field(default_factory=list)
+    attach_metadata: AttachedMetadata = field(default_factory=AttachedMetadata)
+
+    def check(self) -> None:
+        """Refuse two ways to the API server, and selectors of objects that the role does not read."""
+        if self.role is Role.NONE:
+            raise SettingsError("role missing (one of: pod, service, endpoints, endpointslice, node, ingress)")
+        has_own_client = self.http != HttpClient()
+        self.http.check()
+        if self.api_server and self.kubeconfig_file:
+            raise SettingsError("cannot use 'kubeconfig_file' and 'api_server' simultaneously")
+        if self.kubeconfig_file and has_own_client:
+            raise SettingsError("cannot use a custom HTTP client configuration together with 'kubeconfig_file'")
+        if not self.api_server and has_own_client:
+            raise SettingsError(
+                "to use custom HTTP client configuration please provide the 'api_server' URL explicitly"
+            )
+        for name in ("api_server", "kubeconfig_file"):
+            if getattr(self, name) and self.namespaces.own_namespace:
+                raise SettingsError(f"cannot use '{name}' and 'namespaces.own_namespace' simultaneously")
+        self._check_selectors()
+
+    def _check_selectors(self) -> None:
+        found: set[Role] = set()
+        for selector in self.selectors:
+            if selector.role in found:
+                raise SettingsError(f"duplicated selector role: {selector.role}")
+            found.add(selector.role)
+            allowed = _SELECTABLE[self.role]
+            if selector.role not in allowed:
+                raise SettingsError(f"{self.role} role supports only {', '.join(allowed)} selectors")
+            for term in filter(None, selector.field.split(",")):
+                if "=" not in term:
+                    raise SettingsError(f"invalid selector: '{selector.field}'; can't understand '{term}'")

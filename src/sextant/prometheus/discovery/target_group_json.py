@@ -1,0 +1,73 @@
+"""Lists of target groups as files and servers give them: ``[{"targets": ["host:port"], "labels": {"name": "value"}}]``."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, ClassVar
+
+import orjson
+import yaml
+
+from sextant.prometheus.config.decode import Unmarshaler
+from sextant.prometheus.config.fields import Settings, SettingsError
+from sextant.prometheus.discovery.target_group import ADDRESS, TargetGroup
+
+
+class ListError(ValueError):
+    """The text is no list of target groups."""
+
+
+def read_groups(
+    text: bytes, *, is_yaml: bool, source: Callable[[int], str], labels: dict[str, str]
+) -> list[TargetGroup]:
+    """Read a list; every group gets ``labels`` too, and ``source`` names it by its place.
+
+    Raises:
+        ListError: something else stands there.
+
+    """
+    try:
+        document = _from_yaml(text) if is_yaml else orjson.loads(text)
+    except (yaml.YAMLError, SettingsError, RecursionError, orjson.JSONDecodeError) as error:
+        raise ListError(str(error)) from error
+    if document is None:
+        return []
+    if not isinstance(document, list):
+        raise ListError(f"want a list of target groups, got {type(document).__name__}")
+    return [_group(item, place, source(place), labels) for place, item in enumerate(document)]
+
+
+@dataclass(slots=True, kw_only=True)
+class _Written(Settings):
+    go_type: ClassVar[str] = "targetgroup.Group"
+
+    targets: list[str] = field(default_factory=list)
+    labels: dict[str, str] = field(default_factory=dict)
+
+
+def _from_yaml(text: bytes) -> list[dict[str, object]] | None:
+    """Read values as they are written: ``port: 9100`` and ``version: 1.10`` are texts."""
+    node = next(yaml.compose_all(text, Loader=yaml.CSafeLoader), None)
+    reader = Unmarshaler({})
+    groups = None if node is None else reader.value(node, list[_Written], "nil target group item found")
+    if reader.problems:
+        raise ListError("; ".join(reader.problems))
+    return [{"targets": one.targets, "labels": one.labels} for one in groups] if isinstance(groups, list) else None
+
+
+def _group(item: Any, place: int, source: str, labels: dict[str, str]) -> TargetGroup:
+    if item is None:
+        raise ListError("nil target group item found")
+    if not isinstance(item, dict) or not item.keys() <= {"targets", "labels"}:
+        raise ListError(f"target group {place} is not an object with targets and labels: {str(item)[:100]}")
+    targets, own = item.get("targets") or [], item.get("labels") or {}
+    if not isinstance(targets, list) or not all(isinstance(target, str) for target in targets):
+        raise ListError(f"target group {place}: targets is not a list of strings")
+    if not isinstance(own, dict) or not all(isinstance(value, str) for value in own.values()):
+        raise ListError(f"target group {place}: labels is not an object with strings")
+    return TargetGroup(source, [{ADDRESS: target} for target in targets], {**own, **labels})
+
+
+def gone(known: Sequence[str], groups: Sequence[TargetGroup]) -> Iterator[TargetGroup]:
+    """Yield an empty group for each source that is known and has none any more."""
+    present = {group.source for group in groups}
+    return (TargetGroup(source) for source in known if source not in present)

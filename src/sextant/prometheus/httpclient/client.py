@@ -1,0 +1,215 @@
+"""A client for any URL with one set of settings: connections are kept, redirects followed, replies bounded."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import urljoin, urlsplit
+
+from sextant.foundation.clock import Clock, timeout
+from sextant.prometheus.config.http_client import HttpClient
+from sextant.prometheus.httpclient.credentials import Credentials, Pairs
+from sextant.prometheus.httpclient.dialer import Route, TlsSource, connect, route
+from sextant.prometheus.httpclient.errors import BodyTooLargeError, RequestError, StatusError
+from sextant.wire.http import heads
+from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
+from sextant.wire.http.messages import Headers
+from sextant.wire.http.pool import Origin
+from sextant.wire.limits import ClientLimits
+
+MOST_REDIRECTS: Final = 10
+MOST_IDLE: Final = 64
+IDLE_SECONDS: Final = 300.0
+LARGEST_REPLY: Final = 64 * 1024 * 1024
+_REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
+_SHOWN_BYTES: Final = 256
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """A whole reply."""
+
+    status: int
+    headers: Headers
+    body: bytes
+
+    def check(self, url: str) -> "Reply":
+        """Return the reply if it is one of success.
+
+        Raises:
+            StatusError: it is not.
+
+        """
+        if 200 <= self.status < 300:
+            return self
+        text = self.body[:_SHOWN_BYTES].decode("utf-8", "replace").strip().partition("\n")[0]
+        after = self.headers.get("retry-after")
+        seconds = float(after) if after.isdigit() else None
+        raise StatusError(
+            f"{url}: server returned HTTP status {status_text(self.status)}: {text}", self.status, seconds
+        )
+
+
+def status_text(status: int) -> str:
+    """Return a status with its phrase, as Go writes it."""
+    return heads.status_line(status)[9:].decode().strip()
+
+
+class WebClient:
+    """Sends requests as the settings say. A connection serves one request at a time and is kept for the next."""
+
+    def __init__(self, settings: HttpClient, clock: Clock, user_agent: str, limits: ClientLimits | None = None) -> None:
+        self.settings = settings
+        self.clock = clock
+        self.user_agent = user_agent
+        self._limits = limits or ClientLimits()
+        self._tls = TlsSource(settings.tls_config)
+        self._credentials = Credentials(settings, clock, self._post_for_token)
+        self._idle: dict[Origin, list[ClientConnection]] = {}
+        self._for_tokens: WebClient | None = None
+
+    async def request(
+        self,
+        method: str,
+        url: str,
+        *,
+        headers: Sequence[tuple[str, str]] = (),
+        body: bytes = b"",
+        timeout_seconds: float,
+        largest_reply: int = LARGEST_REPLY,
+    ) -> Reply:
+        """Send a request and return its reply, whatever its status.
+
+        Raises:
+            RequestError: there is no complete reply in time.
+
+        """
+        try:
+            async with timeout(self.clock, timeout_seconds):
+                return await self._follow(method, url, headers, body, largest_reply)
+        except TimeoutError as error:
+            raise RequestError(f"{method} {shown_url(url)}: context deadline exceeded") from error
+
+    async def close(self) -> None:
+        """Drop every connection."""
+        for connections in self._idle.values():
+            for connection in connections:
+                connection.abort()
+        self._idle.clear()
+        if self._for_tokens is not None:
+            await self._for_tokens.close()
+
+    def route(self, origin: Origin) -> Route:
+        return route(origin, self.settings.proxy)
+
+    async def connect(self, way: Route) -> ClientConnection:
+        return await connect(way, self._tls, self.settings.tls_config.server_name, self._limits)
+
+    async def headers(self) -> Pairs:
+        """Return what the settings add to each request."""
+        return await self._credentials.headers()
+
+    async def _follow(
+        self, method: str, url: str, headers: Sequence[tuple[str, str]], body: bytes, largest_reply: int
+    ) -> Reply:
+        first = urlsplit(url).netloc
+        own = await self.headers()
+        for _ in range(MOST_REDIRECTS + 1):
+            reply = await self._exchange(method, url, [*headers, *own], body, largest_reply)
+            place = reply.headers.get("location")
+            if reply.status not in _REDIRECTS or not place or not self.settings.follow_redirects:
+                return reply
+            url = urljoin(url, place)
+            if urlsplit(url).netloc != first:
+                own = []  # credentials are for the server that was meant
+            if reply.status < 307 and method != "HEAD":
+                method, body = "GET", b""
+        raise RequestError(f"{method} {shown_url(url)}: stopped after {MOST_REDIRECTS} redirects")
+
+    async def _exchange(self, method: str, url: str, headers: Pairs, body: bytes, largest_reply: int) -> Reply:
+        parts = urlsplit(url)
+        try:
+            origin = Origin.parse(f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}")
+        except ValueError as error:
+            raise RequestError(str(error)) from error
+        way = self.route(origin)
+        head = request_head(method, url, way, [("user-agent", self.user_agent), *headers], len(body))
+        connection, was_kept = await self._take(origin, way)
+        try:
+            try:
+                return await exchange(connection, method, head, body, largest_reply)
+            except BrokenConnectionError:
+                if not was_kept or connection.has_received:
+                    raise
+                # the server had closed it meanwhile: it has not seen the request
+                connection = await self.connect(way)
+                return await exchange(connection, method, head, body, largest_reply)
+        except BrokenConnectionError as error:
+            raise RequestError(f"{method} {shown_url(url)}: {error}") from error
+        finally:
+            self._give_back(origin, connection)
+
+    async def _take(self, origin: Origin, way: Route) -> tuple[ClientConnection, bool]:
+        idle = self._idle.get(origin, [])
+        while idle:
+            connection = idle.pop()
+            if connection.is_reusable and connection.idle_since + IDLE_SECONDS > self.clock.monotonic():
+                return connection, True
+            connection.abort()
+        return await self.connect(way), False
+
+    def _give_back(self, origin: Origin, connection: ClientConnection) -> None:
+        idle = self._idle.setdefault(origin, [])
+        if connection.is_reusable and len(idle) < MOST_IDLE:
+            connection.idle_since = self.clock.monotonic()
+            idle.append(connection)
+        else:
+            connection.abort()
+
+    async def _post_for_token(self, url: str, headers: Pairs, body: bytes) -> bytes:
+        oauth = self.settings.oauth2
+        assert oauth is not None
+        if self._for_tokens is None:
+            settings = HttpClient(tls_config=oauth.tls_config, proxy=oauth.proxy)
+            self._for_tokens = WebClient(settings, self.clock, self.user_agent)
+        reply = await self._for_tokens.request("POST", url, headers=headers, body=body, timeout_seconds=30.0)
+        return reply.check(url).body
+
+
+def shown_url(url: str) -> str:
+    """Return a URL as it may stand in a message: without credentials."""
+    parts = urlsplit(url)
+    return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
+
+
+def request_head(method: str, url: str, way: Route, headers: Sequence[tuple[str, str]], length: int) -> bytes:
+    """Return the head of a request to ``url``.
+
+    Raises:
+        RequestError: a header has characters that it must not have.
+
+    """
+    try:
+        return way.request_head(method, url, headers, length)
+    except ValueError as error:
+        raise RequestError(str(error)) from error
+
+
+async def exchange(connection: ClientConnection, method: str, head: bytes, body: bytes, largest_reply: int) -> Reply:
+    """Send a request on a connection and read the reply to its end.
+
+    Raises:
+        BrokenConnectionError: the connection ended first.
+        BodyTooLargeError: the reply has more than ``largest_reply`` bytes; the connection is of no more use.
+
+    """
+    connection.send(method, head, body)
+    answer = await connection.head()
+    pieces: list[bytes] = []
+    size = 0
+    while piece := await connection.piece():
+        pieces.append(piece)
+        size += len(piece)
+        if size > largest_reply:
+            connection.abort()
+            raise BodyTooLargeError(f"reply is larger than {largest_reply} bytes")
+    return Reply(answer.status, answer.headers, pieces[0] if len(pieces) == 1 else b"".join(pieces))

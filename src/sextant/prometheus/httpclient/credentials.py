@@ -1,0 +1,175 @@
+"""What a request says of its sender. Files are read again when they change; tokens are fetched anew before they end."""
+
+import asyncio
+from base64 import b64encode, urlsafe_b64encode
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Final, cast
+from urllib.parse import quote, urlencode
+
+import orjson
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import padding, rsa
+
+from sextant.foundation.clock import Clock
+from sextant.prometheus.config.http_client import JWT_BEARER, BasicAuth, HttpClient, OAuth2
+from sextant.prometheus.httpclient.errors import RequestError, StatusError
+
+Pairs = list[tuple[str, str]]
+Post = Callable[[str, Pairs, bytes], Awaitable[bytes]]
+"""Sends a body to a URL and returns that of the reply."""
+
+EARLY_SECONDS: Final = 10.0
+"""A token is fetched anew this long before it ends."""
+_HASHES: Final = {"RS256": hashes.SHA256(), "RS384": hashes.SHA384(), "RS512": hashes.SHA512()}
+_CLAIMED_SECONDS: Final = 3600
+
+
+class SecretFile:
+    """The text of a small file, without blanks around it, read again when the file has changed."""
+
+    def __init__(self, name: str) -> None:
+        self._path = Path(name)
+        self._stamp = (0, 0, 0)
+        self._text = ""
+
+    def read(self) -> str:
+        """Return the text.
+
+        Raises:
+            RequestError: the file cannot be read.
+
+        """
+        try:
+            found = self._path.stat()
+            stamp = (found.st_mtime_ns, found.st_size, found.st_ino)
+            if stamp != self._stamp:
+                self._text = self._path.read_text().strip()
+                self._stamp = stamp
+        except (OSError, UnicodeDecodeError) as error:
+            raise RequestError(f"unable to read {self._path}: {error}") from error
+        return self._text
+
+
+def _source(text: str, file: str) -> Callable[[], str]:
+    return SecretFile(file).read if file else lambda: text
+
+
+class Credentials:
+    """The headers that the settings add to a request."""
+
+    def __init__(self, settings: HttpClient, clock: Clock, post: Post) -> None:
+        self._fixed: Pairs = []
+        self._sources: list[tuple[str, Callable[[], str]]] = []
+        self._token: TokenSource | None = None
+        if settings.basic_auth is not None:
+            self._sources.append(("authorization", _basic(settings.basic_auth)))
+        elif settings.authorization is not None:
+            given = settings.authorization
+            value = _source(given.credentials.reveal(), given.credentials_file)
+            self._sources.append(("authorization", lambda: f"{given.type} {value()}"))
+        elif settings.oauth2 is not None:
+            self._token = TokenSource(settings.oauth2, clock, post)
+        for name, header in settings.http_headers.items():
+            self._fixed += [(name, value) for value in header.values]
+            self._fixed += [(name, value.reveal()) for value in header.secrets]
+            self._sources += [(name, SecretFile(file).read) for file in header.files]
+
+    async def headers(self) -> Pairs:
+        """Return the headers for the next request.
+
+        Raises:
+            RequestError: a file or a token server does not give what is needed.
+
+        """
+        if not self._sources and self._token is None:
+            return self._fixed
+        found = [*self._fixed, *((name, source()) for name, source in self._sources)]
+        if self._token is not None:
+            found.append(("authorization", f"Bearer {await self._token.get()}"))
+        return found
+
+
+def _basic(settings: BasicAuth) -> Callable[[], str]:
+    username = _source(settings.username, settings.username_file)
+    password = _source(settings.password.reveal(), settings.password_file)
+    return lambda: f"Basic {b64encode(f'{username()}:{password()}'.encode()).decode()}"
+
+
+class TokenSource:
+    """A token of OAuth 2, fetched by whoever needs it first and shared until it ends."""
+
+    def __init__(self, settings: OAuth2, clock: Clock, post: Post) -> None:
+        self._settings = settings
+        self._clock = clock
+        self._post = post
+        self._secret = _source(settings.client_secret.reveal(), settings.client_secret_file)
+        self._key = _source(settings.client_certificate_key.reveal(), settings.client_certificate_key_file)
+        self._lock = asyncio.Lock()
+        self._token = ""
+        self._ends = 0.0
+
+    async def get(self) -> str:
+        """Return a token that is still good.
+
+        Raises:
+            RequestError: the server gives none.
+
+        """
+        async with self._lock:
+            if not self._token or self._clock.monotonic() >= self._ends:
+                await self._fetch()
+            return self._token
+
+    async def _fetch(self) -> None:
+        settings = self._settings
+        fields = dict(settings.endpoint_params)
+        if settings.scopes:
+            fields["scope"] = " ".join(settings.scopes)
+        if settings.grant_type == JWT_BEARER:
+            fields |= {"grant_type": JWT_BEARER, "assertion": self._assertion()}
+            body = await self._ask([], fields)
+        else:
+            fields["grant_type"] = "client_credentials"
+            secret = self._secret()
+            pair = f"{quote(settings.client_id, safe='')}:{quote(secret, safe='')}".encode()
+            try:
+                body = await self._ask([("authorization", f"Basic {b64encode(pair).decode()}")], fields)
+            except StatusError:  # some servers look for the secret in the body alone
+                body = await self._ask([], {**fields, "client_id": settings.client_id, "client_secret": secret})
+        self._take(body)
+
+    async def _ask(self, headers: Pairs, fields: dict[str, str]) -> bytes:
+        form = ("content-type", "application/x-www-form-urlencoded")
+        return await self._post(self._settings.token_url, [form, *headers], urlencode(fields).encode())
+
+    def _take(self, body: bytes) -> None:
+        try:
+            answer = orjson.loads(body)
+            token, seconds = answer["access_token"], float(answer.get("expires_in") or _CLAIMED_SECONDS)
+        except (ValueError, TypeError, KeyError) as error:
+            raise RequestError(f"{self._settings.token_url}: the reply has no access_token") from error
+        self._token = str(token)
+        self._ends = self._clock.monotonic() + seconds - EARLY_SECONDS
+
+    def _assertion(self) -> str:
+        """Return a signed claim by which a token server knows the client (RFC 7523)."""
+        settings = self._settings
+        now = int(self._clock.now())
+        algorithm = settings.signature_algorithm or "RS256"
+        header = {"alg": algorithm, "typ": "JWT", "kid": settings.client_certificate_key_id}
+        claims = {
+            **settings.claims,
+            "iss": settings.iss or settings.client_id,
+            "sub": settings.client_id,
+            "aud": settings.audience or settings.token_url,
+            "iat": now,
+            "exp": now + _CLAIMED_SECONDS,
+        }
+        text = b".".join(urlsafe_b64encode(orjson.dumps(part)).rstrip(b"=") for part in (header, claims))
+        try:
+            key = serialization.load_pem_private_key(self._key().encode(), None)
+        except ValueError as error:
+            raise RequestError(f"oauth2 client_certificate_key: {error}") from error
+        signature = cast("rsa.RSAPrivateKey", key).sign(text, padding.PKCS1v15(), _HASHES[algorithm])
+        return b".".join((text, urlsafe_b64encode(signature).rstrip(b"="))).decode()

@@ -1,0 +1,1 @@
+"""The Prometheus data model: labels, names, native histograms and batches of samples."""

@@ -1,0 +1,1 @@
+"""Translation of OTLP metrics to Prometheus series. Upstream counterpart: ``otlptranslator``."""

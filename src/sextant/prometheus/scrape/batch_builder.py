@@ -1,0 +1,144 @@
+"""Batches of one target: what it exposes and what is known of the scrape, without doubles, and what has ended since."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import TypeVar
+
+import numpy as np
+
+from sextant.prometheus.model.batch import Batch, Exemplar
+from sextant.prometheus.model.labels import Labels
+from sextant.prometheus.textparse.columns import Columns
+
+T = TypeVar("T")
+
+
+class Batcher:
+    """Makes the batches of one target, in the order of its scrapes.
+
+    ``track_times`` ends series that have times of their own too.
+    """
+
+    def __init__(self, reports: Sequence[Labels], *, track_times: bool) -> None:
+        self._reports = reports
+        self._tracks_times = track_times
+        self._layout = _Layout((), reports)
+        self._exposed: Sequence[Labels] = ()
+        """The series of the last batch that the target exposes."""
+        self._ending: Sequence[Labels] = ()
+        """Those of them that get a stale marker when they are gone."""
+        self._stamped = 0
+        self._left: Sequence[Labels] = ()
+        """Series of an earlier loop for the same target."""
+
+    def follow(self, previous: "Batcher") -> None:
+        """Go on after the last batch of another one."""
+        self._left = (*previous._ending, *previous._left, *previous._reports)  # noqa: SLF001 - its own class
+
+    def compare_anew(self) -> None:
+        """Note that labels of the next batch are equal to those of the last one, but other objects."""
+        self._left = (*self._left, *self._ending)
+        self._exposed = self._ending = ()
+
+    def new(self, columns: Columns) -> Sequence[Labels]:
+        """Return the series that were not in the last batch."""
+        return () if columns.series is self._exposed else missing(columns.series, self._exposed)
+
+    def batch(self, time: int, columns: Columns, report: Sequence[float]) -> Batch:
+        """Return the batch of a scrape that went well."""
+        if columns.series is not self._layout.exposed:
+            self._layout = _Layout(columns.series, self._reports)
+        layout = self._layout
+        vanished: Sequence[Labels] = ()
+        if columns.series is not self._exposed:
+            vanished = missing(self._ending, layout.series)
+        if self._left:
+            present = set(layout.series)
+            vanished = [*vanished, *(labels for labels in self._left if labels not in present)]
+        values = np.concatenate((columns.values, report))
+        return Batch(
+            time,
+            layout.series,
+            values if layout.taken is None else values[layout.taken],
+            vanished,
+            layout.by_series(columns.histograms),
+            layout.by_series(columns.times),
+            layout.by_series(columns.start_times),
+            layout.by_series(_with_times(columns.exemplars, time)),
+        )
+
+    def empty(self, time: int, report: Sequence[float]) -> Batch:
+        """Return the batch of a scrape that brought nothing: all series have ended."""
+        gone = [labels for labels in self._left if labels not in self._reports]
+        return Batch(time, self._reports, np.array(report), [*self._ending, *gone])
+
+    def end(self, time: int) -> Batch:
+        """Return the batch that ends all series."""
+        return Batch(time, (), np.zeros(0), [*self._ending, *self._reports])
+
+    def written(self, columns: Columns | None) -> None:
+        """Note that the batch with these columns, or one without any, was taken."""
+        self._left = ()
+        if columns is None:
+            self._exposed = self._ending = ()
+            return
+        if columns.series is not self._exposed or len(columns.times) != self._stamped:
+            self._stamped = len(columns.times)
+            self._ending = columns.series
+            if columns.times and not self._tracks_times:
+                self._ending = [labels for place, labels in enumerate(columns.series) if place not in columns.times]
+        self._exposed = columns.series
+
+
+class _Layout:
+    """The series of a target's batches: those it exposes, and those about the scrapes."""
+
+    def __init__(self, exposed: Sequence[Labels], reports: Sequence[Labels]) -> None:
+        self.exposed = exposed
+        own = set(reports)
+        length = len(reports[0])
+        clashes = {place for place, labels in enumerate(exposed) if len(labels) == length and labels in own}
+        self.taken = None
+        self._places: dict[int, int] | None = None
+        if clashes:
+            chosen = [place for place in range(len(exposed) + len(reports)) if place not in clashes]
+            self.taken = np.array(chosen)
+            self._places = {place: index for index, place in enumerate(chosen)}
+            exposed = [labels for place, labels in enumerate(exposed) if place not in clashes]
+        self.series: Sequence[Labels] = (*exposed, *reports)
+
+    def by_series(self, items: Mapping[int, T]) -> Mapping[int, T]:
+        places = self._places
+        return items if places is None else {places[place]: item for place, item in items.items() if place in places}
+
+
+def missing(old: Sequence[Labels], new: Sequence[Labels]) -> Sequence[Labels]:
+    """Return what of ``old`` is not in ``new``; equal labels are one object."""
+    known = set(map(id, new))
+    return [labels for labels in old if id(labels) not in known]
+
+
+def _with_times(exemplars: Mapping[int, Sequence[Exemplar]], time: int) -> Mapping[int, Sequence[Exemplar]]:
+    return {
+        place: [found if found.time else replace(found, time=time) for found in items]
+        for place, items in exemplars.items()
+    }
+
+
+def without(columns: Columns, places: set[int]) -> Columns:
+    """Return the columns without the samples at ``places``."""
+    kept = [place for place in range(len(columns.series)) if place not in places]
+    index = {place: new for new, place in enumerate(kept)}
+
+    def moved(items: Mapping[int, T]) -> Mapping[int, T]:
+        return {index[place]: item for place, item in items.items() if place in index}
+
+    return replace(
+        columns,
+        series=tuple(columns.series[place] for place in kept),
+        values=columns.values[kept],
+        histograms=moved(columns.histograms),
+        times=moved(columns.times),
+        start_times=moved(columns.start_times),
+        exemplars=moved(columns.exemplars),
+    )

@@ -1,0 +1,52 @@
+"""Native histograms with fewer buckets than a target exposes. Pure."""
+
+import math
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final
+
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
+from sextant.prometheus.textparse.columns import ExpositionError
+
+FINEST: Final = 8
+COARSEST: Final = -4
+
+
+def finest_schema(factor: float) -> int:
+    """Return the finest schema whose buckets grow by at least ``factor``; 0 and 1 allow all."""
+    if factor <= 1:
+        return FINEST
+    return max(COARSEST, min(FINEST, math.floor(-math.log2(math.log2(factor)))))
+
+
+def limited(histogram: Histogram, most_buckets: int, finest: int) -> Histogram:
+    """Return a histogram with at most so many buckets (0 is no limit), none finer than ``finest``.
+
+    Raises:
+        ExpositionError: its buckets cannot be made fewer.
+
+    """
+    if histogram.schema == CUSTOM_BUCKETS:
+        if most_buckets and len(histogram.positive) > most_buckets:
+            raise ExpositionError("histogram bucket limit exceeded")
+        return histogram
+    while histogram.schema > finest or (
+        most_buckets and len(histogram.positive) + len(histogram.negative) > most_buckets
+    ):
+        if histogram.schema <= COARSEST:
+            raise ExpositionError("histogram bucket limit exceeded")
+        histogram = replace(
+            histogram,
+            schema=histogram.schema - 1,
+            positive=_merged(histogram.positive),
+            negative=_merged(histogram.negative),
+        )
+    return histogram
+
+
+def _merged(buckets: Mapping[int, float]) -> dict[int, float]:
+    merged: dict[int, float] = {}
+    for index, count in buckets.items():
+        coarser = -(-index // 2)
+        merged[coarser] = merged.get(coarser, 0.0) + count
+    return merged

@@ -1,0 +1,307 @@
+"""The scrape part of a configuration: ``global`` and ``scrape_configs``, with what a job inherits filled in.
+
+Upstream counterpart: Prometheus' ``config`` for scrapes.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import ClassVar, Final
+
+from sextant.prometheus.config.decode import FoundKinds
+from sextant.prometheus.config.fields import (
+    ALWAYS,
+    HIDDEN,
+    INLINE,
+    Settings,
+    SettingsError,
+    Unsigned,
+    Unsigned64,
+    without_empty,
+)
+from sextant.prometheus.config.http_client import HttpClient
+from sextant.prometheus.config.scalars import NO_FILE, Duration, FileName, Size, quoted
+from sextant.prometheus.discovery.catalog import static_groups
+from sextant.prometheus.model.names import Escaping, NameScheme, is_text
+from sextant.prometheus.relabel import Rule
+from sextant.prometheus.textparse.formats import DEFAULT_PROTOCOLS, PROTOBUF_FIRST, Protocol
+
+_MINUTE: Final = Duration(60)
+_TEN_SECONDS: Final = Duration(10)
+_NONE: Final = Duration(0)
+_UNLIMITED: Final = Size(0)
+EMPTY_JOB: Final = without_empty("empty or null scrape config section")
+_INHERITED_LIMITS: Final = (
+    "body_size_limit",
+    "sample_limit",
+    "target_limit",
+    "label_limit",
+    "label_name_length_limit",
+    "label_value_length_limit",
+    "keep_dropped_targets",
+    "scrape_failure_log_file",
+)
+
+
+@dataclass(slots=True, kw_only=True)
+class Global(Settings):
+    """``global``: what jobs and rules inherit."""
+
+    scrape_interval: Duration = _NONE
+    scrape_timeout: Duration = _NONE
+    scrape_protocols: list[str] = field(default_factory=list)
+    evaluation_interval: Duration = _NONE
+    rule_query_offset: Duration = _NONE
+    query_log_file: FileName = NO_FILE
+    query_max_series: Unsigned64 = 0
+    query_max_samples_read: Unsigned64 = 0
+    query_max_duration: Duration = _NONE
+    scrape_failure_log_file: FileName = NO_FILE
+    external_labels: dict[str, str] = field(default_factory=dict)
+    body_size_limit: Size = _UNLIMITED
+    sample_limit: Unsigned = 0
+    target_limit: Unsigned = 0
+    label_limit: Unsigned = 0
+    label_name_length_limit: Unsigned = 0
+    label_value_length_limit: Unsigned = 0
+    keep_dropped_targets: Unsigned = 0
+    metric_name_validation_scheme: NameScheme = NameScheme.UTF8
+    metric_name_escaping_scheme: str = ""
+    scrape_native_histograms: bool = False
+    convert_classic_histograms_to_nhcb: bool = False
+    always_scrape_classic_histograms: bool = False
+    extra_scrape_metrics: bool = False
+
+    def check(self) -> None:
+        """Refuse labels that are none and a timeout beyond the interval; fill in the defaults."""
+        for name, value in self.external_labels.items():
+            if not self.metric_name_validation_scheme.takes_label(name):
+                raise SettingsError(f"{quoted(name)} is not a valid label name")
+            if not is_text(value):
+                raise SettingsError(f"{quoted(value)} is not a valid label value")
+        self.scrape_interval = self.scrape_interval or _MINUTE
+        if self.scrape_timeout > self.scrape_interval:
+            raise SettingsError("global scrape timeout greater than scrape interval")
+        self.scrape_timeout = self.scrape_timeout or min(_TEN_SECONDS, self.scrape_interval)
+        self.evaluation_interval = self.evaluation_interval or _MINUTE
+        if self.scrape_protocols:
+            try:
+                check_protocols(self.scrape_protocols)
+            except SettingsError as error:
+                raise SettingsError(f"{error} for global config") from None
+
+
+def check_protocols(names: Sequence[str]) -> tuple[Protocol, ...]:
+    """Return protocols by their names.
+
+    Raises:
+        SettingsError: one is unknown, or named twice.
+
+    """
+    if not names:
+        raise SettingsError("scrape_protocols cannot be empty")
+    found: list[Protocol] = []
+    for name in names:
+        if name.lower() in {known.lower() for known in found}:
+            raise SettingsError(f"duplicated protocol in scrape_protocols, got [{' '.join(names)}]")
+        found.append(_protocol(name, "scrape_protocols: "))
+    return tuple(found)
+
+
+def _protocol(name: str, place: str) -> Protocol:
+    try:
+        return Protocol(name)
+    except ValueError:
+        supported = " ".join(Protocol)
+        raise SettingsError(f"{place}unknown scrape protocol {name}, supported: [{supported}]") from None
+
+
+@dataclass(slots=True, kw_only=True)
+class ScrapeConfig(Settings):
+    """One job of ``scrape_configs``. ``inherit`` must have run before anything else reads it."""
+
+    job_name: str = field(default="", metadata=ALWAYS)
+    honor_labels: bool = False
+    honor_timestamps: bool = field(default=True, metadata=ALWAYS)
+    track_timestamps_staleness: bool = field(default=False, metadata=ALWAYS)
+    params: dict[str, list[str]] = field(default_factory=dict)
+    scrape_interval: Duration = _NONE
+    scrape_timeout: Duration = _NONE
+    scrape_protocols: list[str] = field(default_factory=list)
+    fallback_scrape_protocol: str = ""
+    scrape_native_histograms: bool | None = None
+    always_scrape_classic_histograms: bool | None = None
+    convert_classic_histograms_to_nhcb: bool | None = None
+    scrape_failure_log_file: FileName = NO_FILE
+    metrics_path: str = "/metrics"
+    scheme: str = "http"
+    enable_compression: bool = field(default=True, metadata=ALWAYS)
+    body_size_limit: Size = _UNLIMITED
+    sample_limit: Unsigned = 0
+    target_limit: Unsigned = 0
+    label_limit: Unsigned = 0
+    label_name_length_limit: Unsigned = 0
+    label_value_length_limit: Unsigned = 0
+    native_histogram_bucket_limit: Unsigned = 0
+    native_histogram_min_bucket_factor: float = 0.0
+    keep_dropped_targets: Unsigned = 0
+    metric_name_validation_scheme: NameScheme | None = None
+    metric_name_escaping_scheme: str = ""
+    extra_scrape_metrics: bool | None = None
+    http: HttpClient = field(default_factory=HttpClient, metadata=INLINE)
+    relabel_configs: list[Rule] = field(
+        default_factory=list, metadata=without_empty("empty or null target relabeling rule in scrape config")
+    )
+    metric_relabel_configs: list[Rule] = field(
+        default_factory=list, metadata=without_empty("empty or null metric relabeling rule in scrape config")
+    )
+    discovery: FoundKinds = field(default_factory=FoundKinds, metadata=INLINE)
+    protocols: tuple[Protocol, ...] = field(default=(), metadata=HIDDEN)
+    """What ``scrape_protocols`` names."""
+    fallback: Protocol | None = field(default=None, metadata=HIDDEN)
+
+    def check(self) -> None:
+        """Refuse a job without a name, and targets that are URLs."""
+        if not self.job_name:
+            raise SettingsError("job_name is empty")
+        self.http.check()
+        if not self.relabel_configs:
+            check_static_targets(self.discovery)
+
+    def inherit(self, defaults: Global) -> None:
+        """Fill in what the job does not say.
+
+        Raises:
+            SettingsError: it does not fit together.
+
+        """
+        try:
+            self._inherit_times(defaults)
+            self._inherit_rest(defaults)
+            self._choose_protocols(defaults)
+            self._choose_names(defaults)
+        except SettingsError as error:
+            raise error if error.line else SettingsError(str(error), self.line) from None
+        for rule in (*self.relabel_configs, *self.metric_relabel_configs):
+            rule.validate(self.names)
+
+    @property
+    def names(self) -> NameScheme:
+        return self.metric_name_validation_scheme or NameScheme.UTF8
+
+    def _inherit_times(self, defaults: Global) -> None:
+        self.scrape_interval = self.scrape_interval or defaults.scrape_interval
+        if self.scrape_timeout > self.scrape_interval:
+            raise SettingsError(
+                f"scrape timeout greater than scrape interval for scrape config with job name {quoted(self.job_name)}"
+            )
+        self.scrape_timeout = self.scrape_timeout or min(defaults.scrape_timeout, self.scrape_interval)
+
+    def _inherit_rest(self, defaults: Global) -> None:
+        for name in _INHERITED_LIMITS:
+            if not getattr(self, name):
+                setattr(self, name, getattr(defaults, name))
+        for name in (
+            "scrape_native_histograms",
+            "always_scrape_classic_histograms",
+            "convert_classic_histograms_to_nhcb",
+            "extra_scrape_metrics",
+        ):
+            if getattr(self, name) is None:
+                setattr(self, name, getattr(defaults, name))
+
+    def _choose_protocols(self, defaults: Global) -> None:
+        if not self.scrape_protocols:
+            chosen = PROTOBUF_FIRST if self.scrape_native_histograms else DEFAULT_PROTOCOLS
+            self.scrape_protocols = defaults.scrape_protocols or [str(protocol) for protocol in chosen]
+        job = f"for scrape config with job name {quoted(self.job_name)}"
+        try:
+            self.protocols = check_protocols(self.scrape_protocols)
+        except SettingsError as error:
+            raise SettingsError(f"{error} {job}") from None
+        if self.fallback_scrape_protocol:
+            self.fallback = _protocol(self.fallback_scrape_protocol, f"invalid fallback_scrape_protocol {job}: ")
+
+    def _choose_names(self, defaults: Global) -> None:
+        """Choose which names are valid, and how a target is asked to write others."""
+        common = defaults.metric_name_escaping_scheme or _escaping_for(defaults.metric_name_validation_scheme)
+        _check_escaping(common, "global")
+        own = self.metric_name_validation_scheme
+        self.metric_name_validation_scheme = own or defaults.metric_name_validation_scheme
+        if not self.metric_name_escaping_scheme:
+            self.metric_name_escaping_scheme = common if own is None else _escaping_for(own)
+        if self.metric_name_escaping_scheme == Escaping.ALLOW_UTF8 and self.names is not NameScheme.UTF8:
+            raise SettingsError("utf8 metric names requested but validation scheme is not set to UTF8")
+        _check_escaping(self.metric_name_escaping_scheme, "scrape config")
+
+
+def _escaping_for(names: NameScheme) -> str:
+    return str(Escaping.UNDERSCORES if names is NameScheme.LEGACY else Escaping.ALLOW_UTF8)
+
+
+def _check_escaping(name: str, owner: str) -> None:
+    if name not in tuple(Escaping):
+        known = "'allow-utf-8', 'underscores', 'dots', or 'values'"
+        raise SettingsError(
+            f"unknown {owner} name escaping method specified, must be one of {known}, got {quoted(name)}"
+        )
+
+
+def check_static_targets(found: FoundKinds) -> None:
+    """Refuse URLs where addresses belong.
+
+    Raises:
+        SettingsError: in Prometheus' words.
+
+    """
+    for group in static_groups(found):
+        for target in group.targets:
+            check_address(target)
+
+
+def check_address(address: str) -> None:
+    """Refuse what is no ``host:port``.
+
+    Raises:
+        SettingsError: in Prometheus' words.
+
+    """
+    if "/" in address:
+        raise SettingsError(f"{quoted(address)} is not a valid hostname")
+
+
+@dataclass(slots=True, kw_only=True)
+class ScrapeFile(Settings):
+    """A file that ``scrape_config_files`` names."""
+
+    go_type: ClassVar[str] = "config.ScrapeConfigs"
+
+    scrape_configs: list[ScrapeConfig] = field(default_factory=list, metadata=EMPTY_JOB)
+
+
+@dataclass(slots=True, kw_only=True)
+class ScrapePart(Settings):
+    """A configuration of scrapes alone, as the collector's receiver has it."""
+
+    global_: Global = field(default_factory=Global, metadata={"key": "global"})
+    scrape_config_files: list[FileName] = field(default_factory=list)
+    scrape_configs: list[ScrapeConfig] = field(default_factory=list, metadata=EMPTY_JOB)
+
+    def check(self) -> None:
+        """Let the jobs inherit."""
+        self.global_.check()
+        inherit_all(self.scrape_configs, self.global_)
+
+
+def inherit_all(jobs: Iterable[ScrapeConfig], defaults: Global) -> None:
+    """Let every job inherit.
+
+    Raises:
+        SettingsError: one does not fit, or two have one name.
+
+    """
+    names: set[str] = set()
+    for job in jobs:
+        job.inherit(defaults)
+        if job.job_name in names:
+            raise SettingsError(f"found multiple scrape configs with job name {quoted(job.job_name)}", job.line)
+        names.add(job.job_name)

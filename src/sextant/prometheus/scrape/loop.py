@@ -1,0 +1,278 @@
+"""The scrapes of one target, one after another, as batches for a sink."""
+
+import hashlib
+import logging
+import math
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Final
+
+import numpy as np
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.prometheus.httpclient.errors import BodyTooLargeError
+from sextant.prometheus.model.batch import Batch, ForewarnedSink, Metadata, TargetSink
+from sextant.prometheus.scrape import report
+from sextant.prometheus.scrape.batch_builder import Batcher, without
+from sextant.prometheus.scrape.bucket_limit import finest_schema, limited
+from sextant.prometheus.scrape.config import ScrapeConfig
+from sextant.prometheus.scrape.metric_relabeling import SampleAdmission
+from sextant.prometheus.scrape.metrics import ScrapeFigures
+from sextant.prometheus.scrape.scraper import Fetched, Fetcher
+from sextant.prometheus.scrape.targets import CONVERT_CLASSIC, KEEP_CLASSIC, NATIVE, Target
+from sextant.prometheus.textparse.classic import Grouping
+from sextant.prometheus.textparse.columns import Columns, LabelLimitError, Reader, SampleLimitError
+from sextant.prometheus.textparse.formats import media_type_of, reader_for
+
+AHEAD_MILLISECONDS: Final = 10 * 60 * 1000
+"""A sample may be so far in the future."""
+SERIES_AT_ONCE: Final = 5000
+"""A sink is told of more new series in parts."""
+CLOCK_STEP_SECONDS: Final = 0.5
+"""From this difference on the clock was set, or the machine has slept: the times of scrapes follow it."""
+TOLERANCE_SECONDS: Final = 0.002
+"""A scrape that is late by less has the time at which it was due: regular times are stored in less space."""
+
+
+@dataclass(slots=True)
+class TargetState:
+    """How the last scrape of a target went."""
+
+    health: str = "unknown"
+    last_error: str = ""
+    last_scrape: float = 0.0
+    """Unix time; 0 if there was none."""
+    last_duration: float = 0.0
+    metadata: dict[str, Metadata] = field(default_factory=dict)
+    """Of all families that the target has exposed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """What is the same for all jobs."""
+
+    start_times: bool = False
+    """Take ``_created`` series as times at which counters began."""
+    most_samples: int = 500_000
+    """The ``sample_limit`` of jobs that have none."""
+    figures: ScrapeFigures = field(default_factory=ScrapeFigures, compare=False)
+    """Where the loops count."""
+    type_labels: bool = False
+    """Add ``__type__`` and ``__unit__`` to every series."""
+
+
+def offset_of(target: Target, interval: float, now: float, seed: str) -> float:
+    """Return after how many seconds the first scrape is due: a place in the interval that a target keeps over restarts."""
+    digest = hashlib.blake2b(f"{seed}\0{target.all_labels}\0{target.url}".encode(), digest_size=8).digest()
+    place = int.from_bytes(digest, "big") / 2**64 * interval
+    return (place - now) % interval
+
+
+class TargetLoop:
+    """Scrapes a target until it is stopped."""
+
+    def __init__(
+        self,
+        target: Target,
+        job: ScrapeConfig,
+        fetcher: Fetcher,
+        sink: TargetSink,
+        clock: Clock,
+        options: Options,
+        failed: Callable[[str, str], None] = lambda _url, _error: None,
+    ) -> None:
+        self.target = target
+        self.state = TargetState()
+        self.forced_error = ""
+        """Why no scrape may succeed; the target is not asked then."""
+        self._job = job
+        self._fetcher = fetcher
+        self._sink = sink
+        self._clock = clock
+        self._failed = failed
+        self._logger = logging.getLogger("sextant.prometheus")
+        self._admit = SampleAdmission(target.labels, job)
+        self._grouping = Grouping(
+            start_times=options.start_times,
+            custom_buckets=target.flag(CONVERT_CLASSIC),
+            type_labels=options.type_labels,
+            keep_classic=target.flag(KEEP_CLASSIC),
+        )
+        self._extra = (float(target.timeout), float(job.sample_limit)) if job.extra_scrape_metrics else None
+        reports = report.series(target.labels, has_extra=self._extra is not None)
+        self._batcher = Batcher(reports, track_times=job.track_timestamps_staleness)
+        self._finest = finest_schema(job.native_histogram_min_bucket_factor)
+        self._content_type = ""
+        self._media_type = ""
+        self._most_samples = options.most_samples
+        self._figures = options.figures
+        self._reader: Reader | None = None
+        self._is_scraping = False
+        self._is_stopping = False
+
+    @property
+    def is_scraping(self) -> bool:
+        return self._is_scraping
+
+    async def run(self, seed: str) -> None:
+        """Scrape until cancelled, or until ``finish`` has been called."""
+        interval = self.target.interval
+        await self._clock.sleep(offset_of(self.target, interval, self._clock.now(), seed))
+        due, due_wall = self._clock.monotonic(), self._clock.now()
+        begin = 0.0
+        while not self._is_stopping:
+            late = max(self._clock.monotonic() - due, 0.0)  # timers may be a little early
+            skipped = math.floor(late / interval)
+            due, due_wall, late = due + skipped * interval, due_wall + skipped * interval, late - skipped * interval
+            if abs(self._clock.now() - late - due_wall) > CLOCK_STEP_SECONDS:
+                due_wall = self._clock.now() - late
+            is_on_time = late <= min(interval / 100, TOLERANCE_SECONDS)
+            last, begin = begin, self._clock.monotonic()
+            if last:
+                self._figures.intervals[str(interval)].add(begin - last)
+            await self.scrape(due_wall if is_on_time else self._clock.now())
+            due, due_wall = due + interval, due_wall + interval
+            if not self._is_stopping:
+                await self._clock.sleep(due - self._clock.monotonic())
+
+    def finish(self) -> None:
+        """Let ``run`` end after the scrape that is under way."""
+        self._is_stopping = True
+
+    def follow(self, previous: "TargetLoop") -> None:
+        """Go on where the loop of the same target with other settings has ended."""
+        self.state = previous.state
+        self._batcher.follow(previous._batcher)  # noqa: SLF001 - its own class
+
+    async def scrape(self, time: float) -> None:
+        """Ask the target once and write what it says, or that it says nothing."""
+        begin = self._clock.monotonic()
+        outcome = report.Report()
+        columns: Columns | None = None
+        self._is_scraping = True
+        try:
+            columns = await self._read(outcome)
+        except SampleLimitError as error:
+            outcome.error, outcome.scraped, outcome.kept = str(error), error.scraped, error.kept
+            self._figures.too_many_samples += 1
+        except (SextantError, OSError, ValueError) as error:
+            outcome.error = one_sentence(error)
+            outcome.body_bytes = -1 if isinstance(error, BodyTooLargeError) else 0
+            self._figures.too_large_bodies += isinstance(error, BodyTooLargeError)
+            self._figures.beyond_label_limits += isinstance(error, LabelLimitError)
+        finally:
+            self._is_scraping = False
+        outcome.duration = self._clock.monotonic() - begin
+        if columns is not None:
+            columns = await self._announce(columns, outcome)
+        self._write(round(time * 1000), columns, outcome)
+        if outcome.error:
+            self._failed(self.target.url, outcome.error)
+        self.state.health = "down" if outcome.error else "up"
+        self.state.last_error = outcome.error
+        self.state.last_scrape, self.state.last_duration = time, outcome.duration
+
+    def end(self, time: float | None) -> None:
+        """End all series, as the target is gone; without a ``time`` it is back, and another loop goes on with them."""
+        if self.state.last_scrape and time is not None:
+            self._is_taken(self._batcher.end(round(time * 1000)), report.Report())
+        self._sink.close()
+
+    def close(self) -> None:
+        self._fetcher.close()
+
+    async def _read(self, outcome: report.Report) -> Columns:
+        if self.forced_error:
+            raise SextantError(self.forced_error)
+        fetched = await self._fetcher.fetch()
+        outcome.body_bytes = len(fetched.body)
+        if not fetched.body:
+            return Columns((), np.zeros(0))
+        reading = self._reader_for(fetched).reading(fetched.body)
+        while True:
+            try:
+                next(reading)
+            except StopIteration as end:
+                columns: Columns = end.value
+                break
+            await self._clock.sleep(0)
+        outcome.scraped, outcome.kept = columns.scraped, columns.kept
+        if columns.histograms:
+            most, finest = self._job.native_histogram_bucket_limit, self._finest
+            columns.histograms = {at: limited(found, most, finest) for at, found in columns.histograms.items()}
+        return columns
+
+    def _reader_for(self, fetched: Fetched) -> Reader:
+        if self._reader is not None and fetched.content_type == self._content_type:
+            return self._reader
+        media_type = media_type_of(fetched.content_type, self._job.fallback)
+        self._content_type = fetched.content_type
+        if self._reader is None or media_type != self._media_type:
+            self._media_type = media_type
+            self._batcher.compare_anew()
+            self._reader = reader_for(
+                media_type,
+                self._admit,
+                grouping=self._grouping,
+                native_histograms=self.target.flag(NATIVE),
+                sample_limit=self._job.sample_limit or self._most_samples,
+                keeps_all=not self._job.metric_relabel_configs,
+            )
+        return self._reader
+
+    async def _announce(self, columns: Columns, outcome: report.Report) -> Columns | None:
+        """Tell the sink of very many new series before it gets them; None if it does not want them."""
+        sink = self._sink
+        if not isinstance(sink, ForewarnedSink) or len(columns.series) <= SERIES_AT_ONCE:
+            return columns
+        new = self._batcher.new(columns)
+        try:
+            for start in range(0, len(new), SERIES_AT_ONCE):
+                sink.expect(new[start : start + SERIES_AT_ONCE])
+                await self._clock.sleep(0)
+        except OSError as error:
+            self._refused(error, outcome)
+            return None
+        return columns
+
+    def _write(self, time: int, columns: Columns | None, outcome: report.Report) -> None:
+        if columns is not None:
+            columns = self._with_valid_times(columns, time)
+            outcome.added = len(self._batcher.new(columns))
+            if self._is_taken(self._batcher.batch(time, columns, outcome.values(extra=self._extra)), outcome):
+                self._batcher.written(columns)
+                self._note_metadata(columns)
+                return
+        # what there was before has ended
+        if self._is_taken(self._batcher.empty(time, outcome.values(extra=self._extra)), outcome):
+            self._batcher.written(None)
+
+    def _is_taken(self, batch: Batch, outcome: report.Report) -> bool:
+        try:
+            self._sink.write(batch)
+        except OSError as error:
+            self._refused(error, outcome)
+            return False
+        return True
+
+    def _refused(self, error: OSError, outcome: report.Report) -> None:
+        self._logger.warning("Scrape commit failed", extra={"target": self.target.url, "err": str(error)})
+        outcome.error = outcome.error or one_sentence(error)
+
+    def _note_metadata(self, columns: Columns) -> None:
+        for family, metadata in columns.metadata.items():
+            self.state.metadata[family] = metadata
+            self._sink.set_metadata(family, metadata)
+
+    def _with_valid_times(self, columns: Columns, time: int) -> Columns:
+        """Drop times that do not count, and samples of a far future."""
+        if not columns.times:
+            return columns
+        if not self._job.honor_timestamps:
+            columns.times = {}
+            return columns
+        latest = time + AHEAD_MILLISECONDS
+        if max(columns.times.values()) <= latest:
+            return columns
+        return without(columns, {place for place, found in columns.times.items() if found > latest})

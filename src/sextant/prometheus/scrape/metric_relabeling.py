@@ -1,0 +1,95 @@
+"""Which samples of a target are kept and by which labels: those of the target added, metric relabelling, limits. Pure."""
+
+from typing import Final
+
+from sextant.prometheus import relabel
+from sextant.prometheus.model.labels import NAME, Labels
+from sextant.prometheus.model.names import NameScheme
+from sextant.prometheus.scrape.config import ScrapeConfig
+from sextant.prometheus.textparse.columns import ExpositionError, LabelLimitError
+
+_EXPORTED: Final = "exported_"
+_MOST_SHARED: Final = 200_000
+_SHOWN: Final = 50
+
+
+class SampleAdmission:
+    """``exposition.columns.Admission`` for the samples of one target."""
+
+    def __init__(self, labels: Labels, job: ScrapeConfig) -> None:
+        self._labels = labels
+        self._names = {name for name, _ in labels}
+        self._rules = job.metric_relabel_configs
+        self._honors = job.honor_labels
+        self._scheme = job.names
+        self._most_labels = job.label_limit
+        self._longest_name = job.label_name_length_limit
+        self._longest_value = job.label_value_length_limit
+        self._is_limited = bool(self._most_labels or self._longest_name or self._longest_value)
+        self._shared: dict[tuple[str, str], tuple[str, str]] = {}
+        """Most labels stand in many series: they are one object."""
+
+    def __call__(self, labels: Labels) -> Labels | None:
+        """Return the labels by which a sample is kept, or None.
+
+        Raises:
+            ExpositionError: a label limit is exceeded, or a name is missing or not valid.
+
+        """
+        values = dict(labels)
+        conflicts = self._names & values.keys()
+        if conflicts and not self._honors:
+            self._rename(conflicts, values)
+        for name, value in self._labels:
+            values.setdefault(name, value)
+        if "" in values.values():
+            values = {name: value for name, value in values.items() if value}
+        if self._rules and not relabel.apply(self._rules, values):
+            return None
+        if not values:
+            return None
+        if NAME not in values:
+            raise ExpositionError("missing metric name (__name__ label)")
+        if self._scheme is NameScheme.LEGACY:
+            self._check_names(values)
+        if self._is_limited:
+            self._check_limits(values)
+        if len(self._shared) > _MOST_SHARED:
+            self._shared.clear()
+        share = self._shared.setdefault
+        return tuple([share(pair, pair) for pair in sorted(values.items())])
+
+    def _rename(self, conflicts: set[str], values: dict[str, str]) -> None:
+        """Keep labels that the target has too under another name."""
+        moved = {name: values.pop(name) for name in sorted(conflicts, key=len)}
+        taken = self._names | {name for name, value in values.items() if value}
+        for name, value in moved.items():
+            new = _EXPORTED + name
+            while new in taken:
+                new = _EXPORTED + new
+            values[new] = value
+            taken.add(new)
+
+    def _check_names(self, values: dict[str, str]) -> None:
+        if not self._scheme.takes_metric(values[NAME]) or not all(map(self._scheme.takes_label, values)):
+            raise ExpositionError(f"invalid metric name or label names: {values}")
+
+    def _check_limits(self, values: dict[str, str]) -> None:
+        metric = values[NAME][:_SHOWN]
+        if self._most_labels and len(values) > self._most_labels:
+            raise LabelLimitError(
+                f"label_limit exceeded (metric: {metric}, number of labels: {len(values)}, limit: {self._most_labels})"
+            )
+        for name, value in values.items():
+            size = len(name.encode())
+            if self._longest_name and size > self._longest_name:
+                raise LabelLimitError(
+                    f"label_name_length_limit exceeded (metric: {metric}, label name: {name[:_SHOWN]}, "
+                    f"length: {size}, limit: {self._longest_name})"
+                )
+            size = len(value.encode())
+            if self._longest_value and size > self._longest_value:
+                raise LabelLimitError(
+                    f"label_value_length_limit exceeded (metric: {metric}, label name: {name[:_SHOWN]}, "
+                    f'value: "{value[:_SHOWN]}", length: {size}, limit: {self._longest_value})'
+                )

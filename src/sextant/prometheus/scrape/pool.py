@@ -1,0 +1,264 @@
+"""The targets of one job: found, relabelled, and scraped by a loop each."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.registry import Registry
+from sextant.foundation.tasks import TaskSet
+from sextant.prometheus.discovery.manager import Finder
+from sextant.prometheus.discovery.target_group import TargetGroup
+from sextant.prometheus.httpclient.client import WebClient
+from sextant.prometheus.httpclient.user_agent import USER_AGENT
+from sextant.prometheus.model.batch import Sink
+from sextant.prometheus.scrape.config import ScrapeConfig
+from sextant.prometheus.scrape.loop import Options, TargetLoop, TargetState
+from sextant.prometheus.scrape.scraper import Fetcher
+from sextant.prometheus.scrape.targets import Target, TargetError, discovered_labels, make_target
+from sextant.prometheus.textparse.formats import accept_header
+
+GATHER_SECONDS: Final = 0.1
+"""Changes of the targets within this time are taken at once."""
+LARGEST_SHARE: Final = 20
+"""Taking them may need one part in so many of the processor's time."""
+
+Discovered = Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class ActiveTarget:
+    """A target that is scraped, as pages show it."""
+
+    target: Target
+    discovered: Discovered
+    """Its labels before relabelling."""
+    state: TargetState
+
+
+@dataclass(frozen=True, slots=True)
+class Surroundings:
+    """What the pools of a manager share."""
+
+    sink: Sink
+    clock: Clock
+    registry: Registry
+    options: Options
+    seed: str
+    """Spreads the scrapes of several servers with the same targets."""
+    failed: Callable[[str, str], None]
+
+
+@dataclass(slots=True)
+class _Built:
+    """The targets of one group."""
+
+    group: TargetGroup
+    kept: list[tuple[Target, Discovered]]
+    dropped: list[Discovered]
+
+
+@dataclass(slots=True)
+class _Scraped:
+    loop: TargetLoop
+    task: asyncio.Task[None]
+    discovered: Discovered
+
+
+class ScrapePool:
+    """Scrapes the targets of a job from ``start`` to ``stop``."""
+
+    def __init__(self, job: ScrapeConfig, surroundings: Surroundings) -> None:
+        self.job = job
+        self.dropped_count = 0
+        """Targets that relabelling drops."""
+        self._dropped: list[Discovered] = []
+        self._around = surroundings
+        self._logger = logging.getLogger("sextant.prometheus")
+        self._client = WebClient(job.http, surroundings.clock, USER_AGENT)
+        self._accept = accept_header(job.protocols, job.metric_name_escaping_scheme)
+        self._tasks = TaskSet(self._on_failure)
+        self._finder = Finder(job.job_name, job.discovery, surroundings.registry, surroundings.clock, self._take)
+        self._is_over = False
+        self._built: dict[tuple[str, str], _Built] = {}
+        self._scraped: dict[Target, _Scraped] = {}
+        self._heirs: dict[tuple[tuple[str, str], ...], _Scraped] = {}
+        """Loops of the pool before this one, by the labels of their targets."""
+        self._given: list[_Scraped] = []
+        self._changed = asyncio.Event()
+
+    # what pages show
+
+    @property
+    def active(self) -> list[ActiveTarget]:
+        return [ActiveTarget(target, item.discovered, item.loop.state) for target, item in self._scraped.items()]
+
+    @property
+    def dropped(self) -> Sequence[Discovered]:
+        """The labels of targets that relabelling drops, at most ``keep_dropped_targets``."""
+        return self._dropped
+
+    @property
+    def problem(self) -> str:
+        """Why targets may be missing, in a sentence."""
+        return self._finder.problem
+
+    # its life
+
+    def start(self, previous: "ScrapePool | None" = None) -> None:
+        """Begin; targets that ``previous`` scraped too go on where it stopped."""
+        if previous is not None:
+            self._heirs = {target.labels: item for target, item in previous.give_away().items()}
+        self._finder.start()
+        self._sync()
+        self._tasks.spawn(self._follow_changes(), name=f"{self.job.job_name} targets")
+
+    async def stop(self) -> None:
+        """End at once: the targets are still there, so their series do not end."""
+        self._is_over = True
+        await self._finder.stop()
+        if self._given:
+            await asyncio.wait([item.task for item in self._given])
+        await self._tasks.cancel()
+        for item in self._scraped.values():
+            item.loop.close()
+        await self._client.close()
+
+    async def retire(self) -> None:
+        """End in order: the job is gone, and with it all series."""
+        self._is_over = True
+        await self._finder.stop()
+        ending = [self._end(item) for item in self._scraped.values()]
+        self._scraped.clear()
+        try:
+            await asyncio.gather(*ending)
+        finally:
+            await self.stop()
+
+    def give_away(self) -> dict[Target, _Scraped]:
+        """Let every loop finish its scrape and return them; ``stop`` follows."""
+        self._is_over = True
+        given, self._scraped = self._scraped, {}
+        for item in given.values():
+            self._finish(item)
+        self._given = list(given.values())
+        return given
+
+    # its targets
+
+    def _take(self, origin: str, groups: Sequence[TargetGroup]) -> None:
+        for group in groups:
+            key = (origin, group.source)
+            if group.targets:
+                self._built[key] = self._build(group)
+            else:
+                self._built.pop(key, None)
+        self._changed.set()
+
+    def _build(self, group: TargetGroup) -> _Built:
+        built = _Built(group, [], [])
+        for place, item in enumerate(group.targets):
+            discovered = discovered_labels(self.job, group, item)
+            try:
+                target = make_target(self.job, discovered)
+            except TargetError as error:
+                self._around.options.figures.targets_without_form += 1
+                self._logger.warning(
+                    "Creating target failed",
+                    extra={"job": self.job.job_name, "err": f"instance {place} in group {group.source}: {error}"},
+                )
+                continue
+            if target is None:
+                built.dropped.append(discovered)
+            else:
+                built.kept.append((target, discovered))
+        return built
+
+    async def _follow_changes(self) -> None:
+        clock = self._around.clock
+        while True:
+            await self._changed.wait()
+            await clock.sleep(GATHER_SECONDS)
+            self._changed.clear()
+            begin = clock.monotonic()
+            self._sync()
+            seconds = clock.monotonic() - begin
+            self._around.options.figures.syncs[self.job.job_name].add(seconds)
+            await clock.sleep(seconds * LARGEST_SHARE)
+
+    def _sync(self) -> None:
+        """Begin to scrape targets that are new, and end those that are gone."""
+        if self._is_over:
+            return
+        wanted = {target: discovered for built in self._built.values() for target, discovered in built.kept}
+        most = self.job.keep_dropped_targets or None
+        dropped = [labels for built in self._built.values() for labels in built.dropped]
+        self._dropped, self.dropped_count = dropped[:most], len(dropped)
+        for target in [target for target in self._scraped if target not in wanted]:
+            self._tasks.spawn(self._end(self._scraped.pop(target)), name=f"end of {target.url}")
+        for target, discovered in wanted.items():
+            known = self._scraped.get(target)
+            if known is None:
+                self._scraped[target] = self._begin(target, discovered)
+            else:
+                known.discovered = discovered
+        heirs, self._heirs = self._heirs, {}
+        for item in heirs.values():
+            self._tasks.spawn(self._end(item), name=f"end of {item.loop.target.url}")
+        limit = self.job.target_limit
+        is_beyond = bool(limit) and len(wanted) > limit
+        self._around.options.figures.beyond_target_limit += is_beyond
+        error = f"target_limit exceeded (number of targets: {len(wanted)}, limit: {limit})" if is_beyond else ""
+        for item in self._scraped.values():
+            item.loop.forced_error = error
+
+    def _begin(self, target: Target, discovered: Discovered) -> _Scraped:
+        around = self._around
+        fetcher = Fetcher(
+            self._client,
+            target,
+            self._accept,
+            compresses=self.job.enable_compression,
+            largest_body=self.job.body_size_limit,
+        )
+        sink = around.sink.target(target.labels)
+        loop = TargetLoop(target, self.job, fetcher, sink, around.clock, around.options, around.failed)
+        run = self._run(loop, self._heirs.pop(target.labels, None))
+        return _Scraped(loop, self._tasks.create(run, name=f"scrape {target.url}"), discovered)
+
+    async def _run(self, loop: TargetLoop, previous: _Scraped | None) -> None:
+        if previous is not None:
+            await _wait_for(previous.task)
+            loop.follow(previous.loop)
+            previous.loop.close()
+        await loop.run(self._around.seed)
+
+    @staticmethod
+    def _finish(item: _Scraped) -> None:
+        item.loop.finish()
+        if not item.loop.is_scraping:
+            item.task.cancel()
+
+    async def _end(self, item: _Scraped) -> None:
+        """End the series of a target that is gone, unless it comes back at once."""
+        self._finish(item)
+        await _wait_for(item.task)
+        item.loop.close()
+        clock, interval = self._around.clock, item.loop.target.interval
+        await clock.sleep(interval)
+        time = clock.now()
+        await clock.sleep(interval * 1.1)
+        is_back = any(target.labels == item.loop.target.labels for target in self._scraped)
+        item.loop.end(None if is_back else time)
+
+    def _on_failure(self, error: BaseException) -> None:
+        self._logger.error("%s: %s", self.job.job_name, one_sentence(error), exc_info=error)
+
+
+async def _wait_for(task: asyncio.Task[None]) -> None:
+    """Return when the task has ended, however it did."""
+    if not task.done():
+        await asyncio.wait([task])

@@ -1,0 +1,120 @@
+"""One target's expositions over a connection that is kept: a scrape is one prepared request and its reply."""
+
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
+
+from sextant.foundation.clock import timeout
+from sextant.foundation.errors import one_sentence
+from sextant.prometheus.httpclient.client import Reply, WebClient, exchange, request_head, status_text
+from sextant.prometheus.httpclient.compression import unpacked
+from sextant.prometheus.httpclient.credentials import Pairs
+from sextant.prometheus.httpclient.dialer import Route
+from sextant.prometheus.httpclient.errors import BodyTooLargeError, RequestError
+from sextant.prometheus.scrape.targets import Target
+from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
+from sextant.wire.http.pool import Origin
+
+LARGEST_BODY: Final = 128 * 1024 * 1024
+"""What a target may send unpacked if ``body_size_limit`` is not set."""
+_REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
+
+
+@dataclass(frozen=True, slots=True)
+class Fetched:
+    """An exposition as it came."""
+
+    body: bytes
+    content_type: str
+
+
+class Fetcher:
+    """Asks one target. What the settings add to a request is looked at each time: files may have changed."""
+
+    def __init__(self, client: WebClient, target: Target, accept: str, *, compresses: bool, largest_body: int) -> None:
+        self._client = client
+        self._target = target
+        self._largest = largest_body or LARGEST_BODY
+        self._fields: Pairs = [
+            ("user-agent", client.user_agent),
+            ("accept", accept),
+            ("accept-encoding", "gzip" if compresses else "identity"),
+            ("x-prometheus-scrape-timeout-seconds", f"{float(target.timeout):g}"),
+        ]
+        self._own: Pairs | None = None
+        self._head = b""
+        self._connection: ClientConnection | None = None
+
+    @cached_property
+    def _way(self) -> Route:
+        """Found with the first scrape, so that a malformed address fails its target and not the job."""
+        url = f"unix://{self._target.unix_socket}" if self._target.unix_socket else self._target.url
+        return self._client.route(Origin.parse(url.partition("?")[0]))
+
+    async def fetch(self) -> Fetched:
+        """Ask for an exposition.
+
+        Raises:
+            RequestError: there is none in time.
+
+        """
+        try:
+            async with timeout(self._client.clock, self._target.timeout):
+                reply = await self._ask()
+                if reply.status != 200:
+                    raise RequestError(f"server returned HTTP status {status_text(reply.status)}")
+                encoding = reply.headers.get("content-encoding").strip().lower()
+                body = await unpacked(reply.body, encoding, self._largest, self._client.clock)
+        except TimeoutError as error:
+            raise RequestError(f"Get {quoted_url(self._target)}: context deadline exceeded") from error
+        except BodyTooLargeError as error:
+            raise BodyTooLargeError("body size limit exceeded") from error
+        except BrokenConnectionError as error:
+            raise RequestError(f"Get {quoted_url(self._target)}: {one_sentence(error)}") from error
+        return Fetched(body, reply.headers.get("content-type"))
+
+    def close(self) -> None:
+        """Drop the connection."""
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            connection.abort()
+
+    async def _ask(self) -> Reply:
+        own = await self._client.headers()
+        if own != self._own:
+            self._head = request_head("GET", self._target.url, self._way, [*self._fields, *own], 0)
+            self._own = own
+        connection = self._connection
+        reply: Reply | None = None
+        if connection is not None and connection.is_reusable:
+            try:
+                reply = await self._exchange(connection)
+            except BrokenConnectionError:
+                if connection.has_received:
+                    raise
+        if reply is None:  # there was no connection, or the target had closed it meanwhile
+            reply = await self._exchange(await self._client.connect(self._way))
+        if reply.status in _REDIRECTS and self._client.settings.follow_redirects:
+            return await self._client.request(
+                "GET",
+                self._target.url,
+                headers=self._fields[1:],
+                timeout_seconds=self._target.timeout,
+                largest_reply=self._largest,
+            )
+        return reply
+
+    async def _exchange(self, connection: ClientConnection) -> Reply:
+        self._connection = connection
+        is_done = False
+        try:
+            reply = await exchange(connection, "GET", self._head, b"", self._largest)
+            is_done = connection.is_reusable
+        finally:
+            if not is_done:
+                self.close()
+        return reply
+
+
+def quoted_url(target: Target) -> str:
+    return f'"{target.url}"'

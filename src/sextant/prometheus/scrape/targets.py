@@ -1,0 +1,130 @@
+"""From what discovery finds to what is scraped: labels before and after relabelling, the URL, interval and timeout. Pure."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import quote, urlencode
+
+from sextant.foundation.errors import SextantError
+from sextant.prometheus import relabel
+from sextant.prometheus.config.fields import SettingsError
+from sextant.prometheus.config.scalars import Duration, quoted
+from sextant.prometheus.discovery.target_group import ADDRESS, META, TargetGroup
+from sextant.prometheus.model.labels import Labels, labels_of
+from sextant.prometheus.model.names import is_text
+from sextant.prometheus.scrape.config import ScrapeConfig, check_address
+
+SCHEME: Final = "__scheme__"
+PATH: Final = "__metrics_path__"
+INTERVAL: Final = "__scrape_interval__"
+TIMEOUT: Final = "__scrape_timeout__"
+UNIX_SOCKET: Final = "__unix_socket__"
+CONVERT_CLASSIC: Final = "__convert_classic_histograms_to_nhcb__"
+KEEP_CLASSIC: Final = "__always_scrape_classic_histograms__"
+NATIVE: Final = "__scrape_native_histograms__"
+_PARAMETER: Final = "__param_"
+_FLAGS: Final = {
+    CONVERT_CLASSIC: "convert classic histograms to nhcb",
+    KEEP_CLASSIC: "always scrape classic histograms",
+    NATIVE: "scrape native histograms",
+}
+_TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
+_FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
+
+
+class TargetError(SextantError):
+    """The labels do not say where or how to scrape."""
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """Something to scrape. Equal targets are one."""
+
+    all_labels: Labels
+    """After relabelling, with those that begin with ``__``."""
+    labels: Labels
+    """Those that samples get."""
+    url: str
+    interval: Duration
+    timeout: Duration
+    unix_socket: str = ""
+
+    def flag(self, name: str) -> bool:
+        return dict(self.all_labels).get(name, "") in _TRUE
+
+
+def discovered_labels(job: ScrapeConfig, group: TargetGroup, target: Mapping[str, str]) -> dict[str, str]:
+    """Return the labels of a target before relabelling."""
+    labels = {
+        "job": job.job_name,
+        INTERVAL: str(job.scrape_interval),
+        TIMEOUT: str(job.scrape_timeout),
+        PATH: job.metrics_path,
+        SCHEME: job.scheme,
+        CONVERT_CLASSIC: str(bool(job.convert_classic_histograms_to_nhcb)).lower(),
+        KEEP_CLASSIC: str(bool(job.always_scrape_classic_histograms)).lower(),
+        NATIVE: str(bool(job.scrape_native_histograms)).lower(),
+        **{f"{_PARAMETER}{name}": values[0] for name, values in job.params.items() if values},
+    }
+    given = {**group.labels, **target}
+    labels.update((name, value) for name, value in given.items() if value)
+    return {name: value for name, value in labels.items() if value}
+
+
+def make_target(job: ScrapeConfig, discovered: Mapping[str, str]) -> Target | None:
+    """Return the target with these labels; None if relabelling drops it.
+
+    Raises:
+        TargetError: the labels that remain make no sense.
+
+    """
+    labels = dict(discovered)
+    if not relabel.apply(job.relabel_configs, labels):
+        return None
+    address = labels.get(ADDRESS, "")
+    if not address and not labels.get(UNIX_SOCKET):
+        raise TargetError("no address")
+    try:
+        check_address(address)
+    except SettingsError as error:
+        raise TargetError(str(error)) from error
+    interval, timeout = _time(labels, INTERVAL, "interval"), _time(labels, TIMEOUT, "timeout")
+    if timeout > interval:
+        raise TargetError(
+            "scrape timeout cannot be greater than scrape interval "
+            f"({quoted(labels[TIMEOUT])} > {quoted(labels[INTERVAL])})"
+        )
+    for name, words in _FLAGS.items():
+        if labels.get(name, "true") not in _TRUE | _FALSE:
+            raise TargetError(f"error parsing {words}: invalid syntax: {quoted(labels[name])}")
+    kept = {name: value for name, value in labels.items() if not name.startswith(META)}
+    kept.setdefault("instance", address)
+    for name, value in kept.items():
+        if not is_text(value):
+            raise TargetError(f"invalid label value for {quoted(name)}: {quoted(value)}")
+    all_labels = labels_of(kept)
+    public = tuple((name, value) for name, value in all_labels if not name.startswith("__"))
+    return Target(all_labels, public, _url(job, kept), interval, timeout, kept.get(UNIX_SOCKET, ""))
+
+
+def _time(labels: Mapping[str, str], name: str, word: str) -> Duration:
+    try:
+        value = Duration.parse(labels.get(name, ""))
+    except ValueError as error:
+        raise TargetError(f"error parsing scrape {word}: {error}") from error
+    if not value:
+        raise TargetError(f"scrape {word} cannot be 0")
+    return value
+
+
+def _url(job: ScrapeConfig, labels: Mapping[str, str]) -> str:
+    parameters = {name: list(values) for name, values in job.params.items()}
+    for name, value in labels.items():
+        if name.startswith(_PARAMETER):
+            parameters.setdefault(name.removeprefix(_PARAMETER), [""])[:1] = [value]
+    query = urlencode(sorted(parameters.items()), doseq=True)
+    path = labels.get(PATH, "")
+    slash = "" if path.startswith("/") or not path else "/"
+    host = labels.get(ADDRESS) or "localhost"
+    escaped = quote(path, safe="/:@!$&'()*+,;=~")
+    return f"{labels.get(SCHEME, 'http')}://{host}{slash}{escaped}{f'?{query}' if query else ''}"

@@ -1,0 +1,50 @@
+"""Cuts a protobuf exposition into pieces that are safe to decode: a message can take 50 times its size in memory."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from sextant.prometheus.textparse.columns import ExpositionError
+
+WHOLE_BYTES: Final = 2 << 20
+"""The most that is decoded at once, and so the size limit of a single metric."""
+_PIECE_BYTES: Final = 32 << 10
+_FIXED_SIZES: Final = {1: 8, 5: 4}
+_VARINT, _SIZED = 0, 2
+
+
+def messages_in(body: bytes) -> Iterator[tuple[int, memoryview]]:
+    """Yield each length-prefixed message with its position."""
+    view, at = memoryview(body), 0
+    while at < len(body):
+        size, at = _varint(view, at)
+        if at + size > len(body):
+            raise ExpositionError(f"unexpected EOF: a metric family of {size} bytes, {len(body) - at} left")
+        yield at, view[at : at + size]
+        at += size
+
+
+def pieces_of(message: memoryview) -> Iterator[memoryview]:
+    """Yield runs of whole fields; each is a message of the same type."""
+    start = at = 0
+    while len(message) - start > WHOLE_BYTES:
+        tag, at = _varint(message, at)
+        if tag & 7 in (_VARINT, _SIZED):
+            number, at = _varint(message, at)
+            at += number if tag & 7 == _SIZED else 0
+        else:
+            at += _FIXED_SIZES.get(tag & 7, 0)
+        if at - start > WHOLE_BYTES:
+            raise ExpositionError(f"size limit exceeded: a single metric of more than {WHOLE_BYTES} bytes")
+        if at - start >= _PIECE_BYTES:
+            yield message[start:at]
+            start = at
+    yield message[start:]
+
+
+def _varint(view: memoryview, at: int) -> tuple[int, int]:
+    number = 0
+    for place, byte in enumerate(view[at : at + 10]):
+        number |= (byte & 0x7F) << 7 * place
+        if byte < 0x80:
+            return number, at + place + 1
+    raise ExpositionError("unexpected EOF in the length of a metric family")

@@ -1,0 +1,114 @@
+"""In what the text format and OpenMetrics differ: heads of samples, metadata, times, exemplars, the end."""
+
+import re
+from dataclasses import dataclass
+from typing import Final
+
+from sextant.prometheus.textparse.columns import ExpositionError, Floats
+from sextant.prometheus.textparse.series_parser import family_name, shown
+
+_NAME: Final = rb"[a-zA-Z_:][a-zA-Z0-9_:]*+"
+_QUOTED: Final = rb'"(?:[^"\\]|\\.)*+"'
+_BRACES: Final = rb'\{(?:[^"{}]|' + _QUOTED + rb")*+\}"
+_TEXT_TYPES: Final = frozenset({"counter", "gauge", "histogram", "summary", "untyped"})
+_OPENMETRICS_TYPES: Final = frozenset(
+    {"counter", "gauge", "histogram", "gaugehistogram", "summary", "info", "stateset", "unknown"}
+)
+
+
+@dataclass(frozen=True, slots=True)
+class MetadataLine:
+    """One of ``HELP``, ``TYPE`` and ``UNIT`` with the family and the text."""
+
+    keyword: str
+    family: str
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Dialect:
+    """A text form. ``head`` matches a line up to its value; ``metadata`` a line of metadata, ``remark`` one without meaning."""
+
+    head: re.Pattern[bytes]
+    metadata: re.Pattern[bytes]
+    remark: re.Pattern[bytes]
+    types: frozenset[str]
+    milliseconds: float
+    """By what a time is multiplied."""
+    end: bytes = b""
+    """The last line."""
+    has_exemplars: bool = False
+
+    def content(self, body: bytes) -> bytes:
+        """Return the lines before the end, each with its newline.
+
+        Raises:
+            ExpositionError: the end is missing, so that something may have been cut off.
+
+        """
+        if not self.end:
+            return body + b"\n" if body and not body.endswith(b"\n") else body
+        text = body.removesuffix(b"\n")
+        if not text.endswith(self.end) or text[-len(self.end) - 1 : -len(self.end)] not in (b"", b"\n"):
+            raise ExpositionError("data does not end with # EOF")
+        return text[: -len(self.end)]
+
+    def takes_times(self, times: Floats | None) -> bool:
+        """Whether all are times: milliseconds must be whole, as seconds in their place would silently be too old."""
+        if times is None:
+            return True
+        if not (abs(times) < 2.0**63 / self.milliseconds).all():
+            return False
+        return self.milliseconds != 1 or not (times % 1).any()
+
+    def line_of_metadata(self, line: bytes) -> MetadataLine | None:
+        """Read a line that is no sample; None if it says nothing.
+
+        Raises:
+            ExpositionError: it must not stand here.
+
+        """
+        match = self.metadata.fullmatch(line)
+        if match is None:
+            if self.remark.fullmatch(line) is None:
+                reason = "expected a valid start token" if line[:1] in b"#{" else "expected value after metric"
+                if self.end and line == self.end:
+                    reason = "unexpected data after # EOF"
+                raise ExpositionError(f"{reason} while parsing: {shown(line)}")
+            return None
+        try:
+            text = (match[3] or b"").decode()
+            found = MetadataLine(match[1].decode(), family_name(match[2].decode()), text)
+        except UnicodeDecodeError as exc:
+            raise ExpositionError(f"help text {shown(line)} is not a valid utf8 string") from exc
+        if found.keyword == "TYPE" and found.text not in self.types:
+            raise ExpositionError(f'invalid metric type "{found.text}" while parsing: {shown(line)}')
+        if found.keyword == "UNIT" and found.text and not found.family.endswith(f"_{found.text}"):
+            raise ExpositionError(f'unit "{found.text}" not a suffix of metric "{found.family}"')
+        return found
+
+
+TEXT: Final = Dialect(
+    head=re.compile(
+        rb"[ \t]*+(?:" + _NAME + rb"(?:[ \t]*+" + _BRACES + rb"[ \t]*+|[ \t]++)|" + _BRACES + rb"[ \t]*+)(?=[^ \t])",
+        re.DOTALL,
+    ),
+    metadata=re.compile(
+        rb"[ \t]*+#[ \t]++(HELP|TYPE)[ \t]++(" + _NAME + rb"|" + _QUOTED + rb")(?:[ \t](.*))?+", re.DOTALL
+    ),
+    remark=re.compile(rb"[ \t]*+(?:#(?![ \t]++(?:HELP|TYPE)[ \t]).*)?+", re.DOTALL),
+    types=_TEXT_TYPES,
+    milliseconds=1.0,
+)
+"""Prometheus' text format, 0.0.4 and 1.0.0."""
+
+OPENMETRICS: Final = Dialect(
+    head=re.compile(rb"(?:" + _NAME + rb"(?:" + _BRACES + rb")?+|" + _BRACES + rb") (?=[^ ])", re.DOTALL),
+    metadata=re.compile(rb"# (HELP|TYPE|UNIT) (" + _NAME + rb"|" + _QUOTED + rb") (.*)", re.DOTALL),
+    remark=re.compile(rb"(?!)"),
+    types=_OPENMETRICS_TYPES,
+    milliseconds=1000.0,
+    end=b"# EOF",
+    has_exemplars=True,
+)
+"""OpenMetrics 0.0.1 and 1.0.0."""

@@ -1,0 +1,48 @@
+"""Exemplars behind the samples of OpenMetrics: ``value # {trace_id="…"} 0.67 1520879607.789``."""
+
+import math
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from sextant.prometheus.model.batch import Exemplar
+from sextant.prometheus.textparse.columns import ExpositionError
+from sextant.prometheus.textparse.numbers import number
+from sextant.prometheus.textparse.series_parser import parse_labels, shown
+
+_EXEMPLAR: Final = re.compile(rb'(\{(?:[^"{}]|"(?:[^"\\]|\\.)*+")*+\}) ([^ ]+)(?: ([^ ]+))?', re.DOTALL)
+_MARK: Final = b" # "
+
+
+def exemplars_apart(text: bytes) -> tuple[bytes, dict[int, bytes]]:
+    """Split lines of values into what stands before the exemplars, and the exemplars by the numbers of their lines."""
+    lines = text.split(b"\n")
+    found: dict[int, bytes] = {}
+    for place, line in enumerate(lines):
+        if _MARK in line:
+            lines[place], _, found[place] = line.partition(_MARK)
+    return b"\n".join(lines), found
+
+
+def parse_exemplars(texts: Mapping[int, bytes], known: Mapping[bytes, Exemplar]) -> dict[int, Exemplar]:
+    """Read the exemplars of ``texts``, taking those that were read before from ``known``. One without a time has the time 0.
+
+    Raises:
+        ExpositionError: one is malformed.
+
+    """
+    return {place: known.get(text) or _parse(text) for place, text in texts.items()}
+
+
+def _parse(text: bytes) -> Exemplar:
+    match = _EXEMPLAR.fullmatch(text)
+    if match is None:
+        raise ExpositionError(f"expected exemplar labels, value and timestamp while parsing: {shown(text)}")
+    try:
+        value = number(match[2])
+        time = number(match[3]) if match[3] else 0.0
+    except ValueError as exc:
+        raise ExpositionError(f"invalid number in exemplar while parsing: {shown(text)}") from exc
+    if not math.isfinite(time):
+        raise ExpositionError(f"invalid exemplar timestamp while parsing: {shown(text)}")
+    return Exemplar(parse_labels(match[1]), value, int(time * 1000))

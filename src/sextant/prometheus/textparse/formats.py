@@ -1,0 +1,95 @@
+"""The forms that a target may be asked for, and which reader belongs to what it answers."""
+
+from collections.abc import Sequence
+from enum import StrEnum
+from typing import Final
+
+from sextant.prometheus.textparse.classic import Grouping
+from sextant.prometheus.textparse.columns import Admission, ExpositionError, Reader
+from sextant.prometheus.textparse.dialects import OPENMETRICS, TEXT
+from sextant.prometheus.textparse.protobuf import ProtobufReader
+from sextant.prometheus.textparse.text import TextReader
+
+
+class Protocol(StrEnum):
+    """Names of ``scrape_protocols``."""
+
+    OPENMETRICS_0_0_1 = "OpenMetricsText0.0.1"
+    OPENMETRICS_1_0_0 = "OpenMetricsText1.0.0"
+    OPENMETRICS_2_0_0 = "OpenMetricsText2.0.0"
+    PROTOBUF = "PrometheusProto"
+    TEXT_0_0_4 = "PrometheusText0.0.4"
+    TEXT_1_0_0 = "PrometheusText1.0.0"
+
+    @property
+    def media_type(self) -> str:
+        return _ACCEPTED[self].partition(";")[0]
+
+
+_ACCEPTED: Final = {
+    Protocol.PROTOBUF: "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited",
+    Protocol.TEXT_0_0_4: "text/plain;version=0.0.4",
+    Protocol.TEXT_1_0_0: "text/plain;version=1.0.0",
+    Protocol.OPENMETRICS_0_0_1: "application/openmetrics-text;version=0.0.1",
+    Protocol.OPENMETRICS_1_0_0: "application/openmetrics-text;version=1.0.0",
+    Protocol.OPENMETRICS_2_0_0: "application/openmetrics-text;version=2.0.0",
+}
+_ESCAPED: Final = frozenset({Protocol.TEXT_1_0_0, Protocol.OPENMETRICS_1_0_0, Protocol.OPENMETRICS_2_0_0})
+"""Those that know how names beyond the old alphabet are to be written."""
+
+DEFAULT_PROTOCOLS: Final = (
+    Protocol.OPENMETRICS_1_0_0,
+    Protocol.OPENMETRICS_0_0_1,
+    Protocol.TEXT_1_0_0,
+    Protocol.TEXT_0_0_4,
+)
+PROTOBUF_FIRST: Final = (Protocol.PROTOBUF, *DEFAULT_PROTOCOLS)
+"""The order when native histograms are wanted."""
+
+
+def accept_header(protocols: Sequence[Protocol], escaping: str) -> str:
+    """Return what a request accepts, the most wanted first."""
+    weight = len(_ACCEPTED) + 1
+    accepted = [
+        f"{_ACCEPTED[protocol]}{f';escaping={escaping}' * (protocol in _ESCAPED)};q=0.{weight - place}"
+        for place, protocol in enumerate(protocols)
+    ]
+    return ",".join([*accepted, f"*/*;q=0.{weight - len(protocols)}"])
+
+
+def media_type_of(content_type: str, fallback: Protocol | None) -> str:
+    """Return the media type that a body is to be read as.
+
+    Raises:
+        ExpositionError: the target names none that is known, and there is no fallback.
+
+    """
+    media_type, _, parameters = (part.strip().lower() for part in content_type.partition(";"))
+    is_known = media_type in {protocol.media_type for protocol in Protocol}
+    if is_known and not (media_type == Protocol.OPENMETRICS_2_0_0.media_type and "version=2.0.0" in parameters):
+        return media_type
+    if fallback is not None:
+        return fallback.media_type
+    if not content_type:
+        raise ExpositionError(
+            "non-compliant scrape target sending blank Content-Type and no fallback_scrape_protocol specified for target"
+        )
+    raise ExpositionError(
+        f'received unsupported Content-Type "{content_type}" and no fallback_scrape_protocol specified for target'
+    )
+
+
+def reader_for(
+    media_type: str,
+    admit: Admission | None = None,
+    *,
+    grouping: Grouping | None = None,
+    native_histograms: bool = True,
+    sample_limit: int = 0,
+    keeps_all: bool = False,
+) -> Reader:
+    """Return a reader of one target's expositions of a type that ``media_type_of`` has given."""
+    if media_type == Protocol.PROTOBUF.media_type:
+        return ProtobufReader(admit, grouping=grouping, native_histograms=native_histograms, sample_limit=sample_limit)
+    dialect = TEXT if media_type == Protocol.TEXT_0_0_4.media_type else OPENMETRICS
+    return TextReader(dialect, admit, grouping=grouping, sample_limit=sample_limit, keeps_all=keeps_all)

@@ -1,0 +1,165 @@
+"""What a reader remembers of the lines of an exposition, to find in the next one that only numbers have changed."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Final, Generic, TypeVar
+
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.prometheus.textparse.columns import Integers
+
+E = TypeVar("E")
+
+PIECE_BYTES: Final = 256 * 1024
+"""What is read at once: it stays in the processor's cache, and is done in about a millisecond."""
+
+NEWLINE: Final = 10
+
+
+@dataclass(slots=True)
+class Piece:
+    """Some whole lines of a body."""
+
+    data: NDArray[np.uint8]
+    begins: Integers
+    ends: Integers
+    """Where the newlines stand."""
+
+    def __len__(self) -> int:
+        return len(self.ends)
+
+
+def pieces(body: bytes) -> Iterator[Piece]:
+    """Cut a body that ends with a newline."""
+    start = 0
+    while start < len(body):
+        end = body.find(b"\n", min(start + PIECE_BYTES, len(body) - 1)) + 1
+        data = np.frombuffer(body, dtype=np.uint8, count=end - start, offset=start)
+        ends = np.flatnonzero(data == NEWLINE)
+        begins = np.empty_like(ends)
+        begins[0] = 0
+        np.add(ends[:-1], 1, out=begins[1:])
+        yield Piece(data, begins, ends)
+        start = end
+
+
+def value_places(piece: Piece, lengths: Integers, are_samples: NDArray[np.bool_]) -> Integers | None:
+    """Return the places of what stands behind the heads of the samples, up to their newlines; None if one has nothing there."""
+    begins = (piece.begins + lengths)[are_samples]
+    sizes = piece.ends[are_samples] - begins + 1
+    if not len(begins):
+        return begins
+    if sizes.min() < 2:
+        return None
+    total = np.cumsum(sizes)
+    places = np.repeat(begins - (total - sizes), sizes)
+    places += np.arange(len(places))
+    return places
+
+
+@dataclass(slots=True)
+class Lines(Generic[E]):
+    """Lines without their numbers: of a sample what stands before its value, of any other line all with its newline."""
+
+    heads: bytes
+    """All of them, one after another."""
+    lengths: Integers
+    """Of each head."""
+    are_samples: NDArray[np.bool_]
+    entries: list[E]
+    """What the reader knows of each sample."""
+    ends: Integers = field(init=False)
+    """Where each head ends in ``heads``; begins with a 0."""
+    samples_before: Integers = field(init=False)
+    """How many samples stand before each line; one more than there are lines."""
+
+    def __post_init__(self) -> None:
+        self.ends = np.concatenate(([0], np.cumsum(self.lengths)))
+        self.samples_before = np.concatenate(([0], np.cumsum(self.are_samples)))
+
+    def __len__(self) -> int:
+        return len(self.lengths)
+
+    def last_head(self) -> bytes:
+        return self.heads[self.ends[-2] :]
+
+    def cut(self, start: int, end: int) -> "Lines[E]":
+        samples = slice(int(self.samples_before[start]), int(self.samples_before[end]))
+        heads = self.heads[self.ends[start] : self.ends[end]]
+        return Lines(heads, self.lengths[start:end], self.are_samples[start:end], self.entries[samples])
+
+    def values_in(self, piece: Piece, start: int) -> Integers | None:
+        """Return the places of the values in ``piece`` if its lines are those from ``start`` on, else None."""
+        end = start + len(piece)
+        if end > len(self):
+            return None
+        places = value_places(piece, self.lengths[start:end], self.are_samples[start:end])
+        if places is None:
+            return None
+        is_head = np.ones(len(piece.data), dtype=np.bool_)
+        is_head[places] = False
+        found = piece.data[is_head].tobytes()
+        return places if found == self.heads[self.ends[start] : self.ends[end]] else None
+
+    def line_after(self, head: bytes, start: int, within: int) -> int:
+        """Return the line after the one with ``head``, looked for from ``start`` on; ``start`` where there is none."""
+        last = min(start + within, len(self))
+        place = self.heads.find(head, int(self.ends[start]), int(self.ends[last])) if start < last else -1
+        line = int(np.searchsorted(self.ends, place)) if place >= 0 else start
+        return line + 1 if place >= 0 and self.ends[line] == place else start
+
+
+def join(parts: list[Lines[E]]) -> Lines[E]:
+    """Return the lines of all parts as one."""
+    if len(parts) == 1:
+        return parts[0]
+    return Lines(
+        b"".join(part.heads for part in parts),
+        np.concatenate([part.lengths for part in parts]) if parts else np.zeros(0, dtype=np.int64),
+        np.concatenate([part.are_samples for part in parts]) if parts else np.zeros(0, dtype=np.bool_),
+        [entry for part in parts for entry in part.entries],
+    )
+
+
+class Follower(Generic[E]):
+    """Follows a new exposition along the lines of the one before, and keeps what is new."""
+
+    def __init__(self, known: Lines[E]) -> None:
+        self._known = known
+        self._parts: list[Lines[E]] = []
+        self._run = 0
+        """Lines since the last part that stood where the old ones do."""
+        self.line = 0
+        """The old line that is expected next."""
+        self.read = 0
+        """Lines that are new or out of place."""
+        self.admitted = 0
+        """Samples among them that are not dropped."""
+
+    @property
+    def has_changed(self) -> bool:
+        return bool(self._parts) or self.line != len(self._known)
+
+    def follow(self, count: int) -> None:
+        """Note that the next ``count`` lines are the old ones."""
+        self.line += count
+        self._run += count
+
+    def take(self, lines: Lines[E]) -> None:
+        """Note lines that are not those expected, and look where the old ones go on."""
+        self._end_run()
+        self._parts.append(lines)
+        self.read += len(lines)
+        self.admitted += len(lines.entries) - lines.entries.count(None)  # type: ignore[arg-type]
+        self.line = self._known.line_after(lines.last_head(), self.line, 4 * len(lines))
+
+    def lines(self) -> Lines[E]:
+        """Return all lines of the new exposition."""
+        self._end_run()
+        return join(self._parts)
+
+    def _end_run(self) -> None:
+        if self._run:
+            self._parts.append(self._known.cut(self.line - self._run, self.line))
+            self._run = 0

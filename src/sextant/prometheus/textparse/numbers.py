@@ -1,0 +1,104 @@
+"""Numbers of many lines read at once.
+
+What stands behind the series of each line is copied out of the exposition as one text; a JSON parser reads it, as it is the fastest
+reader of correctly rounded decimals there is. Whatever is no plain number is looked at by itself.
+"""
+
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+import orjson
+
+from sextant.prometheus.textparse.columns import Floats, Integers
+
+_NEWLINE: Final = 10
+_SPACE: Final = 32
+_PLAIN: Final = b"0123456789.+-eE\n"
+_COMMAS: Final = bytes.maketrans(b"\n ", b",,")
+_NAMED: Final = frozenset(name.encode() for word in ("inf", "infinity") for name in (word, f"+{word}", f"-{word}")) | {
+    b"nan"
+}
+
+
+@dataclass(slots=True)
+class Numbers:
+    """Values, and where some lines have times, which lines those are and their times as they stand."""
+
+    values: Floats
+    stamped: Integers | None = None
+    times: Floats | None = None
+
+
+def number(text: bytes) -> float:
+    """Read one number as Go does.
+
+    Raises:
+        ValueError: it is none, or beyond what a float can hold.
+
+    """
+    value = float(text)
+    if b"_" in text or text != text.strip():
+        raise ValueError(text)
+    if value - value != 0 and text.lower() not in _NAMED:
+        raise ValueError(text)
+    return value
+
+
+def read_numbers(text: bytes, count: int) -> Numbers | None:
+    """Read ``count`` lines of a number each, some with a time behind a space; None if any line is something else."""
+    rest = text.translate(None, _PLAIN)
+    if rest:
+        blank = rest.replace(b" ", b"")
+        if blank and blank != b"NaN" * (len(blank) // 3):
+            return _one_by_one(text, count)
+        if blank:
+            text = text.replace(b"NaN", b"null")
+        if len(rest) != len(blank):
+            return _with_times(text, count)
+    values = _parse(text, count)
+    return _one_by_one(text.replace(b"null", b"NaN"), count) if values is None else Numbers(values)
+
+
+def _parse(text: bytes, count: int) -> Floats | None:
+    if b"-0\n" in text or b"-0 " in text:
+        return None  # an integer has no negative zero
+    try:
+        parsed = orjson.loads(b"[%b]" % text.translate(_COMMAS)[:-1])
+    except orjson.JSONDecodeError:
+        return None
+    return np.array(parsed, dtype=np.float64) if len(parsed) == count else None
+
+
+def _with_times(text: bytes, count: int) -> Numbers | None:
+    data = np.frombuffer(text, dtype=np.uint8)
+    ends = np.flatnonzero(data == _NEWLINE)
+    begins = np.concatenate(([0], ends[:-1] + 1))
+    spaces = np.add.reduceat((data == _SPACE).view(np.uint8), begins, dtype=np.int64)
+    parsed = _parse(text, count + int(spaces.sum())) if spaces.max() == 1 else None
+    if parsed is None:
+        return _one_by_one(text.replace(b"null", b"NaN"), count)
+    stamped = np.flatnonzero(spaces)
+    time_places = stamped + np.arange(1, len(stamped) + 1)
+    return Numbers(np.delete(parsed, time_places), stamped, parsed[time_places])
+
+
+def _one_by_one(text: bytes, count: int) -> Numbers | None:
+    lines = text.split(b"\n")[:-1]
+    if len(lines) != count:
+        return None
+    values = np.empty(count, dtype=np.float64)
+    stamped: list[int] = []
+    times: list[float] = []
+    try:
+        for place, line in enumerate(lines):
+            value, *more = filter(None, line.replace(b"\t", b" ").split(b" "))
+            values[place] = number(value)
+            if more:
+                stamped.append(place)
+                times.append(number(*more))
+    except (ValueError, TypeError):
+        return None
+    if not stamped:
+        return Numbers(values)
+    return Numbers(values, np.array(stamped), np.array(times))

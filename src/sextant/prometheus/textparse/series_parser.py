@@ -1,0 +1,107 @@
+"""The text of a series, ``name{label="value"}`` or ``{"name",label="value"}``, as labels."""
+
+import re
+from itertools import pairwise
+from typing import Final
+
+from sextant.prometheus.model.labels import NAME, Labels, labels_of
+from sextant.prometheus.textparse.columns import ExpositionError
+
+Pairs = list[tuple[str, str]]
+
+_ITEM: Final = re.compile(
+    r'[ \t]*(?:(?P<bare>[a-zA-Z_][a-zA-Z0-9_]*)|"(?P<quoted>(?:[^"\\]|\\.)*+)")[ \t]*'
+    r'(?:(?P<equal>=)[ \t]*"(?P<value>(?:[^"\\]|\\.)*+)"[ \t]*)?,?',
+    re.DOTALL,
+)
+_ESCAPE: Final = re.compile(r'\\([\\"n])')
+
+
+def unescape(text: str) -> str:
+    r"""Resolve ``\\``, ``\"`` and ``\n``; any other backslash stands for itself."""
+    if "\\" not in text:
+        return text
+    return _ESCAPE.sub(lambda match: "\n" if match[1] == "n" else match[1], text)
+
+
+def family_name(text: str) -> str:
+    """Return the name in a line of metadata, which may be quoted."""
+    return unescape(text[1:-1]) if text.startswith('"') else text
+
+
+def parse_series(text: bytes) -> Labels:
+    """Return the labels of a series, sorted. Empty values stay: with ``honor_labels`` they keep a label of the target out.
+
+    Raises:
+        ExpositionError: this is no series, or a label stands in it twice.
+
+    """
+    name, brace, inner = _decoded(text).partition("{")
+    name = name.strip(" \t")
+    if not brace:
+        return ((NAME, name),)
+    pairs = _pairs(inner[:-1], text, may_name=not name)
+    if name:
+        pairs.append((NAME, name))
+    elif not any(key == NAME and value for key, value in pairs):
+        raise ExpositionError(f"metric name not set while parsing: {shown(text)}")
+    return _checked(pairs, text)
+
+
+def parse_labels(text: bytes) -> Labels:
+    """Return what stands within braces; see ``parse_series``."""
+    return labels_of(_checked(_pairs(_decoded(text)[1:-1], text, may_name=False), text))
+
+
+def shown(text: bytes) -> str:
+    """Return a text from outside as it may stand in a message."""
+    quoted = text[:200].decode("utf-8", "replace").replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+    return f'"{quoted}…"' if len(text) > 200 else f'"{quoted}"'
+
+
+def _decoded(text: bytes) -> str:
+    try:
+        return text.decode().strip(" \t")
+    except UnicodeDecodeError as exc:
+        raise ExpositionError(f"invalid UTF-8 label value: {shown(text)}") from exc
+
+
+def _pairs(inner: str, text: bytes, *, may_name: bool) -> Pairs:
+    """Read labels; nearly all are written without blanks, escapes and quoted names."""
+    if "\\" not in inner and inner.endswith('"'):
+        items = inner[:-1].split('",')
+        pairs = [(name, value) for name, _, value in [item.partition('="') for item in items]]
+        if inner.count('"') == 2 * len(items) and all(name.isidentifier() and name.isascii() for name, _ in pairs):
+            return pairs
+    return _careful_pairs(inner, text, may_name=may_name)
+
+
+def _careful_pairs(inner: str, text: bytes, *, may_name: bool) -> Pairs:
+    pairs: Pairs = []
+    at, end = 0, len(inner.rstrip(" \t"))
+    while at < end:
+        item = _ITEM.match(inner, at)
+        if item is None:
+            raise ExpositionError(f"expected label name while parsing: {shown(text)}")
+        at = item.end()
+        if item["equal"]:
+            name = item["bare"] if item["quoted"] is None else unescape(item["quoted"])
+            pairs.append((name, unescape(item["value"])))
+        elif item["quoted"] is None:
+            raise ExpositionError(f"expected equal while parsing: {shown(text)}")
+        elif not may_name:
+            raise ExpositionError(f"metric name already set while parsing: {shown(text)}")
+        else:
+            pairs.append((NAME, unescape(item["quoted"])))
+            may_name = False
+    return pairs
+
+
+def _checked(pairs: Pairs, text: bytes) -> Labels:
+    values = dict(pairs)
+    if len(values) != len(pairs):
+        names = sorted(name for name, _ in pairs)
+        twice = next(name for name, following in pairwise(names) if name == following)
+        raise ExpositionError(f'label name "{twice}" is not unique: invalid sample while parsing: {shown(text)}')
+    pairs.sort()
+    return tuple(pairs)

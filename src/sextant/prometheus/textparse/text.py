@@ -1,0 +1,226 @@
+"""The reader of the text format and of OpenMetrics."""
+
+import re
+from collections.abc import Generator
+from typing import Final
+
+import numpy as np
+
+from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus.model.labels import NAME, Labels
+from sextant.prometheus.textparse.classic import Entry, Grouper, Grouping
+from sextant.prometheus.textparse.columns import (
+    Admission,
+    AdmitAll,
+    ExpositionError,
+    Integers,
+    Reading,
+    SampleLimitError,
+    most_entries,
+)
+from sextant.prometheus.textparse.dialects import Dialect
+from sextant.prometheus.textparse.exemplars import exemplars_apart, parse_exemplars
+from sextant.prometheus.textparse.label_floats import with_plain_bounds
+from sextant.prometheus.textparse.layout import Layout, Samples
+from sextant.prometheus.textparse.line_cache import Follower, Lines, Piece, join, pieces, value_places
+from sextant.prometheus.textparse.numbers import Numbers, read_numbers
+from sextant.prometheus.textparse.series_parser import parse_series, shown, unescape
+from sextant.prometheus.textparse.type_labels import with_type_labels
+
+LINES_BETWEEN_PAUSES: Final = 500
+"""New lines that are read before others get their turn."""
+_REMARK: Final = re.compile(rb"\n(?=[ \t\r]*[#\n])")
+_UNKNOWN: Final = object()
+
+
+def _samples_in(content: bytes) -> int:
+    """Count the lines that have samples."""
+    return content.count(b"\n") - sum(1 for _ in _REMARK.finditer(b"\n" + content))
+
+
+class TextReader:
+    """Reads the expositions of one target in one dialect; see ``columns.Reader``. A ``sample_limit`` of 0 is none.
+
+    ``keeps_all`` says that ``admit`` leaves nothing out: then too many samples are refused before they are read.
+    """
+
+    _lines: Lines[Entry]
+    _layout: Layout
+    _known: dict[bytes, Entry]
+    """By the head of a line."""
+    _same: dict[Labels, Labels]
+    _families: dict[str, Metadata]
+    _types: dict[str, str]
+    """Of families, as the exposition says them."""
+    _exemplars: dict[bytes, Exemplar]
+    """By their texts, those of the last exposition: most stay for many."""
+
+    def __init__(
+        self,
+        dialect: Dialect,
+        admit: Admission | None = None,
+        *,
+        grouping: Grouping | None = None,
+        sample_limit: int = 0,
+        keeps_all: bool = False,
+    ) -> None:
+        self._dialect = dialect
+        self._admit: Admission = admit or AdmitAll()
+        self._limit = sample_limit
+        chosen = grouping or Grouping()
+        self._has_type_labels = chosen.type_labels
+        self._is_countable = keeps_all and sample_limit > 0 and not chosen.is_needed
+        """Whether the lines of an exposition tell how many samples are kept."""
+        self._grouper = Grouper(chosen, self._admit_once) if chosen.is_needed else None
+        self._layout = Layout.of([], Samples(), is_grouped=False)
+        self._forget()
+
+    def reading(self, body: bytes) -> Reading:
+        """Read ``body``."""
+        content = self._dialect.content(body)
+        samples = Samples()
+        follower = Follower(self._lines)
+        exemplars: dict[bytes, Exemplar] = {}
+        try:
+            for piece in pieces(content):
+                places = self._lines.values_in(piece, follower.line)
+                if places is None:
+                    if not follower.read:
+                        self._check_size(content)
+                    lines = yield from self._read_lines(piece, samples)
+                    places = value_places(piece, lines.lengths, lines.are_samples)
+                    follower.take(lines)
+                    self._check_limit(follower.admitted, content)
+                else:
+                    follower.follow(len(piece))
+                self._read_values(piece, places, samples, exemplars)
+                yield
+        finally:
+            self._exemplars = exemplars
+            if max(len(self._known), len(self._families)) > 2 * (len(self._lines) + follower.read) + 1000:
+                self._forget()
+        if follower.has_changed:
+            self._lines = follower.lines()
+            self._layout = Layout.of(self._lines.entries, samples, is_grouped=self._grouper is not None)
+            self._check_limit(self._layout.kept, content)
+        return self._layout.columns(samples)
+
+    def _forget(self) -> None:
+        """Begin anew, as too much of what is remembered has not been seen for long. Series stay the same objects."""
+        self._same = {labels: labels for labels in self._layout.series}
+        self._lines = join([])
+        self._layout = Layout.of([], Samples(), is_grouped=False)
+        self._known = {}
+        self._families = {}
+        self._types = {}
+        self._exemplars = {}
+        if self._grouper is not None:
+            self._grouper.clear()
+
+    def _check_size(self, content: bytes) -> None:
+        """Refuse by the number of lines, before any is read."""
+        lines, most = content.count(b"\n"), most_entries(self._limit)
+        if lines > most:
+            raise SampleLimitError(f"sample limit exceeded: more than {most} lines", scraped=lines, kept=lines)
+        if self._is_countable and lines > self._limit and (count := _samples_in(content)) > self._limit:
+            raise self._too_many(count, count)
+
+    def _check_limit(self, kept: int, content: bytes) -> None:
+        """Refuse too many samples. What was not looked at counts as kept."""
+        if self._limit and kept > self._limit:
+            raise self._too_many(kept, _samples_in(content))
+
+    def _too_many(self, kept: int, scraped: int) -> SampleLimitError:
+        text = f"sample limit exceeded: more than {self._limit} samples"
+        return SampleLimitError(text, scraped=scraped, kept=max(kept, scraped))
+
+    def _read_lines(self, piece: Piece, samples: Samples) -> Generator[None, None, Lines[Entry]]:
+        """Look at each line by itself."""
+        heads: list[bytes] = []
+        entries: list[Entry] = []
+        are_samples: list[bool] = []
+        for place, line in enumerate(piece.data.tobytes().split(b"\n")[:-1]):
+            if place % LINES_BETWEEN_PAUSES == LINES_BETWEEN_PAUSES - 1:
+                yield
+            head = self._head(line)
+            are_samples.append(head is not None)
+            if head is None:
+                self._read_metadata(line, samples)
+                heads.append(line + b"\n")
+            else:
+                entry = self._known.get(head, _UNKNOWN)
+                entries.append(self._new_entry(head) if entry is _UNKNOWN else entry)  # type: ignore[arg-type]
+                heads.append(head)
+        lengths = np.fromiter(map(len, heads), dtype=np.int64, count=len(heads))
+        return Lines(b"".join(heads), lengths, np.array(are_samples, dtype=np.bool_), entries)
+
+    def _head(self, line: bytes) -> bytes | None:
+        """Return what stands before the value of a sample; None for other lines."""
+        head = line[: line.rfind(b" ") + 1]
+        if head in self._known:
+            return head
+        match = self._dialect.head.match(line)
+        return None if match is None else match[0]
+
+    def _new_entry(self, head: bytes) -> Entry:
+        labels = parse_series(head)
+        if b"le=" in head or b"quantile=" in head:
+            name = dict(labels)[NAME]
+            labels = with_plain_bounds(labels, self._types.get(name.removesuffix("_bucket"), ""))
+        grouper = self._grouper
+        entry = self._admit_once(labels) if grouper is None else grouper.entry(labels, self._types)
+        self._known[head] = entry
+        return entry
+
+    def _admit_once(self, labels: Labels) -> Labels | None:
+        """Admit a series, with one object for labels that are equal."""
+        admitted = self._admit(with_type_labels(labels, self._families) if self._has_type_labels else labels)
+        return None if admitted is None else self._same.setdefault(admitted, admitted)
+
+    def _read_metadata(self, line: bytes, samples: Samples) -> None:
+        found = self._dialect.line_of_metadata(line)
+        if found is None:
+            return
+        old = self._families.get(found.family, Metadata())
+        match found.keyword:
+            case "HELP":
+                new = Metadata(old.type, unescape(found.text), old.unit)
+            case "UNIT":
+                new = Metadata(old.type, old.help, found.text)
+            case _:
+                self._types[found.family] = found.text
+                new = Metadata("unknown" if found.text == "untyped" else found.text, old.help, old.unit)
+        if new != old or found.family not in self._families:
+            self._families[found.family] = samples.metadata[found.family] = new
+
+    def _read_values(
+        self, piece: Piece, places: Integers | None, samples: Samples, exemplars: dict[bytes, Exemplar]
+    ) -> None:
+        if places is None:
+            raise self._malformed(piece)
+        text = piece.data[places].tobytes()
+        if self._dialect.has_exemplars and b"#" in text:
+            text, texts = exemplars_apart(text)
+            found = parse_exemplars(texts, self._exemplars)
+            samples.add_exemplars(found)
+            exemplars.update(zip(texts.values(), found.values(), strict=True))
+        numbers = read_numbers(text, text.count(b"\n"))
+        if numbers is None or not self._dialect.takes_times(numbers.times):
+            raise self._malformed(piece)
+        samples.add(numbers, self._dialect.milliseconds)
+
+    def _malformed(self, piece: Piece) -> ExpositionError:
+        """Say which line has no number where one belongs."""
+        for line in piece.data.tobytes().split(b"\n")[:-1]:
+            head = self._head(line)
+            rest = b"" if head is None else line[len(head) :]
+            if (
+                head is not None
+                and self._numbers_of(rest.partition(b" # ")[0] if self._dialect.has_exemplars else rest) is None
+            ):
+                return ExpositionError(f"expected value and timestamp, got {shown(rest)} while parsing: {shown(line)}")
+        return ExpositionError("expected value after metric")
+
+    def _numbers_of(self, rest: bytes) -> Numbers | None:
+        numbers = read_numbers(rest + b"\n", 1)
+        return numbers if numbers is not None and self._dialect.takes_times(numbers.times) else None

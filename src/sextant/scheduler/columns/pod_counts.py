@@ -1,0 +1,225 @@
+"""How many pods of which kind lie on each node, and what the pods there ask of others.
+
+Counts are made when first asked for and kept up to date with every pod that comes and goes, so that a filter is a few passes over
+arrays, however many pods there are.
+"""
+
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Generic, NamedTuple, TypeVar
+
+import numpy as np
+
+from sextant.apimachinery.labels import Selector
+from sextant.scheduler.columns.sparse_sums import Numbers, Tally
+from sextant.scheduler.podinfo import PodInfo
+from sextant.scheduler.selectors import AffinityTerm, PodTerm
+
+T = TypeVar("T")
+
+MAX_QUESTIONS = 512
+"""How many counts are kept; each costs a number per node."""
+
+
+class SelectorIndex(Generic[T]):
+    """Finds the selectors that match some labels without trying each: by one value that a selector demands."""
+
+    def __init__(self) -> None:
+        self._homes: dict[tuple[str, str] | None, dict[T, Selector]] = {}
+
+    def add(self, selector: Selector, item: T) -> None:
+        for pair in _demanded(selector) or (None,):
+            self._homes.setdefault(pair, {})[item] = selector
+
+    def discard(self, selector: Selector, item: T) -> None:
+        for pair in _demanded(selector) or (None,):
+            del self._homes[pair][item]
+            if not self._homes[pair]:
+                del self._homes[pair]
+
+    def matching(self, labels: Mapping[str, str]) -> Iterator[T]:
+        for pair in (None, *labels.items()):
+            for item, selector in self._homes.get(pair, {}).items():
+                if selector.matches(labels):
+                    yield item
+
+
+def _demanded(selector: Selector) -> set[tuple[str, str]]:
+    """Return labels of which a pod must have one to match; none if the selector demands no value."""
+    for one in selector.requirements:
+        if one.operator in ("=", "==", "in"):
+            return {(one.key, value) for value in one.values}
+    return set()
+
+
+class Question(NamedTuple):
+    """Pods that match every part: the namespaces (None: all of them) and the selector."""
+
+    parts: tuple[tuple[frozenset[str] | None, Selector], ...]
+    counts_leaving: bool
+
+    def matches(self, pod: PodInfo) -> bool:
+        if pod.is_leaving and not self.counts_leaving:
+            return False
+        return all(
+            (namespaces is None or pod.namespace in namespaces) and selector.matches(pod.labels)
+            for namespaces, selector in self.parts
+        )
+
+
+class TermKind(NamedTuple):
+    """What a pod's affinity asks: near or away from others, as a demand or as a wish."""
+
+    is_near: bool
+    is_required: bool
+
+
+class _Carried(NamedTuple):
+    kind: TermKind
+    term: AffinityTerm
+
+
+class Census:
+    """Follows the pods of ``Columns``, which tells it of each that is counted or no longer counted."""
+
+    def __init__(self, capacity: int) -> None:
+        self._capacity = capacity
+        self._pods: dict[str, tuple[PodInfo, int]] = {}
+        self._answers: OrderedDict[Question, Numbers] = OrderedDict()
+        self._questions: SelectorIndex[Question] = SelectorIndex()
+        self._labelled: dict[tuple[str, str], set[str]] = {}
+        self._owners = Tally(capacity)
+        self.terms_version = 0
+        """Rises when a pod brings an affinity term that no other has."""
+        self._carried: SelectorIndex[_Carried] = SelectorIndex()
+
+    def __len__(self) -> int:
+        return len(self._pods)
+
+    def fork(self) -> "Census":
+        """Return a census of the same pods that counts anew what it is asked."""
+        twin = Census(self._capacity)
+        for pod, slot in self._pods.values():
+            twin.add(pod, slot)
+        return twin
+
+    def grow(self, capacity: int) -> None:
+        self._owners.grow(capacity)
+        added = capacity - self._capacity
+        self._capacity = capacity
+        for question, counts in self._answers.items():
+            self._answers[question] = np.concatenate([counts, np.zeros(added)])
+
+    def find(self, uid: str) -> tuple[PodInfo, int] | None:
+        """A pod and its slot."""
+        return self._pods.get(uid)
+
+    def add(self, pod: PodInfo, slot: int) -> None:
+        self._pods[pod.uid] = (pod, slot)
+        for pair in pod.labels.items():
+            self._labelled.setdefault(pair, set()).add(pod.uid)
+        self._count(pod, slot, 1)
+
+    def refresh(self, pod: PodInfo) -> int:
+        """Replace a pod by one that counts alike; return its slot."""
+        slot = self._pods[pod.uid][1]
+        self._pods[pod.uid] = (pod, slot)
+        return slot
+
+    def remove(self, uid: str) -> None:
+        pod, slot = self._pods.pop(uid)
+        for pair in pod.labels.items():
+            self._labelled[pair].remove(uid)
+            if not self._labelled[pair]:
+                del self._labelled[pair]
+        self._count(pod, slot, -1)
+
+    def _count(self, pod: PodInfo, slot: int, sign: int) -> None:
+        for question in self._questions.matching(pod.labels):
+            if question.matches(pod):
+                self._answers[question][slot] += sign
+        for carried in _carried_by(pod):
+            if carried not in self._owners:
+                self._carried.add(carried.term.pods.selector, carried)
+                self.terms_version += 1
+            self._owners.add(carried, slot, sign)
+            if carried not in self._owners:
+                self._carried.discard(carried.term.pods.selector, carried)
+
+    def per_node(self, question: Question) -> Numbers:
+        """Return how many pods on each node the question means. Not to be changed."""
+        counts = self._answers.get(question)
+        if counts is not None:
+            self._answers.move_to_end(question)
+            return counts
+        counts = np.zeros(self._capacity)
+        pairs = _demanded(question.parts[0][1])
+        for uid in (uid for pair in pairs for uid in self._labelled.get(pair, ())) if pairs else self._pods:
+            pod, slot = self._pods[uid]
+            if question.matches(pod):
+                counts[slot] += 1
+        self._answers[question] = counts
+        self._questions.add(question.parts[0][1], question)
+        if len(self._answers) > MAX_QUESTIONS:
+            oldest, _ = self._answers.popitem(last=False)
+            self._questions.discard(oldest.parts[0][1], oldest)
+        return counts
+
+    def terms_about(
+        self, pod: PodInfo, namespace_labels: Mapping[str, str]
+    ) -> Iterator[tuple[TermKind, AffinityTerm, Numbers]]:
+        """Yield what pods on nodes ask about pods like ``pod``, with how many of them ask it on which slots."""
+        for carried in self._carried.matching(pod.labels):
+            if carried.term.pods.matches(pod.namespace, namespace_labels, pod.labels):
+                yield carried.kind, carried.term, self._owners.per_node(carried)
+
+
+def _carried_by(pod: PodInfo) -> Iterable[_Carried]:
+    if not pod.has_pod_affinity:
+        return
+    for kind, terms in (
+        (TermKind(is_near=True, is_required=True), pod.near),
+        (TermKind(is_near=False, is_required=True), pod.away),
+        (TermKind(is_near=True, is_required=False), pod.rather_near),
+        (TermKind(is_near=False, is_required=False), pod.rather_away),
+    ):
+        for term in terms:
+            yield _Carried(kind, term)
+
+
+def question_of(term: PodTerm, namespaces_like: "NamespaceFinder") -> tuple[frozenset[str] | None, Selector]:
+    """Return the part of a ``Question`` for a term of a pod that is being placed."""
+    if term.other_namespaces.empty:
+        return None, term.selector
+    if term.other_namespaces.nothing:
+        return term.namespaces, term.selector
+    return term.namespaces | namespaces_like.select(term.other_namespaces), term.selector
+
+
+class NamespaceFinder:
+    """The namespaces of the cluster by their labels."""
+
+    def __init__(self) -> None:
+        self._labels: dict[str, Mapping[str, str]] = {}
+        self._selected: dict[Selector, frozenset[str]] = {}
+        self.version = 0
+
+    def set(self, name: str, labels: Mapping[str, str] | None) -> None:
+        """Take in a namespace's labels; None: it is gone."""
+        if labels is None:
+            self._labels.pop(name, None)
+        else:
+            self._labels[name] = labels
+        self._selected.clear()
+        self.version += 1
+
+    def labels_of(self, name: str) -> Mapping[str, str]:
+        return self._labels.get(name, {})
+
+    def select(self, selector: Selector) -> frozenset[str]:
+        found = self._selected.get(selector)
+        if found is None:
+            found = self._selected[selector] = frozenset(
+                name for name, labels in self._labels.items() if selector.matches(labels)
+            )
+        return found

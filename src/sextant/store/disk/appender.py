@@ -1,0 +1,138 @@
+"""The newest file of the log, as it is written to.
+
+Frames go into zeros that were written before: overwriting is quicker to sync than growing, as the file system has nothing to
+note. For large frames, though, the disk would have twice the work: their space is only reserved. Whole pages are written, with what
+the first one holds already and zeros after the frame, so none must be read.
+"""
+
+import errno
+import os
+from contextlib import suppress
+from mmap import mmap
+from pathlib import Path
+from typing import Final
+
+from sextant.foundation.aio import PAGE_BYTES, DurableWriter
+from sextant.store.disk.compaction import write_all
+from sextant.store.disk.frame import Frame
+from sextant.store.disk.segment import HEADER_BYTES, OpenFile, Segment
+
+ROOM_BYTES: Final = 1 << 20
+"""Zeros written at once."""
+LARGE_BYTES: Final = 32 << 10
+"""Space is reserved for frames from this size on."""
+FULL_DISK: Final = (errno.ENOSPC, errno.EDQUOT)
+_ZEROS: Final = memoryview(mmap(-1, ROOM_BYTES))
+
+
+class Appender:
+    """Writes to the file at ``path``, of which there are ``room`` bytes, zeros from ``end`` on."""
+
+    def __init__(self, path: Path, file: OpenFile, end: int, room: int) -> None:
+        self.end = end
+        self.room = room
+        self._file = file
+        self._written = 0
+        self._direct = _open_direct(path)
+        self._page = os.pread(file.descriptor, end % PAGE_BYTES, end - end % PAGE_BYTES)
+
+    def write(self, frame: bytearray, *, durably: bool) -> None:
+        """Write a frame; return when it is in the system's cache, or durable."""
+        end = self.end + len(frame)
+        self.reach(end)
+        padding = _ZEROS[: max(min(-end % PAGE_BYTES, self.room - end), 0)]
+        write_all(self._file, [self._page, frame, padding], self.end - len(self._page), durably=durably)
+        # a full disk may have had no zeros for it: the next ones come after it
+        self.room = max(self.room, end)
+        self.wrote(frame)
+
+    def begin(self, writer: DurableWriter, frame: bytearray) -> bool:
+        """Have ``writer`` write a frame, after which ``wrote`` must be called; False if it would have to wait."""
+        is_quick = self._direct is not None and self.end + len(frame) + PAGE_BYTES <= self.room
+        if self._direct is None or not is_quick or len(frame) + 2 * PAGE_BYTES > writer.most_bytes:
+            return False
+        try:
+            writer.begin(self._direct.descriptor, (self._page, frame), self.end - len(self._page))
+        except OSError:
+            # nothing has begun; whoever waits for it instead is told why, if it is more than a want of queues
+            return False
+        return True
+
+    def wrote(self, frame: bytearray) -> None:
+        """Note that a frame is in its place."""
+        self.end += len(frame)
+        self._written = len(frame)
+        begun = self.end % PAGE_BYTES
+        self._page = (self._page + frame[-begun:])[-begun:] if begun else b""
+
+    @property
+    def is_short(self) -> bool:
+        """Whether there is not enough room for two more frames like the last one."""
+        return self.room < self.end + 2 * self._written
+
+    def prepare(self, limit: int) -> None:
+        """Make room for what comes, the more the more came, while nobody waits; frames begin before ``limit``."""
+        # space that was only reserved costs next to nothing
+        frames = 32 if self._is_large else 4
+        ahead = max(frames * self._written, self.end // 2)
+        with suppress(OSError):
+            # who needs the room tries again, and is told what is wrong
+            self.reach(min(self.end + ahead, limit + self._written))
+
+    def reach(self, needed: int) -> None:
+        """Have the file written up to ``needed``; a disk that is full may still take the frame itself."""
+        try:
+            if self._is_large and self.room < needed:
+                self._reserve(needed - self.room)
+            while self.room < needed:
+                self._grow()
+        except OSError as exc:
+            if exc.errno not in FULL_DISK:
+                raise
+
+    @property
+    def _is_large(self) -> bool:
+        return self._written >= LARGE_BYTES
+
+    def _reserve(self, size: int) -> None:
+        size += -(self.room + size) % ROOM_BYTES
+        try:
+            os.posix_fallocate(self._file.descriptor, self.room, size)
+        except OSError as exc:
+            if exc.errno in FULL_DISK:
+                raise
+            # not every file system can: then zeros are written, and tell if anything else is wrong
+            return
+        self.room += size
+
+    def _grow(self) -> None:
+        zeros = _ZEROS[: ROOM_BYTES - self.room % ROOM_BYTES]
+        # for any disk: its blocks may be larger than a page
+        is_aligned = len(zeros) == ROOM_BYTES and not ROOM_BYTES % PAGE_BYTES
+        # past the system's cache: copying them there takes longer than a commit
+        write_all(self._direct if self._direct is not None and is_aligned else self._file, [zeros], self.room)
+        self.room += len(zeros)
+
+
+def settle_tail(newest: Segment, last: Frame) -> int:
+    """Write a file's last frame again, of relaxed writes all, and zeros after it; return where the file ends then.
+
+    A sync that failed may have left them in memory alone, where they are read from: what is served must be on the disk, and
+    what is not must never come back.
+    """
+    start = HEADER_BYTES if newest.header.is_relaxed else last.start
+    content = os.pread(newest.file.descriptor, last.end - start, start)
+    end = min(newest.size, last.end + ROOM_BYTES)
+    os.ftruncate(newest.file.descriptor, end)
+    write_all(newest.file, [content.ljust(end - start, b"\0")], start)
+    os.fdatasync(newest.file.descriptor)
+    return end
+
+
+def _open_direct(path: Path) -> OpenFile | None:
+    try:
+        return OpenFile(path, os.O_WRONLY | os.O_DIRECT)
+    except OSError as exc:
+        if exc.errno != errno.EINVAL:
+            raise
+        return None

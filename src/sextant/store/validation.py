@@ -1,0 +1,122 @@
+"""What a request must satisfy before it is looked at: etcd's checks, in etcd's order."""
+
+from collections.abc import Sequence
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass, field
+from typing import Final
+
+from sextant.store.engine import DeleteRangeRequest, Operation, PutRequest, RangeRequest, TxnRequest, WatchRequest
+from sextant.store.errors import Reason, RefusedError
+from sextant.store.ranges import TO_THE_END, KeyRanges
+
+MAX_TXN_OPS: Final = 128
+# of a transaction with all those nested in it: what a log takes in one revision
+MAX_NESTED_OPS: Final = 4096
+MAX_REQUEST_BYTES: Final = 1536 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class RequestLimits:
+    """The largest requests taken."""
+
+    max_txn_ops: int = MAX_TXN_OPS
+    max_request_bytes: int = MAX_REQUEST_BYTES
+
+
+def check_range(request: RangeRequest | DeleteRangeRequest) -> None:
+    if not request.key:
+        raise RefusedError(Reason.EMPTY_KEY)
+
+
+def check_watch(request: WatchRequest) -> None:
+    if not request.key:
+        raise RefusedError(Reason.EMPTY_KEY)
+    if request.range_end and request.range_end != TO_THE_END and request.key >= request.range_end:
+        raise RefusedError(Reason.EMPTY_WATCH_RANGE)
+
+
+def check_put(request: PutRequest) -> None:
+    if not request.key:
+        raise RefusedError(Reason.EMPTY_KEY)
+    if request.ignore_value and request.value:
+        raise RefusedError(Reason.VALUE_PROVIDED)
+    if request.ignore_lease and request.lease:
+        raise RefusedError(Reason.LEASE_PROVIDED)
+
+
+def check_txn(request: TxnRequest, max_ops: int) -> None:
+    """Check sizes and keys of a transaction and of those nested in it, and that no key is written twice.
+
+    Stricter than etcd in two things: a put within a deletion without an end is refused too, where etcd overlooks it, and
+    nesting does not multiply the number of operations without end.
+    """
+    if _check_ops(request, max_ops) > MAX_NESTED_OPS:
+        raise RefusedError(Reason.TOO_MANY_OPS)
+    _check_writes(request.success)
+    _check_writes(request.failure)
+
+
+def _check_ops(request: TxnRequest, max_ops: int) -> int:
+    """Return how many operations there are, nested ones too."""
+    largest = max(len(request.compare), len(request.success), len(request.failure))
+    if largest > max_ops:
+        raise RefusedError(Reason.TOO_MANY_OPS)
+    if not all(compare.key for compare in request.compare):
+        raise RefusedError(Reason.EMPTY_KEY)
+    count = len(request.success) + len(request.failure)
+    for operation in (*request.success, *request.failure):
+        if isinstance(operation, TxnRequest):
+            count += _check_ops(operation, max_ops - largest)
+        elif isinstance(operation, PutRequest):
+            check_put(operation)
+        else:
+            check_range(operation)
+    return count
+
+
+@dataclass(slots=True)
+class _Writes:
+    """The keys that one branch may put, and the ranges it may delete."""
+
+    puts: set[bytes] = field(default_factory=set)
+    deletes: KeyRanges = field(default_factory=KeyRanges)
+
+    def add_puts(self, keys: set[bytes], allowed: AbstractSet[bytes] = frozenset()) -> None:
+        """Add puts; those in ``allowed`` may be there already, being of an alternative that excludes these."""
+        if (self.puts & keys) - allowed or any(self.deletes.contains(key) for key in keys):
+            raise RefusedError(Reason.DUPLICATE_KEY)
+        self.puts |= keys
+
+
+def _check_writes(operations: Sequence[Operation]) -> _Writes:
+    writes = _Writes()
+    plain = [operation.key for operation in operations if isinstance(operation, PutRequest)]
+    if len(plain) == len(operations):
+        writes.puts = set(plain)
+        if len(writes.puts) != len(plain):
+            raise RefusedError(Reason.DUPLICATE_KEY)
+        return writes
+    for operation in operations:
+        if isinstance(operation, DeleteRangeRequest):
+            writes.deletes.add(operation.key, operation.range_end)
+    for operation in operations:
+        if isinstance(operation, TxnRequest):
+            success, failure = _check_writes(operation.success), _check_writes(operation.failure)
+            writes.add_puts(success.puts)
+            writes.add_puts(failure.puts, allowed=success.puts)
+            for key, range_end in (*success.deletes, *failure.deletes):
+                writes.deletes.add(key, range_end)
+    for operation in operations:
+        if isinstance(operation, PutRequest):
+            writes.add_puts({operation.key})
+    return writes
+
+
+def request_size(operation: Operation) -> int:
+    """Return the bytes of keys and values in a request, about what it takes on the wire."""
+    if isinstance(operation, PutRequest):
+        return len(operation.key) + len(operation.value) + 16
+    if isinstance(operation, TxnRequest):
+        compares = sum(len(compare.key) + 16 for compare in operation.compare)
+        return compares + sum(request_size(inner) for inner in (*operation.success, *operation.failure))
+    return len(operation.key) + len(operation.range_end) + 16

@@ -1,0 +1,71 @@
+"""From the places of a configuration to one that has been read and planned."""
+
+import logging
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from msgspec import structs
+
+from sextant.telemetry.catalog import Catalog
+from sextant.telemetry.config import CollectorConfig, CollectorConfigError, Configured, read_config
+from sextant.telemetry.confmap.documents import ConfmapError
+from sextant.telemetry.confmap.providers import providers
+from sextant.telemetry.confmap.resolver import Resolver
+from sextant.telemetry.feature_gates import APPEND_LISTS, NO_PIPELINES, QUEUE_BATCHES
+from sextant.telemetry.pipeline.graph import plan_of
+from sextant.telemetry.pipeline.plan import PlanError
+from sextant.telemetry.sending.config import BatchConfig, QueueConfig
+
+logger = logging.getLogger("sextant.telemetry")
+
+
+async def load_config(
+    uris: Sequence[str],
+    catalog: Catalog,
+    gates: Mapping[str, bool],
+    *,
+    environ: Mapping[str, str] | None = None,
+    is_planned: bool = True,
+) -> CollectorConfig:
+    """Read the configuration at ``uris`` and connect its pipelines to see whether that is possible.
+
+    Raises:
+        SextantError: it cannot be used; the text says why in otelcol's words.
+
+    """
+    try:
+        resolver = Resolver(uris, providers(logger, environ), appends_lists=gates[APPEND_LISTS])
+        raw = await resolver.resolve()
+    except ConfmapError as error:
+        raise CollectorConfigError(f"failed to get config: cannot resolve the configuration: {error}") from error
+    config = read_config(raw, catalog, allows_no_pipelines=gates[NO_PIPELINES])
+    if gates[QUEUE_BATCHES]:
+        exporters = {id_: _batching(one) for id_, one in config.components["exporters"].items()}
+        config = replace(config, components={**config.components, "exporters": exporters})
+    if is_planned:
+        check_plan(config)
+    return config
+
+
+def _batching(exporter: Configured) -> Configured:
+    """Give the exporter's queue the default batches if it has none."""
+    queue = getattr(exporter.config, "sending_queue", None)
+    if not isinstance(queue, QueueConfig) or queue.batch is not None:
+        return exporter
+    batch = (
+        BatchConfig(min_size=min(BatchConfig().min_size, queue.queue_size)) if queue.sizer == "items" else BatchConfig()
+    )
+    return replace(exporter, config=structs.replace(exporter.config, sending_queue=structs.replace(queue, batch=batch)))
+
+
+def check_plan(config: CollectorConfig) -> None:
+    """Connect the pipelines without making components.
+
+    Raises:
+        CollectorConfigError: that is not possible.
+
+    """
+    try:
+        plan_of(config)
+    except PlanError as error:
+        raise CollectorConfigError(f"failed to build pipelines: {error}") from error

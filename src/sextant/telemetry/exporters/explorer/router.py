@@ -1,0 +1,81 @@
+"""The pages and the JSON API behind them."""
+
+import asyncio
+import re
+from functools import partial
+from importlib.resources import files
+from typing import Final
+from urllib.parse import parse_qsl
+
+import orjson
+
+from sextant.foundation.clock import Clock
+from sextant.telemetry.exporters.explorer import queries
+from sextant.telemetry.exporters.explorer.search import Search
+from sextant.telemetry.exporters.explorer.store import Store, StoreError
+from sextant.telemetry.net.servers import Incoming
+from sextant.wire.http.messages import Request, Response
+
+_PAGES: Final = frozenset({"/", "/traces", "/trace", "/logs", "/map"})
+_QUERIES: Final = {
+    "/api/v1/services": queries.services,
+    "/api/v1/traces": queries.traces,
+    "/api/v1/trace": queries.trace,
+    "/api/v1/logs": queries.logs,
+    "/api/v1/map": queries.service_map,
+}
+_TYPES: Final = {"html": "text/html", "css": "text/css", "js": "text/javascript", "json": "application/json"}
+_POLICY: Final = "default-src 'self'; img-src data:; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
+_LOOPBACK: Final = re.compile(r"(localhost|127(\.\d+){3}|\[::1\])(:\d+)?", re.IGNORECASE)
+
+
+class Site:
+    """Answers browsers. On loopback only loopback names are served, which defeats DNS rebinding."""
+
+    def __init__(self, store: Store, clock: Clock, endpoint: str) -> None:
+        self._store = store
+        self._clock = clock
+        self._is_local = bool(_LOOPBACK.fullmatch(endpoint))
+        self._reading = asyncio.Lock()
+        self._assets = {f"/assets/{file.name}": file for file in (files(__package__) / "assets").iterdir()}
+
+    async def answer(self, incoming: Incoming) -> Response:
+        request = incoming.request
+        host = request.headers.get("host")
+        if self._is_local and host and not _LOOPBACK.fullmatch(host):
+            return _error(403, f"host {host!r} is not served here: use localhost")
+        if request.method not in ("GET", "HEAD"):
+            refusal = _error(405, f"method {request.method} is not allowed")
+            refusal.headers.append(("allow", "GET, HEAD"))
+            return refusal
+        if request.path in _QUERIES:
+            return await self._query(request)
+        asset = self._assets.get("/assets/index.html" if request.path in _PAGES else request.path)
+        if asset is None:
+            return _error(404, "page not found")
+        return _response(200, asset.name.rpartition(".")[2], asset.read_bytes())
+
+    async def _query(self, request: Request) -> Response:
+        try:
+            search = Search.parse(dict(parse_qsl(request.raw_query)), round(self._clock.now() * 1e9))
+            async with self._reading:
+                found = await asyncio.to_thread(self._store.transact, partial(_QUERIES[request.path], search))
+        except ValueError as error:
+            return _error(400, str(error))
+        except StoreError as error:
+            return _error(503, str(error))
+        return _response(200, "json", orjson.dumps(found))
+
+
+def _error(status: int, text: str) -> Response:
+    return _response(status, "json", orjson.dumps({"error": text}))
+
+
+def _response(status: int, extension: str, body: bytes) -> Response:
+    headers = [
+        ("content-type", f"{_TYPES[extension]}; charset=utf-8"),
+        ("content-security-policy", _POLICY),
+        ("x-content-type-options", "nosniff"),
+        ("cache-control", "no-cache"),
+    ]
+    return Response(status, headers, body)

@@ -1,0 +1,25 @@
+"""What exporters without a queue count, under the same names as those with one."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from sextant.telemetry.component import Payload, Settings
+from sextant.telemetry.sending.queue_sender import Counters
+
+
+class ExportCounters:
+    """Items that were sent, and that failed."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._by_signal = {signal: Counters(settings.meter, signal) for signal in settings.signals}
+
+    @contextmanager
+    def exporting(self, payload: Payload) -> Iterator[None]:
+        """Count the payload by how the block ends."""
+        counters, items = self._by_signal[payload.signal], payload.item_count
+        try:
+            yield
+        except Exception:
+            counters.failed.add(items)
+            raise
+        counters.sent.add(items)

@@ -1,0 +1,49 @@
+"""The running extensions, and which component uses which."""
+
+from collections.abc import Mapping
+from typing import TypeVar
+
+from sextant.foundation.component import Component
+from sextant.foundation.errors import SextantError
+from sextant.telemetry.config import Configured
+from sextant.telemetry.pipeline.host import ComponentHost
+
+E = TypeVar("E")
+
+
+class ExtensionError(SextantError):
+    """A component refers to an extension that is not there, or is of another kind."""
+
+
+class RunningExtension:
+    """An extension with what it was made from."""
+
+    def __init__(self, configured: Configured, component: Component, host: ComponentHost) -> None:
+        self.configured = configured
+        self.component = component
+        self.host = host
+
+
+class ExtensionView:
+    """What one component sees of the extensions; ``used`` are those it asked for."""
+
+    def __init__(self, running: Mapping[str, RunningExtension]) -> None:
+        self._running = running
+        self.used: frozenset[str] = frozenset()
+
+    def get(self, id_: str, kind: type[E]) -> E:
+        """Return the extension ``id_`` if it offers what ``kind`` says.
+
+        Raises:
+            ExtensionError: it does not, or there is none.
+
+        """
+        found = self._running.get(id_)
+        if found is None:
+            raise ExtensionError(
+                f'failed to resolve extension "{id_}": not found (valid values: {sorted(self._running)})'
+            )
+        if not isinstance(found.component, kind):
+            raise ExtensionError(f'extension "{id_}" is not a {kind.__name__}')
+        self.used |= {id_}
+        return found.component

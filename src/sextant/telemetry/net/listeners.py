@@ -1,0 +1,68 @@
+"""Listening sockets that stay open while their component is exchanged: nobody is refused meanwhile."""
+
+import socket
+from collections.abc import Hashable
+from ipaddress import ip_address
+
+from sextant.telemetry.reload_state import Kept
+from sextant.wire.http.accept import TCPListener, bind_tcp
+from sextant.wire.tls import ServerTLS
+
+
+def host_and_port(endpoint: str) -> tuple[str, int]:
+    """Read ``host:port``, ``[::1]:port`` or ``:port``.
+
+    Raises:
+        ValueError: it is something else.
+
+    """
+    host, colon, port = endpoint.rpartition(":")
+    if not colon or not port.isdigit() or int(port) > 65535:
+        raise ValueError(f'invalid endpoint "{endpoint}": want host:port')
+    return host.removeprefix("[").removesuffix("]"), int(port)
+
+
+class KeptListener:
+    """A listener for ``owner``, one server of a component; ``close`` when it has stopped serving.
+
+    A port that was chosen freely stays the owner's.
+    """
+
+    def __init__(self, kept: Kept, endpoint: str, owner: str = "") -> None:
+        self._kept = kept
+        self._host, self._port = host_and_port(endpoint)
+        self._key: Hashable = ("tcp", self._host, self._port or owner)
+        self._socket: socket.socket | None = None
+
+    async def open(self, tls: ServerTLS | None = None) -> TCPListener:
+        """Return where to serve; the socket may be another component's that is about to end.
+
+        Raises:
+            OSError: the address cannot be bound.
+
+        """
+        bound = None
+        if not self._kept.users(self._key):
+            bound = await bind_tcp(TCPListener(self._host, self._port))
+        self._socket = self._kept.take(self._key, lambda: _given(bound))
+        return TCPListener(self._host, self._port, tls, self._socket.dup())
+
+    def close(self) -> None:
+        """Close the socket unless another component serves on it. Safe twice, and unopened."""
+        sock, self._socket = self._socket, None
+        if sock is not None and self._kept.give_back(self._key):
+            sock.close()
+
+
+def _given(bound: socket.socket | None) -> socket.socket:
+    if bound is None:
+        raise RuntimeError("a kept socket was given back meanwhile")
+    return bound
+
+
+def is_everywhere(host: str) -> bool:
+    """Whether a server at ``host`` can be reached from other machines through every interface."""
+    try:
+        return not host or ip_address(host).is_unspecified
+    except ValueError:
+        return False

@@ -1,0 +1,268 @@
+"""Servers by a component's configuration: who may send is checked, bodies are unpacked within limits, and the socket outlives a reload."""
+
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from sextant.foundation.component import Host
+from sextant.telemetry.component import Settings
+from sextant.telemetry.interfaces import ServerAuthenticator, UnauthenticatedError
+from sextant.telemetry.net.compression import ENCODINGS, decompress
+from sextant.telemetry.net.config import CORSConfig, GRPCServerConfig, HTTPServerConfig, ServerConfig
+from sextant.telemetry.net.listeners import KeptListener, host_and_port, is_everywhere
+from sextant.telemetry.pdata.payload import Client
+from sextant.wire.budget import UploadBudget
+from sextant.wire.grpc.framing import GrpcError, Status
+from sextant.wire.grpc.server import GrpcServer, ServerCall, Services
+from sextant.wire.http.dispatch import plain
+from sextant.wire.http.messages import BodyTooLargeError, Headers, Reply, Request, Response
+from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
+
+MOST_BODY_BYTES: Final = 20 << 20
+MOST_UNFINISHED_BYTES: Final = 128 << 20
+_PIECE_BYTES: Final = 64
+"""What a piece of a body costs besides its content."""
+_MIB: Final = 1 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class Incoming:
+    """A request that may be served: its body is read and unpacked."""
+
+    request: Request
+    body: bytes
+    client: Client
+
+
+Handler = Callable[[Incoming], Awaitable[Response]]
+Refuse = Callable[[Request, int, str], Response]
+
+
+def refuse_plainly(_: Request, status: int, text: str) -> Response:
+    """Answer with the reason as text."""
+    return plain(status, text)
+
+
+class _Endpoint:
+    """What both kinds of servers do around their start."""
+
+    def __init__(self, config: ServerConfig, settings: Settings, authenticator: str) -> None:
+        self._endpoint = config
+        self._settings = settings
+        self._authenticator = authenticator
+        self._authentication: ServerAuthenticator | None = None
+        owner = f"{settings.id} {type(self).__name__}"
+        self._listener = None if config.transport == "unix" else KeptListener(settings.kept, config.endpoint, owner)
+        self._server: HttpServer | None = None
+        self._budget = UploadBudget(MOST_UNFINISHED_BYTES)
+
+    @property
+    def address(self) -> tuple[str, int] | str:
+        """Where it serves, once started."""
+        assert self._server is not None
+        return self._server.addresses[0]
+
+    async def _open(self) -> TCPListener | UnixListener:
+        if self._authenticator:
+            extensions = self._settings.extensions
+            self._authentication = extensions.get(self._authenticator, ServerAuthenticator)  # type: ignore[type-abstract]
+        if self._listener is None:
+            return UnixListener(self._endpoint.endpoint)
+        if is_everywhere(host_and_port(self._endpoint.endpoint)[0]):
+            text = "%s listens on every network interface: others may send to it"
+            self._settings.logger.warning(text, self._endpoint.endpoint)
+        tls = self._endpoint.tls
+        return await self._listener.open(None if tls is None else tls.made())
+
+    async def _begin(self, server: HttpServer, host: Host) -> None:
+        try:
+            await server.start(host)
+        except BaseException:
+            self._close()
+            raise
+        self._server = server
+
+    async def stop(self) -> None:
+        """End requests in order. Safe twice, and unstarted."""
+        if self._server is not None:
+            await self._server.stop()
+        self._close()
+
+    def _close(self) -> None:
+        if self._listener is not None:
+            self._listener.close()
+
+    async def _client(self, headers: Headers, address: str) -> Client:
+        """Return who sends.
+
+        Raises:
+            UnauthenticatedError: it must not.
+
+        """
+        auth: Mapping[str, Any] = {}
+        if self._authentication is not None:
+            auth = await self._authentication.authenticate(headers)
+        metadata: dict[str, tuple[str, ...]] = {}
+        if self._endpoint.include_metadata:
+            for name, value in headers:
+                metadata[name] = (*metadata.get(name, ()), value)
+        return Client(address, metadata, auth)
+
+
+class HTTPEndpoint(_Endpoint):
+    """An HTTP server that calls ``handler`` with what may be served; ``refuse`` makes the answers to everything else."""
+
+    def __init__(
+        self, config: HTTPServerConfig, settings: Settings, handler: Handler, refuse: Refuse = refuse_plainly
+    ) -> None:
+        super().__init__(config, settings, config.auth.authenticator if config.auth else "")
+        self._config = config
+        self._handler = handler
+        self._refuse = refuse
+        self._limit = config.max_request_body_size or MOST_BODY_BYTES
+        self._encodings = frozenset(config.compression_algorithms or ENCODINGS)
+        self._cors = None if config.cors is None or not config.cors.allowed_origins else CrossOrigin(config.cors)
+        self._headers = [(name.lower(), str(value)) for name, value in config.response_headers.items()]
+        if config.keepalive is None or not config.keep_alives_enabled:
+            self._headers.append(("connection", "close"))
+
+    async def start(self, host: Host) -> None:
+        await self._begin(HttpServer(self._handle, [await self._open()], self._config.limits(), host.clock), host)
+
+    async def _handle(self, request: Request) -> Reply:
+        allowed = [] if self._cors is None else self._cors.headers(request)
+        if self._cors is not None and self._cors.is_preflight(request):
+            return Response(204, allowed)
+        response = await self._serve(request)
+        response.headers += [*self._headers, *allowed]
+        return response
+
+    async def _serve(self, request: Request) -> Response:
+        headers = request.headers
+        if self._config.auth is not None and self._config.auth.request_params:
+            headers = _with_parameters(request, self._config.auth.request_params)
+        try:
+            client = await self._client(headers, request.peer.address)
+        except UnauthenticatedError as error:
+            return self._refuse(request, 401, str(error))
+        encoding = request.headers.get("content-encoding").strip().lower()
+        if encoding and encoding not in self._encodings:
+            return self._refuse(request, 400, f"unsupported Content-Encoding: {encoding}")
+        try:
+            body = await self._body(request)
+            if body is None:
+                return self._refuse(request, 503, "too many requests are unfinished, and this was the oldest")
+            if encoding:
+                body = decompress(encoding, body, self._limit)
+        except (BodyTooLargeError, ValueError) as error:
+            text = "http: request body too large" if isinstance(error, BodyTooLargeError) else str(error)
+            return self._refuse(request, 400, text)
+        return await self._handler(Incoming(request, body, client))
+
+    async def _body(self, request: Request) -> bytes | None:
+        """Return the whole body, or None if it had to give way to younger ones.
+
+        Raises:
+            BodyTooLargeError: it is beyond the limit.
+
+        """
+        pieces: list[bytes] = []
+        size, upload = 0, object()
+        try:
+            async for piece in request.body_stream:
+                if size and not pieces:
+                    break
+                size += len(piece)
+                if size > self._limit:
+                    raise BodyTooLargeError(self._limit)
+                pieces.append(piece)
+                del piece  # it would outlive an eviction
+                self._budget.hold(upload, size + _PIECE_BYTES * len(pieces), pieces.clear)
+        finally:
+            self._budget.release(upload)
+        return None if size and not pieces else b"".join(pieces)
+
+
+class GRPCEndpoint(_Endpoint):
+    """A gRPC server of the methods that ``register`` adds."""
+
+    def __init__(self, config: GRPCServerConfig, settings: Settings, register: Callable[[Services], None]) -> None:
+        super().__init__(config, settings, config.auth.authenticator if config.auth else "")
+        self._services = Services(message_bytes=(config.max_recv_msg_size_mib or 4) * _MIB)
+        self._limits = config.limits()
+        self._is_anonymous = not config.auth and not config.include_metadata
+        register(self._services)
+        for path in self._services.methods:
+            self._services.method(path).budget = self._budget
+
+    async def start(self, host: Host) -> None:
+        await self._begin(GrpcServer(self._services, [await self._open()], self._limits, host.clock), host)
+
+    @property
+    def is_anonymous(self) -> bool:
+        """Whether nothing but the address is asked of callers."""
+        return self._is_anonymous
+
+    async def client(self, call: ServerCall) -> Client:
+        """Return who calls.
+
+        Raises:
+            GrpcError: it must not.
+
+        """
+        headers = Headers((name, value) for name, value in call.metadata if isinstance(value, str))
+        if "host" not in headers:
+            headers.add("host", call.head.authority.decode("latin-1"))
+        try:
+            return await self._client(headers, call.peer.address)
+        except UnauthenticatedError as error:
+            raise GrpcError(Status.UNAUTHENTICATED, str(error)) from error
+
+
+class CrossOrigin:
+    """What browsers are told of requests from pages of other origins; a ``*`` in an origin stands for anything."""
+
+    def __init__(self, config: CORSConfig) -> None:
+        self._origins = [
+            re.compile(re.escape(origin.lower()).replace(r"\*", ".*")) for origin in config.allowed_origins
+        ]
+        always = ("accept", "content-type", "content-language", "x-requested-with", "origin")
+        self._allowed = ", ".join(dict.fromkeys([*always, *(name.lower() for name in config.allowed_headers)]))
+        self._is_open = "*" in config.allowed_origins
+        self._allows_all = "*" in config.allowed_headers
+        self._exposed = ", ".join(config.exposed_headers)
+        self._max_age = config.max_age
+
+    def is_preflight(self, request: Request) -> bool:
+        return request.method == "OPTIONS" and "access-control-request-method" in request.headers
+
+    def headers(self, request: Request) -> list[tuple[str, str]]:
+        """Return what allows the request; nothing for origins that may not send."""
+        origin = request.headers.get("origin")
+        found = [("vary", "Origin")]
+        if not origin or not any(pattern.fullmatch(origin.lower()) for pattern in self._origins):
+            return found
+        found += [
+            ("access-control-allow-origin", "*" if self._is_open else origin),
+            ("access-control-allow-credentials", "true"),
+        ]
+        if self.is_preflight(request):
+            wanted = request.headers.get("access-control-request-headers")
+            found.append(("access-control-allow-methods", "POST"))
+            found.append(("access-control-allow-headers", wanted if self._allows_all else self._allowed))
+            if self._max_age:
+                found.append(("access-control-max-age", str(self._max_age)))
+        elif self._exposed:
+            found.append(("access-control-expose-headers", self._exposed))
+        return found
+
+
+def _with_parameters(request: Request, names: list[str]) -> Headers:
+    """Return the header fields, some of them replaced by parameters of the query."""
+    headers = request.headers.copy()
+    query = request.query()
+    for name in names:
+        if name in query:
+            headers.set(name, query[name][0])
+    return headers

@@ -1,0 +1,149 @@
+"""Whether received bytes are telemetry. What passes can be joined with other requests: nobody's bad bytes spoil a batch.
+
+The check is a full decode; the bytes stay as they are. Text that is not UTF-8, which the Collector lets pass and strict readers do not,
+is repaired: what cannot be read becomes U+FFFD.
+"""
+
+import re
+from functools import cache
+from operator import itemgetter
+from typing import Any, Final
+
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+from google.protobuf.message import DecodeError
+
+from sextant.foundation.errors import SextantError
+from sextant.telemetry.pdata.decode_limits import explodes
+from sextant.telemetry.pdata.payload import MESSAGE_TYPES, NOBODY, Client, Payload
+from sextant.telemetry.pdata.shallow import ItemsData
+from sextant.telemetry.pdata.signal import Signal
+
+TOO_MANY_MESSAGES: Final = "the request has too many messages for its size: send it in parts"
+_Field = descriptor_pb2.FieldDescriptorProto
+_TRACE_ID: Final = frozenset((0, 16))
+_SPAN_ID: Final = frozenset((0, 8))
+_IDS: Final = itemgetter(slice(0, 28))
+_USUAL: Final = re.compile(rb"(?:\x0a\x10.{16}\x12\x08.{8})*", re.DOTALL)
+
+
+class MalformedError(SextantError):
+    """The bytes are no telemetry of their signal."""
+
+
+def received(signal: Signal, data: bytes, client: Client = NOBODY, *, keeps_message: bool = False) -> Payload:
+    """Check a request and wrap it; with ``keeps_message`` what was decoded stays for those who look into it.
+
+    Raises:
+        MalformedError: it is no telemetry of that signal.
+
+    """
+    kind = MESSAGE_TYPES[signal]
+    if explodes(kind.DESCRIPTOR, data):
+        raise MalformedError(TOO_MANY_MESSAGES)
+    try:
+        message = kind.FromString(data)
+    except DecodeError as error:
+        data = _repaired(signal, data, error)
+        message = kind.FromString(data)
+    count = _checked_count(signal, message, data)
+    return Payload(signal, (data,), client, counts=(count,), message=message if keeps_message else None)
+
+
+def _count_usual_spans(data: bytes) -> int | None:
+    """Return the number of spans if each begins with its two ids, as encoders write them; a few times faster than to ask each."""
+    count = 0
+    for resource in ItemsData.FromString(data).resources:
+        for scope in resource.scopes:
+            spans = scope.items
+            if _USUAL.fullmatch(b"".join(map(_IDS, spans))) is None:
+                return None
+            count += len(spans)
+    return count
+
+
+def _checked_count(signal: Signal, message: Any, data: bytes) -> int:
+    """Return the number of items if their ids have the right lengths."""
+    count = 0
+    if signal is Signal.METRICS:
+        for resource in message.resource_metrics:
+            for scope in resource.scope_metrics:
+                for metric in scope.metrics:
+                    kind = metric.WhichOneof("data")
+                    if kind:
+                        count += len(getattr(metric, kind).data_points)
+        return count
+    if signal is Signal.TRACES and (known := _count_usual_spans(data)) is not None:
+        return known
+    groups = message.resource_spans if signal is Signal.TRACES else message.resource_logs
+    for resource in groups:
+        for scope in resource.scope_spans if signal is Signal.TRACES else resource.scope_logs:
+            items = scope.spans if signal is Signal.TRACES else scope.log_records
+            count += len(items)
+            for item in items:
+                if len(item.trace_id) not in _TRACE_ID:
+                    raise MalformedError("invalid length for TraceID")
+                if len(item.span_id) not in _SPAN_ID:
+                    raise MalformedError("invalid length for SpanID")
+    return count
+
+
+def _repaired(signal: Signal, data: bytes, error: DecodeError) -> bytes:
+    """Return the request with readable texts, if nothing else is wrong with it."""
+    try:
+        message = _lenient(MESSAGE_TYPES[signal].DESCRIPTOR.full_name).FromString(data)
+    except DecodeError:
+        raise MalformedError(f"proto: {error}") from None
+    _repair(message)
+    repaired: bytes = message.SerializeToString()
+    return repaired
+
+
+def _repair(message: Any) -> None:
+    for field, value in message.ListFields():
+        is_many = hasattr(value, "append") or hasattr(value, "add")
+        if field.message_type is not None:
+            for inner in value if is_many else (value,):
+                _repair(inner)
+        elif field.type == _Field.TYPE_BYTES and field.name.startswith(_TEXT):
+            if is_many:
+                value[:] = [_readable(text) for text in value]
+            else:
+                setattr(message, field.name, _readable(value))
+
+
+def _readable(text: bytes) -> bytes:
+    return text.decode("utf-8", "replace").encode()
+
+
+_TEXT: Final = "text_of_"
+
+
+@cache
+def _lenient(name: str) -> Any:
+    """Return the message type of that name with bytes in place of texts, whose fields are marked by their names."""
+    pool = descriptor_pool.DescriptorPool()
+    _add(pool, descriptor_pool.Default().FindMessageTypeByName(name).file, set())
+    return message_factory.GetMessageClass(pool.FindMessageTypeByName(name))
+
+
+def _add(pool: descriptor_pool.DescriptorPool, file: Any, known: set[str]) -> None:
+    if file.name in known:
+        return
+    known.add(file.name)
+    for dependency in file.dependencies:
+        _add(pool, dependency, known)
+    copy = descriptor_pb2.FileDescriptorProto()
+    file.CopyToProto(copy)
+    for message in copy.message_type:
+        _soften(message)
+    pool.AddSerializedFile(copy.SerializeToString())
+
+
+def _soften(message: descriptor_pb2.DescriptorProto) -> None:
+    for nested in message.nested_type:
+        _soften(nested)
+    for field in message.field:
+        if field.type == _Field.TYPE_STRING:
+            field.type = _Field.TYPE_BYTES
+            field.name = f"{_TEXT}{field.name}"
+            field.ClearField("json_name")

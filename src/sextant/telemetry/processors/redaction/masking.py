@@ -1,0 +1,95 @@
+"""What becomes of a text that must not be seen, or not all of it."""
+
+import hashlib
+import hmac
+from collections.abc import Callable
+from typing import Any, Final
+
+from sextant.telemetry.component import Signal
+from sextant.telemetry.ottl.values import Map
+from sextant.telemetry.processors.redaction.config import RedactionConfig
+from sextant.telemetry.processors.redaction.db_sanitizer import SYSTEMS
+from sextant.telemetry.processors.redaction.url_sanitizer import sanitized, sanitized_name
+
+_HASHES: Final[dict[str, Callable[[bytes], Any]]] = {
+    # the two weak ones only tell values apart, as whoever configures them wants
+    "sha1": lambda data: hashlib.sha1(data, usedforsecurity=False),
+    "md5": lambda data: hashlib.md5(data, usedforsecurity=False),
+    "sha3": hashlib.sha3_256,
+}
+_DATABASE_KINDS: Final = (1, 2, 3)
+"""Internal, server, client."""
+
+
+class Masker:
+    """Masks what the configuration blocks, and cleans paths and statements."""
+
+    def __init__(self, config: RedactionConfig, signal: Signal) -> None:
+        self._needs_system = signal is not Signal.LOGS
+        self._config = config
+        self._blocked = config.patterns("blocked_values")
+        database = config.db_sanitizer
+        self._systems = [
+            (names, frozenset(getattr(database, key).attributes), clean)
+            for key, names, clean in SYSTEMS
+            if getattr(database, key).enabled
+        ]
+        self._urls = frozenset(config.url_sanitizer.attributes) if config.url_sanitizer.enabled else frozenset()
+
+    def hidden(self, text: str) -> str:
+        """Return what stands for a text: a mask or its hash."""
+        name = self._config.hash_function
+        if not name:
+            return self._config.masking_string or "****"
+        if name.startswith("hmac-"):
+            return hmac.new(self._config.hmac_key.encode(), text.encode(), name[5:]).hexdigest()
+        return str(_HASHES[name](text.encode()).hexdigest())
+
+    def attribute(self, text: str, key: str, system: str) -> str:
+        """Return the text of an attribute; ``system`` is the database it may be for, which log records need not name."""
+        text = self._masked(text)
+        if key in self._urls:
+            text = sanitized(text)
+        for names, keys, clean in self._systems:
+            if key in keys and (system in names or not (system or self._needs_system)):
+                text = clean(text)
+        return text
+
+    def body(self, text: str) -> str:
+        """Return a text of a log's body, which is cleaned in every way that is switched on."""
+        text = self._masked(text)
+        if self._config.url_sanitizer.enabled:
+            text = sanitized(text)
+        for _, _, clean in self._systems:
+            text = clean(text)
+        return text
+
+    def name(self, span: Any) -> str:
+        """Return the name for a span."""
+        urls, databases = self._config.url_sanitizer, self._config.db_sanitizer
+        if urls.enabled and urls.sanitize_span_name:
+            name = sanitized_name(span)
+            if name is not None:
+                return name
+        if databases.sanitize_span_name and span.kind in _DATABASE_KINDS:
+            system = database_system(span.attributes)
+            for names, _, clean in self._systems:
+                if system in names:
+                    name = clean(span.name)
+                    return span.name if name in {"", "..."} else name
+        return str(span.name)
+
+    def _masked(self, text: str) -> str:
+        for pattern in self._blocked:
+            text = pattern.replace_each(text, self.hidden)
+        return text
+
+
+def database_system(attributes: Any) -> str:
+    """Return the name of the database that a span is about, in small letters."""
+    found = Map(attributes)
+    for key in ("db.system.name", "db.system"):
+        value = found.get(key)
+        if isinstance(value, str) and value:
+            return value.lower()
+    return ""

@@ -1,0 +1,157 @@
+"""Reading one file, from the place of its mark on. Everything here may block."""
+
+import fcntl
+import gzip
+import os
+import zlib
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from sextant.telemetry.receivers.file_log.checkpoints import Mark
+from sextant.telemetry.receivers.file_log.config import FileLogConfig
+from sextant.telemetry.receivers.stanza.splitter import Splitter
+
+_CHUNK: Final = 256 << 10
+_GZIP: Final = b"\x1f\x8b"
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    """One record, where it begins, and where the next one does."""
+
+    body: Any
+    begin: int
+    next: int
+
+
+class LogFile:
+    """An open file."""
+
+    def __init__(self, path: str, config: FileLogConfig) -> None:
+        self.path = path
+        self._config = config
+        self._file = Path(path).open("rb")  # noqa: SIM115 - closed by whoever reads
+        self.is_packed = config.compression == "gzip" or (
+            config.compression == "auto" and os.pread(self._file.fileno(), 2, 0) == _GZIP
+        )
+        self._unpacked = gzip.GzipFile(fileobj=self._file) if self.is_packed else None
+        self._window = b""
+        self.problem = ""
+        """Why it cannot be read to its end: it is damaged, or packed and not yet whole."""
+
+    def stat(self) -> os.stat_result:
+        """Describe the file that is open, whatever has its name by now."""
+        return os.fstat(self._file.fileno())
+
+    @property
+    def size(self) -> int:
+        """Bytes in the file, packed or not."""
+        return self.stat().st_size
+
+    def fingerprint(self) -> bytes:
+        """Return the first bytes; none for a file that is packed and not yet whole."""
+        return self._read(0, self._config.fingerprint_size)
+
+    def end(self) -> int:
+        """Return where new records will come."""
+        if not self.is_packed:
+            return self.size
+        total = 0
+        while data := self._read(total, _CHUNK):
+            total += len(data)
+        return total
+
+    def lock(self) -> bool:
+        """Keep writers that lock away until ``unlock``; False if one is at work."""
+        try:
+            fcntl.flock(self._file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except OSError:
+            return False
+        return True
+
+    def unlock(self) -> None:
+        fcntl.flock(self._file, fcntl.LOCK_UN)
+
+    def close(self) -> None:
+        if self._config.file_cache_advise:
+            os.posix_fadvise(self._file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        self._file.close()
+
+    def records(self, mark: Mark, splitter: Splitter, now: float, *, is_last: bool = False) -> list[Record]:
+        """Return some records behind the mark, which stays; none at the end. The last look waits for no record's end."""
+        if not mark.offset and mark.fingerprint.startswith(splitter.byte_order_mark):
+            mark.offset = len(splitter.byte_order_mark)
+        is_whole = is_last or splitter.encoding == "nop"
+        size, most = _CHUNK, self._config.max_log_size
+        while mark.is_cut:
+            data = self._read(mark.offset, size)
+            piece = next(splitter.split(data), None)
+            mark.is_cut = piece is None
+            mark.offset += len(data) if piece is None else piece.next
+            if not data:
+                return []
+        while True:
+            data = self._read(mark.offset, size)
+            places = [
+                place for piece in splitter.split(data) for place in self._cut(piece.begin, piece.end, piece.next)
+            ]
+            if not places and len(data) > most:
+                mark.is_cut = self._config.max_log_size_behavior == "truncate"
+                ends = [most] if mark.is_cut else range(most, len(data), most)
+                places = [(end - most, end, end) for end in ends]
+            if places:
+                mark.waiting = 0
+                return [
+                    Record(splitter.body(data[begin:end]), mark.offset + begin, mark.offset + next_)
+                    for begin, end, next_ in places
+                ]
+            if len(data) < size:
+                return (
+                    [Record(splitter.body(data), mark.offset, mark.offset + len(data))]
+                    if data and (is_whole or self._has_rested(mark, len(data), now))
+                    else []
+                )
+            size *= 2
+
+    def _read(self, offset: int, size: int) -> bytes:
+        """Return what is there; nothing of a packed file that is not yet whole."""
+        try:
+            if self._unpacked is None:
+                return os.pread(self._file.fileno(), size, offset)
+            return b"" if self.problem else self._unpack(self._unpacked, offset, size)
+        except (EOFError, OSError, zlib.error) as error:
+            self.problem = str(error)
+            return b""
+
+    def _unpack(self, content: gzip.GzipFile, offset: int, size: int) -> bytes:
+        """Read with the last bytes kept, since a step back would unpack all from the beginning."""
+        begin = content.tell() - len(self._window)
+        if begin <= offset <= content.tell():
+            self._window = self._window[offset - begin :]
+        else:
+            self._window = b""
+            content.seek(offset)
+        self._window += content.read(max(0, size - len(self._window)))
+        return self._window[:size]
+
+    def _cut(self, begin: int, end: int, next_: int) -> Iterator[tuple[int, int, int]]:
+        """Yield where a record is, in pieces if it is too long."""
+        most = self._config.max_log_size
+        if self._config.max_log_size_behavior == "truncate":
+            yield begin, min(end, begin + most), next_
+            return
+        while end - begin > most:
+            yield begin, begin + most, begin + most
+            begin += most
+        yield begin, end, next_
+
+    def _has_rested(self, mark: Mark, size: int, now: float) -> bool:
+        """Say whether what stands behind the last whole record has stopped growing."""
+        if size != mark.waiting:
+            mark.waiting, mark.waiting_since = size, now
+        if not 0 < self._config.force_flush_period < now - mark.waiting_since:
+            return False
+        mark.waiting = 0
+        return True

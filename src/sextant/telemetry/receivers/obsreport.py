@@ -1,0 +1,25 @@
+"""What receivers count, under otelcol's names."""
+
+from sextant.telemetry.meter import Meter
+from sextant.telemetry.pdata.signal import Signal
+from sextant.telemetry.sending.queue_sender import ITEMS
+
+
+class ReceiverCounters:
+    """Items that the pipelines took or refused: ``counters.accepted.add(n)``."""
+
+    def __init__(self, meter: Meter, signal: Signal, transport: str) -> None:
+        items, unit = ITEMS[signal]
+        name = "otelcol_receiver"
+        self.accepted = meter.counter(
+            f"{name}_accepted_{items}",
+            f"Number of {items} successfully pushed into the pipeline.",
+            unit,
+            transport=transport,
+        )
+        self.refused = meter.counter(
+            f"{name}_refused_{items}",
+            f"Number of {items} that could not be pushed into the pipeline.",
+            unit,
+            transport=transport,
+        )

@@ -1,0 +1,81 @@
+"""Jobs from a service that shares them out among collectors."""
+
+import os
+from typing import Any, Final
+from urllib.parse import quote_plus, urlsplit
+
+import yaml
+
+from sextant.foundation.component import Host
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.prometheus.scrape.manager import ScrapeManager
+from sextant.telemetry.component import Settings
+from sextant.telemetry.receivers.prometheus.config import PrometheusReceiverConfig, jobs_of, part_of
+from sextant.wire.http.client import HttpClient
+from sextant.wire.http.messages import TransportError
+from sextant.wire.limits import ClientLimits
+
+_MOST_BYTES: Final = 64 << 20
+_TIMEOUT: Final = 30.0
+_DISCOVERY: Final = ("static_configs", "_sd_configs")
+
+
+class AllocationError(SextantError):
+    """The service did not say what to scrape."""
+
+
+class Allocation:
+    """Asks in intervals for jobs, and lets ``manager`` scrape them besides the configured ones."""
+
+    def __init__(self, config: PrometheusReceiverConfig, manager: ScrapeManager, settings: Settings) -> None:
+        assert config.target_allocator is not None
+        self._given = config.config or {}
+        self._config = config.target_allocator
+        self._manager = manager
+        self._settings = settings
+        self._client: HttpClient | None = None
+        self._answer = b""
+
+    async def run(self, host: Host) -> None:
+        """Ask until cancelled."""
+        url = urlsplit(self._config.endpoint)
+        tls = self._config.tls.made() if url.scheme == "https" else None
+        limits = ClientLimits(response_bytes=_MOST_BYTES)
+        self._client = HttpClient(f"{url.scheme}://{url.netloc}", tls, limits=limits, clock=host.clock)
+        while True:
+            try:
+                await self._ask(self._client, url.path.rstrip("/"))
+            except (AllocationError, TransportError, TimeoutError, ValueError, OSError) as error:
+                self._settings.logger.error(  # noqa: TRY400 - the service's fault, not ours
+                    "Failed to retrieve job list", extra={"error": one_sentence(error)}
+                )
+            await self._settings.clock.sleep(self._config.interval)
+
+    async def close(self) -> None:
+        if self._client is not None:
+            await self._client.close()
+
+    async def _ask(self, client: HttpClient, path: str) -> None:
+        timeout = self._config.timeout or _TIMEOUT
+        headers = [(name.lower(), str(value)) for name, value in self._config.headers.items()]
+        reply = await client.request("GET", f"{path}/scrape_configs", headers=headers, timeout_seconds=timeout)
+        if reply.status != 200:
+            raise AllocationError(f"{self._config.endpoint}/scrape_configs answered {reply.status}")
+        if reply.body == self._answer:
+            return
+        try:
+            found = yaml.safe_load(reply.body.replace(b"$(SHARD)", os.environ.get("SHARD", "0").encode())) or {}
+        except yaml.YAMLError as error:
+            raise AllocationError(f"{self._config.endpoint}/scrape_configs is no YAML: {error}") from error
+        jobs = [self._job(name, job) for name, job in found.items() if isinstance(job, dict)]
+        part = part_of({**self._given, "scrape_configs": [*(self._given.get("scrape_configs") or []), *jobs]})
+        self._manager.apply(jobs_of(part), part.global_.external_labels)
+        self._answer = reply.body
+
+    def _job(self, name: str, job: dict[str, Any]) -> dict[str, Any]:
+        """Return a job whose targets are asked of the service as well."""
+        config = self._config
+        url = f"{config.endpoint}/jobs/{quote_plus(name)}/targets?collector_id={config.collector_id}"
+        discovery = {"refresh_interval": "30s", **(config.http_sd_config or {}), "url": url, "follow_redirects": False}
+        kept = {key: value for key, value in job.items() if not key.endswith(_DISCOVERY)}
+        return {"job_name": name, **kept, **(config.http_scrape_config or {}), "http_sd_configs": [discovery]}

@@ -1,0 +1,46 @@
+"""Entries on their way into the pipeline."""
+
+from sextant.foundation.backoff import Backoff
+from sextant.telemetry.component import Consumer, Payload, Settings, Signal
+from sextant.telemetry.errors import is_permanent
+from sextant.telemetry.receivers.obsreport import ReceiverCounters
+from sextant.telemetry.receivers.stanza.entry import Entry
+from sextant.telemetry.receivers.stanza.records import log_records
+from sextant.telemetry.sending.config import RetryConfig
+
+
+class LogSender:
+    """Passes entries on; what is refused is tried again if the configuration says so, else it is lost."""
+
+    def __init__(self, next_: Consumer, settings: Settings, retry: RetryConfig, transport: str = "") -> None:
+        self._next = next_
+        self._settings = settings
+        self._retry = retry
+        self._counters = ReceiverCounters(settings.meter, Signal.LOGS, transport)
+        self.is_ending = False
+        """Set before the last entries: they have one attempt each."""
+
+    async def send(self, entries: list[Entry]) -> bool:
+        """Return when the entries were taken or given up; False if only the end kept them from another attempt."""
+        if not entries:
+            return True
+        retry, clock = self._retry, self._settings.clock
+        payload = Payload.of(Signal.LOGS, log_records(entries)).shared()
+        pauses = Backoff(retry.initial_interval, max(retry.max_interval, retry.initial_interval), retry.multiplier)
+        deadline = clock.monotonic() + retry.max_elapsed_time
+        while True:
+            try:
+                await self._next.consume(payload)
+            except Exception as error:  # noqa: BLE001 - whatever it is, the receiver goes on
+                pause = pauses.next()
+                is_late = retry.max_elapsed_time and clock.monotonic() + pause > deadline
+                if not retry.enabled or is_permanent(error) or is_late or self.is_ending:
+                    self._counters.refused.add(len(entries))
+                    self._settings.logger.error(  # noqa: TRY400 - it says what happened
+                        "ConsumeLogs() failed, %d records were not taken: %s", len(entries), error
+                    )
+                    return not (self.is_ending and retry.enabled) or is_permanent(error)
+                await clock.sleep(pause)
+            else:
+                self._counters.accepted.add(len(entries))
+                return True

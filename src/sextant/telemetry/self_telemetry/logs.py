@@ -1,0 +1,102 @@
+"""Where the collector's own log goes besides standard error: to files, and by OTLP to others."""
+
+import logging
+import sys
+from collections import deque
+from collections.abc import Mapping
+from contextlib import AsyncExitStack
+from typing import Final
+
+from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord, LogsData, SeverityNumber
+
+from sextant.foundation.clock import timeout
+from sextant.foundation.component import Host
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.logs import JSONFormatter, TextFormatter, extra_fields
+from sextant.foundation.tasks import TaskSet
+from sextant.telemetry.component import Payload, Settings, Signal
+from sextant.telemetry.config import LogProcessing, LogsConfig
+from sextant.telemetry.self_telemetry.declarative import client_of
+
+_LOGGER: Final = logging.getLogger("sextant.telemetry")
+_SEVERITIES: Final = {"WARNING": "WARN", "CRITICAL": "FATAL"}
+
+
+async def log_outputs(config: LogsConfig, about: Mapping[str, str], settings: Settings, host: Host) -> AsyncExitStack:
+    """Write the log where ``config`` says, until what is returned is closed."""
+    async with AsyncExitStack() as stack:
+        handlers: list[logging.Handler] = []
+        for path in set(config.output_paths) - {"stderr"}:
+            handler = logging.StreamHandler(sys.stdout) if path == "stdout" else logging.FileHandler(path)
+            handler.setFormatter(JSONFormatter() if config.encoding == "json" else TextFormatter())
+            stack.callback(handler.close)
+            handlers.append(handler)
+        for processor in config.processors:
+            sender = _Sender(processor.batch or processor.simple or LogProcessing(), about, settings)
+            await sender.start(host)
+            stack.push_async_callback(sender.stop)
+            handlers.append(sender)
+        for one in handlers:
+            _LOGGER.addHandler(one)
+            stack.callback(_LOGGER.removeHandler, one)
+        return stack.pop_all()
+
+
+class _Sender(logging.Handler):
+    """Best effort: nobody who logs waits, and the oldest records go when too many wait."""
+
+    def __init__(self, config: LogProcessing, about: Mapping[str, str], settings: Settings) -> None:
+        super().__init__()
+        self._config = config
+        self._about = about
+        self._clock = settings.clock
+        self._client = client_of(config.exporter, Signal.LOGS, settings)
+        self._waiting: deque[LogRecord] = deque(maxlen=config.max_queue_size)
+        self._tasks = TaskSet(_tell)
+
+    async def start(self, host: Host) -> None:
+        await self._client.start(host)
+        self._tasks.spawn(self._run(), name="own log")
+
+    async def stop(self) -> None:
+        await self._tasks.cancel()
+        await self._send()
+        await self._client.stop()
+
+    def emit(self, record: logging.LogRecord) -> None:
+        severity = _SEVERITIES.get(record.levelname, record.levelname)
+        encoded = LogRecord(time_unix_nano=round(record.created * 1e9), severity_text=severity)
+        encoded.severity_number = getattr(SeverityNumber, f"SEVERITY_NUMBER_{severity}", encoded.severity_number)
+        encoded.body.string_value = _text(record.getMessage())
+        for key, value in {"logger": record.name, **extra_fields(record)}.items():
+            encoded.attributes.add(key=key).value.string_value = _text(value)
+        self._waiting.append(encoded)
+
+    async def _run(self) -> None:
+        while True:
+            await self._clock.sleep(self._config.schedule_delay / 1000)
+            await self._send()
+
+    async def _send(self) -> None:
+        records = [self._waiting.popleft() for _ in range(len(self._waiting))]
+        size = self._config.max_export_batch_size
+        for first in range(0, len(records), size):
+            message = LogsData()
+            group = message.resource_logs.add()
+            for key, value in self._about.items():
+                group.resource.attributes.add(key=key).value.string_value = value
+            group.scope_logs.add(log_records=records[first : first + size])
+            try:
+                async with timeout(self._clock, self._config.export_timeout / 1000):
+                    await self._client.push(Payload.of(Signal.LOGS, message))
+            except (SextantError, OSError) as error:
+                _tell(error)
+
+
+def _text(value: object) -> str:
+    return str(value).encode(errors="replace").decode()
+
+
+def _tell(error: BaseException) -> None:
+    """Warn by a logger whose records are not sent: a failure must not cause the next."""
+    logging.getLogger("sextant").warning("the collector's log was not sent: %s", one_sentence(error))

@@ -1,0 +1,92 @@
+"""Where the collector's measurements of itself go: to servers that show them, and by OTLP to others."""
+
+import logging
+from collections.abc import Sequence
+
+from sextant.foundation.component import Host
+from sextant.telemetry.component import Settings
+from sextant.telemetry.config import MetricsConfig, PeriodicReader, PrometheusReader
+from sextant.telemetry.meter import Instruments
+from sextant.telemetry.net.listeners import KeptListener
+from sextant.telemetry.reload_state import Kept
+from sextant.telemetry.self_telemetry.exposition import exposition
+from sextant.telemetry.self_telemetry.periodic_reader import Reporter
+from sextant.wire.http.dispatch import plain
+from sextant.wire.http.messages import Reply, Request, Response
+from sextant.wire.http.server import HttpServer
+
+logger = logging.getLogger("sextant.telemetry")
+
+
+class MeasurementReaders:
+    """One server or sender for each entry of ``service::telemetry::metrics::readers``."""
+
+    def __init__(self, instruments: Instruments, about: dict[str, str], host: Host, settings: Settings) -> None:
+        self._settings = settings
+        self._instruments = instruments
+        self._about = about
+        self._host = host
+        self._kept = Kept()
+        self._running: dict[PrometheusReader, tuple[HttpServer, KeptListener]] = {}
+        self._reporters: list[tuple[PeriodicReader, Reporter]] = []
+
+    @property
+    def addresses(self) -> list[tuple[str, int] | str]:
+        return [address for server, _ in self._running.values() for address in server.addresses]
+
+    async def apply(self, config: MetricsConfig) -> None:
+        """Serve where ``config`` says, and no more where it said before.
+
+        Raises:
+            OSError: an address cannot be bound; the others are served as before.
+
+        """
+        wanted = [
+            reader.pull.exporter.prometheus
+            for reader in (config.readers if config.is_on else [])
+            if reader.pull is not None and reader.pull.exporter.prometheus is not None
+        ]
+        for reader in wanted:
+            if reader not in self._running:
+                self._running[reader] = await self._serve(reader)
+        for reader in [reader for reader in self._running if reader not in wanted]:
+            await self._end(reader)
+        await self._report(
+            [reader.periodic for reader in config.readers if config.is_on and reader.periodic is not None]
+        )
+
+    async def _report(self, wanted: Sequence[PeriodicReader]) -> None:
+        """Send to those in ``wanted`` and to no others."""
+        for reader, reporter in list(self._reporters):
+            if reader not in wanted:
+                self._reporters.remove((reader, reporter))
+                await reporter.stop()
+        known = [reader for reader, _ in self._reporters]
+        for reader in wanted:
+            if reader not in known:
+                reporter = Reporter(reader, self._settings, self._instruments, self._about)
+                await reporter.start(self._host)
+                self._reporters.append((reader, reporter))
+
+    async def stop(self) -> None:
+        await self._report([])
+        for reader in list(self._running):
+            await self._end(reader)
+
+    async def _serve(self, reader: PrometheusReader) -> tuple[HttpServer, KeptListener]:
+        async def handle(request: Request) -> Reply:
+            if request.path != "/metrics":
+                return plain(404, "404 page not found")
+            text = exposition(self._instruments, reader, self._about)
+            return Response(200, [("content-type", "text/plain; version=0.0.4; charset=utf-8")], text.encode())
+
+        host = "127.0.0.1" if reader.host == "localhost" else reader.host
+        listener = KeptListener(self._kept, f"{host}:{reader.port}", "measurements")
+        server = HttpServer(handle, [await listener.open()], clock=self._host.clock)
+        await server.start(self._host)
+        return server, listener
+
+    async def _end(self, reader: PrometheusReader) -> None:
+        server, listener = self._running.pop(reader)
+        await server.stop()
+        listener.close()

@@ -1,0 +1,271 @@
+"""The way of one signal through an exporter: from its queue in batches to as many senders as it may have."""
+
+import asyncio
+from collections.abc import Awaitable, Sequence
+from typing import Final, Protocol
+
+from sextant.foundation.component import Host
+from sextant.foundation.errors import one_sentence
+from sextant.telemetry.component import DONE, Payload, Signal
+from sextant.telemetry.errors import OversizedError, PermanentError, PoisonError
+from sextant.telemetry.meter import Meter, Series
+from sextant.telemetry.pdata.batches import halves, merged, split_bytes, split_items
+from sextant.telemetry.pdata.payload import Client
+from sextant.telemetry.sending.config import QueueConfig
+from sextant.telemetry.sending.queue import Entry, Lane, Queue, entry_of
+from sextant.telemetry.sending.retry_sender import Attempts, InterruptedSendError
+
+ITEMS: Final = {
+    Signal.TRACES: ("spans", "{span}"),
+    Signal.METRICS: ("metric_points", "{datapoint}"),
+    Signal.LOGS: ("log_records", "{record}"),
+}
+
+
+class Counters:
+    """What an exporter counts for one signal, under otelcol's names."""
+
+    def __init__(self, meter: Meter, signal: Signal) -> None:
+        items, unit = ITEMS[signal]
+        self._meter = meter
+        self.data_type = str(signal)
+        self.sent = meter.counter(f"otelcol_exporter_sent_{items}", f"Number of {items} successfully sent.", unit)
+        self.failed = meter.counter(f"otelcol_exporter_send_failed_{items}", f"Number of {items} given up.", unit)
+        self.refused = meter.counter(
+            f"otelcol_exporter_enqueue_failed_{items}", f"Number of {items} not taken into the queue.", unit
+        )
+        self.in_flight: Series = meter.gauge(
+            "otelcol_exporter_in_flight_requests",
+            "Number of requests being sent.",
+            "{request}",
+            data_type=self.data_type,
+        )
+        self.batches = meter.histogram(
+            "otelcol_exporter_queue_batch_send_size", "Number of items in a batch.", "{unit}"
+        )
+
+    def watch(self, queue: Queue) -> None:
+        """Show the size of a queue."""
+        gauges = {"size": lambda: float(queue.size), "capacity": lambda: float(queue.capacity)}
+        for name, read in gauges.items():
+            text = f"Current {name} of the retry queue (in batches)."
+            self._meter.gauge(f"otelcol_exporter_queue_{name}", text, "{batch}", read, data_type=self.data_type)
+
+
+class Held(Protocol):
+    """A queue that may have a successor to the exporter."""
+
+    @property
+    def queue(self) -> Queue: ...
+    @property
+    def has_successor(self) -> bool: ...
+    async def close(self) -> None: ...
+
+
+class Channel:
+    """Takes payloads into the queue and sends what waits there."""
+
+    def __init__(
+        self, attempts: Attempts, config: QueueConfig | None, held: Held | None, counters: Counters, host: Host
+    ) -> None:
+        self._attempts = attempts
+        self._config = config or QueueConfig()
+        self._batch = self._config.batch
+        self._keys = [key.lower() for key in self._batch.partition.metadata_keys] if self._batch else []
+        self._held = held
+        self._counters = counters
+        self._host = host
+        self._running = 0
+        self._timer_is_set = False
+        self._is_stopping = False
+        self._is_closed = False
+        self._is_idle = asyncio.Event()
+        self._is_idle.set()
+        if held is not None:
+            counters.watch(held.queue)
+            held.queue.listeners.append(self._pump)
+            self._pump()
+
+    def send(self, payload: Payload) -> Awaitable[None]:
+        """Return when the payload is in the queue, or was sent if there is none or the result is waited for."""
+        held = self._held
+        if held is None:
+            return self._count(payload)
+        entry = entry_of(payload.shared(), self._config, self._host.clock.monotonic())
+        if not self._config.wait_for_result and held.queue.put_now(entry):
+            return DONE
+        return self._put(held, entry, payload)
+
+    async def _put(self, held: Held, entry: Entry, payload: Payload) -> None:
+        config = self._config
+        if config.wait_for_result:
+            entry.result = asyncio.get_running_loop().create_future()
+        try:
+            await held.queue.put(entry, blocks=config.block_on_overflow)
+        except Exception:
+            self._counters.refused.add(payload.item_count)
+            raise
+        if entry.result is not None:
+            await entry.result
+
+    async def stop(self) -> None:
+        """Send what is in a queue in memory, once; leave what is on disk, or what another exporter goes on with."""
+        held = self._held
+        if held is None:
+            return
+        self._is_stopping = True
+        if not held.queue.is_persistent and not held.has_successor:
+            self._pump()
+            while held.queue.lanes:
+                await self._is_idle.wait()
+                self._pump()
+        held.queue.listeners.remove(self._pump)
+        self._is_closed = True
+        await self._is_idle.wait()
+        await held.close()
+
+    def _pump(self) -> None:
+        """Give senders what is ready to be sent."""
+        held = self._held
+        if held is None or self._is_closed:
+            return
+        queue = held.queue
+        delay: float | None = None
+        for key, lane in list(queue.lanes.items()):
+            while lane.entries and self._running < self._config.num_consumers:
+                count, wait = self._ready(lane)
+                if not count:
+                    delay = wait if delay is None else min(delay, wait)
+                    break
+                self._running += 1
+                self._is_idle.clear()
+                self._host.spawn(self._deliver(held, queue.take(key, count)), name="send")
+        if delay is not None and not self._timer_is_set:
+            self._timer_is_set = True
+            self._host.spawn(self._pump_later(delay), name="flush")
+
+    async def _pump_later(self, delay: float) -> None:
+        await self._host.clock.sleep(delay)
+        self._timer_is_set = False
+        self._pump()
+
+    def _ready(self, lane: Lane) -> tuple[int, float]:
+        """Return how many of the lane's entries make a batch now, else 0 and the seconds until they do."""
+        batch = self._batch
+        if batch is None:
+            return 1, 0.0
+        rest = batch.flush_timeout - (self._host.clock.monotonic() - lane.entries[0].entered)
+        if lane.weight < batch.min_size and rest > 0 and not self._is_stopping:
+            return 0, rest
+        count = total = 0
+        for entry in lane.entries:
+            if count and batch.max_size and total + entry.weight > batch.max_size:
+                break
+            count += 1
+            total += entry.weight
+            if total >= batch.min_size:
+                break
+        return count, 0.0
+
+    async def _deliver(self, held: Held, entries: list[Entry]) -> None:
+        is_over = False
+        try:
+            error = await self._send_entries(held.queue, entries)
+            stays = isinstance(error, InterruptedSendError) and (held.queue.is_persistent or held.has_successor)
+            if not stays:
+                if isinstance(error, InterruptedSendError):
+                    self._tell_lost(error, sum(entry.payload.item_count for entry in entries if entry.payload))
+                held.queue.finish(entries)
+                _tell(entries, error)
+                is_over = True
+        finally:
+            self._running -= 1
+            if not self._running:
+                self._is_idle.set()
+            if not is_over:
+                held.queue.give_back(entries)
+            self._pump()
+
+    async def _send_entries(self, queue: Queue, entries: Sequence[Entry]) -> Exception | None:
+        payloads = [payload for entry in entries if (payload := queue.load(entry)) is not None]
+        if not payloads:
+            return None
+        payload = merged(payloads, self._client(payloads[0]))
+        pieces = [payload]
+        if self._batch is not None:
+            self._counters.batches.record(payload.item_count)
+            if self._batch.max_size:
+                cut = split_items if self._batch.sizer == "items" else split_bytes
+                pieces = cut(payload, self._batch.max_size)
+        errors = []
+        for piece in pieces:
+            try:
+                await self._count(piece)
+            except InterruptedSendError as error:
+                return error
+            except Exception as error:  # noqa: BLE001 - told below; the other pieces are sent all the same
+                self._tell_lost(error, piece.item_count)
+                errors.append(error)
+        return errors[0] if errors else None
+
+    def _tell_lost(self, error: Exception, items: int) -> None:
+        text = "Exporting failed. Dropping data."
+        self._host.logger.error(text, extra={"error": one_sentence(error), "dropped_items": items})
+
+    def _client(self, payload: Payload) -> Client:
+        """Return what all of a batch have in common of their senders."""
+        metadata = payload.client.metadata
+        return Client(metadata={key: metadata[key] for key in self._keys if key in metadata})
+
+    async def _count(self, payload: Payload) -> None:
+        """Send a payload and count its items by the outcome."""
+        items = payload.item_count
+        self._counters.in_flight.add(1)
+        try:
+            lost = await self._isolate(payload)
+        except InterruptedSendError:
+            raise
+        except Exception:
+            self._counters.failed.add(items)
+            raise
+        finally:
+            self._counters.in_flight.add(-1)
+        self._counters.sent.add(items - lost)
+        self._counters.failed.add(lost)
+
+    async def _isolate(self, payload: Payload) -> int:
+        """Send a payload; if something in it is refused, send the rest without it. Return how many items were lost."""
+        try:
+            await self._attempts.send(payload)
+        except OversizedError:
+            pieces = split_bytes(payload, payload.size // 2)
+            if len(pieces) == 1:
+                raise
+        except PoisonError:
+            if len(payload.parts) == 1:
+                raise
+            pieces = [*halves(payload)]
+        else:
+            return 0
+        lost = 0
+        for piece in pieces:
+            try:
+                lost += await self._isolate(piece)
+            except PermanentError as error:
+                lost += piece.item_count
+                self._host.logger.error(  # noqa: TRY400 - told in one sentence
+                    "Exporting a part of a batch failed. Dropping that part alone.",
+                    extra={"error": one_sentence(error), "dropped_items": piece.item_count},
+                )
+        return lost
+
+
+def _tell(entries: Sequence[Entry], error: Exception | None) -> None:
+    """Tell those who wait for the result."""
+    for entry in entries:
+        if entry.result is None or entry.result.done():
+            continue
+        if error is None:
+            entry.result.set_result(None)
+        else:
+            entry.result.set_exception(error)

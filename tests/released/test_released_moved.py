@@ -1,0 +1,42 @@
+"""The import hook behind old module paths and names."""
+
+import sys
+from importlib import import_module
+
+import pytest
+
+from sextant import moved
+
+
+def test_an_old_module_is_the_new_one():
+    assert import_module("sextant.scrape.labels") is import_module("sextant.prometheus.model.labels")
+    assert import_module("sextant.pipelines.taskrun.pod") is import_module("sextant.addons.pipelines.taskrun.pod")
+
+
+def test_an_old_package_yields_submodules_that_moved_elsewhere():
+    from sextant.scrape import config, labels
+
+    assert config is import_module("sextant.prometheus.scrape.config")
+    assert labels is import_module("sextant.prometheus.model.labels")
+
+
+def test_a_module_that_never_existed_is_not_found():
+    with pytest.raises(ModuleNotFoundError, match=r"sextant\.scrape\.nothing"):
+        import_module("sextant.scrape.nothing")
+
+
+def test_old_names_members_and_keywords_work(tmp_path, monkeypatch):
+    (tmp_path / "sample.py").write_text(
+        "from dataclasses import dataclass\n@dataclass\nclass New:\n  max_size: int\n  def grow(self, by): return self.max_size + by"
+    )
+    rows = {"Old": "New", "New(most)": "max_size", "New.most": "max_size", "New.more": "grow", "Path": "pathlib:Path"}
+    monkeypatch.setattr(moved, "RENAMED", {f"sextant.sample:{old}": new for old, new in rows.items()})
+    monkeypatch.setattr(sys, "meta_path", [moved.MovedModules(), *sys.meta_path])
+    monkeypatch.setattr("sextant.__path__", [str(tmp_path)])
+    sample = import_module("sextant.sample")
+    del sys.modules["sextant.sample"], sys.modules["sextant"].sample
+
+    value = sample.Old(most=2)
+    value.most += 1
+    assert (type(value), value.max_size, value.more(4), sample.Path) == (sample.New, 3, 7, type(tmp_path).__base__)
+    assert not hasattr(sample, "Other")

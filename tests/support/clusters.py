@@ -1,0 +1,314 @@
+"""Whole clusters for tests, started as a user starts them: by the ``sextant`` command, in processes of their own.
+
+One without a node, for what the API server alone answers, and one with a node in a network namespace of its own,
+where containers run for real. A worker of pytest-xdist that asks for one keeps it for its session: mark modules with
+``xdist_group("api-cluster")`` or ``xdist_group("node-cluster")`` so that all tests of a cluster go to one worker.
+"""
+
+import contextlib
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import threading
+import time
+import zlib
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import IO, Any
+
+import pytest
+
+from sextant.foundation.clock import SystemClock
+from sextant.testing.ports import free_port
+
+CHECKOUT = Path(__file__).resolve().parents[2]
+IMAGE = "sextant.local/hello:1"
+_CLOCK = SystemClock()
+KUBECTL = shutil.which("kubectl")
+
+needs_kubectl = [
+    pytest.mark.kubectl,
+    pytest.mark.skipif(KUBECTL is None, reason="kubectl is not installed"),
+]
+
+
+def why_no_node() -> str:
+    """Why this machine cannot run the cluster with containers, "" if it can."""
+    if sys.platform != "linux" or os.geteuid() != 0:
+        return "containers need root on Linux"
+    path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
+    missing = [name for name in ("runc", "nft", "ip", "unshare", "nsenter") if shutil.which(name, path=path) is None]
+    missing += [] if Path("/bin/busybox").exists() else ["busybox-static"]
+    return f"not installed: {', '.join(missing)}" if missing else ""
+
+
+needs_node = [
+    pytest.mark.root,
+    pytest.mark.slow,
+    pytest.mark.skipif(bool(why_no_node()), reason=why_no_node()),
+]
+
+
+@dataclass(frozen=True)
+class Result:
+    """How a program ended."""
+
+    code: int
+    out: str
+    err: str
+
+    @property
+    def json(self) -> Any:
+        return json.loads(self.out)
+
+    @property
+    def lines(self) -> list[str]:
+        return self.out.splitlines()
+
+
+@dataclass
+class Cluster:
+    """A running cluster. ``prefix`` is what a command needs before it to be in the cluster's network."""
+
+    root: Path
+    prefix: list[str] = field(default_factory=list)
+
+    @property
+    def data_dir(self) -> Path:
+        return self.root / "data"
+
+    @property
+    def kubeconfig(self) -> Path:
+        return self.data_dir / "kubeconfig"
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """No cache of another cluster's discovery, and no kubeconfig of the user's."""
+        return {**os.environ, "KUBECONFIG": str(self.kubeconfig), "KUBECACHEDIR": str(self.root / "cache")}
+
+    def start(self, *flags: str) -> None:
+        started = self.sextant("up", "--detach", *flags, timeout=100)
+        assert started.code == 0, f"{started.err}\n{self.logs()}"
+
+    def stop(self) -> None:
+        stopped = self.sextant("down", timeout=60)
+        assert stopped.code == 0, stopped.err
+
+    def logs(self) -> str:
+        """The ends of the cluster's logs, for the messages of failures."""
+        return "\n".join(
+            f"--- {path.name}\n{path.read_text()[-3000:]}" for path in sorted((self.data_dir / "logs").glob("*.log"))
+        )
+
+    def sextant(self, command: str, *arguments: str, timeout: float = 30) -> Result:
+        data = ["--data-dir", str(self.data_dir)]
+        return self.run([sys.executable, "-m", "sextant", *command.split(), *arguments, *data], timeout=timeout)
+
+    def run(
+        self, command: list[str], *, stdin: str | None = None, timeout: float = 30, env: dict[str, str] | None = None
+    ) -> Result:
+        done = subprocess.run(
+            [*self.prefix, *command],
+            input=stdin if stdin is not None else "",
+            capture_output=True,
+            text=True,
+            timeout=timeout,
+            env=self.environment | (env or {}),
+            check=False,
+        )
+        return Result(done.returncode, done.stdout, done.stderr)
+
+    @contextlib.contextmanager
+    def running(self, command: list[str], env: dict[str, str] | None = None) -> Iterator[subprocess.Popen[str]]:
+        """A program beside the test, ended with it."""
+        pipe = subprocess.PIPE
+        process = subprocess.Popen(
+            [*self.prefix, *command],
+            stdin=pipe,
+            stdout=pipe,
+            stderr=pipe,
+            text=True,
+            env=self.environment | (env or {}),
+        )
+        try:
+            yield process
+        finally:
+            process.kill()
+            process.communicate()
+
+    def pid_of(self, part: str) -> int:
+        """The process of ``control-plane`` or ``node`` of this cluster.
+
+        Raises:
+            AssertionError: There is none.
+
+        """
+        wanted = ["-m", "sextant", "run", part, "--data-dir", str(self.data_dir)]
+        for entry in Path("/proc").glob("[0-9]*/cmdline"):
+            with contextlib.suppress(OSError):
+                if entry.read_bytes().decode().rstrip("\0").split("\0")[-len(wanted) :] == wanted:
+                    return int(entry.parent.name)
+        raise AssertionError(f"no process {part} in {self.data_dir}")
+
+
+class Kubectl:
+    """The real kubectl on one cluster, in a namespace of its own unless the command names another."""
+
+    def __init__(self, cluster: Cluster, namespace: str) -> None:
+        self.cluster = cluster
+        self.namespace = namespace
+
+    def __call__(
+        self, command: str, *more: str, stdin: str | None = None, timeout: float = 40, env: dict[str, str] | None = None
+    ) -> Result:
+        """Run ``command``, split as a shell would, with ``more`` arguments as they are."""
+        return self.cluster.run(self.arguments(command, *more), stdin=stdin, timeout=timeout, env=env)
+
+    def arguments(self, command: str, *more: str) -> list[str]:
+        assert KUBECTL is not None
+        words = [*shlex.split(command), *more]
+        # a plug-in style sub-command must come first, and what follows "--" is not kubectl's
+        with (self.cluster.root / "invocations.log").open("a") as log:
+            log.write(shlex.join(words) + "\n")
+        return [KUBECTL, words[0], "--namespace", self.namespace, *words[1:]]
+
+    def ok(self, command: str, *more: str, **options: Any) -> str:
+        """Run what must succeed; returns its output."""
+        result = self(command, *more, **options)
+        assert result.code == 0, f"kubectl {command}: {result.code}\n{result.out}{result.err}"
+        return result.out
+
+    def fails(self, command: str, *more: str, code: int = 1, **options: Any) -> str:
+        """Run what must fail with ``code``; returns what it said."""
+        result = self(command, *more, **options)
+        assert result.code == code, f"kubectl {command}: {result.code}\n{result.out}{result.err}"
+        return result.err + result.out
+
+    def timed_out(self, command: str, after_saying: str) -> Result:
+        """Run what ends only by the time limit at its ``{}``, which is made longer if it ran out before kubectl got that far."""
+        for limit in ("1s", "4s", "16s"):
+            result = self(command.format(limit))
+            if after_saying in result.out + result.err:
+                return result
+        raise AssertionError(f"kubectl {command} never said {after_saying!r}: {result}")
+
+    def get(self, what: str) -> dict[str, Any]:
+        document: dict[str, Any] = json.loads(self.ok(f"get {what} -o json"))
+        return document
+
+    def ok_json(self, command: str, *more: str, **options: Any) -> Any:
+        return json.loads(self.ok(command, *more, **options))
+
+    def path(self, what: str, jsonpath: str) -> str:
+        return self.ok(f"get {what}", "-o", f"jsonpath={jsonpath}")
+
+    def apply(self, manifest: str, *flags: str) -> str:
+        return self.ok("apply -f -", *flags, stdin=manifest)
+
+    def running(
+        self, command: str, *more: str, env: dict[str, str] | None = None
+    ) -> contextlib.AbstractContextManager[subprocess.Popen[str]]:
+        return self.cluster.running(self.arguments(command, *more), env)
+
+
+class Lines:
+    """What a running program prints, read beside the test."""
+
+    def __init__(self, process: subprocess.Popen[str], stream: IO[str] | None = None) -> None:
+        self.seen: list[str] = []
+        self._thread = threading.Thread(target=self._read, args=[stream or process.stdout], daemon=True)
+        self._thread.start()
+
+    def _read(self, stream: IO[str]) -> None:
+        with contextlib.suppress(ValueError):  # closed under us: the program is ended
+            for line in stream:
+                self.seen.append(line)
+
+
+def until(condition: Callable[[], Any], seconds: float = 60, what: str = "") -> Any:
+    """Return the first truthy answer of ``condition``."""
+    deadline = _CLOCK.monotonic() + seconds
+    while True:
+        answer = condition()
+        if answer:
+            return answer
+        assert _CLOCK.monotonic() < deadline, f"not so after {seconds:g} s: {what or condition}"
+        time.sleep(0.1)
+
+
+def namespace_name(request: pytest.FixtureRequest) -> str:
+    """Return a name that says which test it is for, and that no other test shares."""
+    name = re.sub(r"[^a-z0-9]+", "-", request.node.name.lower().removeprefix("test_"))
+    return f"{name[:40].strip('-')}-{zlib.crc32(request.node.nodeid.encode()):08x}"
+
+
+# ------------------------------------------------------------------------------------------------------------- fixtures
+@pytest.fixture(scope="session")
+def api_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """A cluster without a node: pods stay pending."""
+    cluster = Cluster(tmp_path_factory.mktemp("api-cluster"))
+    try:
+        cluster.start("--only", "control-plane", "--port", str(free_port()))
+        yield cluster
+    finally:
+        cluster.stop()
+
+
+@pytest.fixture(scope="session")
+def node_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """A cluster with a node, in a network namespace of its own; it has the image of the first example."""
+    root = tmp_path_factory.mktemp("node-cluster")
+    with network_namespace() as prefix:
+        cluster = Cluster(root, prefix)
+        try:
+            cluster.start("--only", "node,telemetry", "--port", "6443", "--node-name", "node-1")
+            archive = root / "hello.tar"
+            subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", archive], check=True)
+            assert cluster.sextant("image load", str(archive)).code == 0
+            yield cluster
+        finally:
+            cluster.stop()
+
+
+@contextlib.contextmanager
+def network_namespace() -> Iterator[list[str]]:
+    """A network of its own for as long as it is used: nodes of several test sessions would share a bridge's name."""
+    ready = "ip link set lo up && echo up && exec sleep infinity"
+    holder = subprocess.Popen(["unshare", "--net", "sh", "-c", ready], stdout=subprocess.PIPE, text=True)
+    try:
+        assert holder.stdout is not None
+        assert holder.stdout.readline() == "up\n"
+        yield ["nsenter", f"--net=/proc/{holder.pid}/ns/net"]
+    finally:
+        holder.kill()
+        holder.communicate()
+
+
+@contextlib.contextmanager
+def own_namespace(cluster: Cluster, name: str) -> Iterator[Kubectl]:
+    kubectl = Kubectl(cluster, name)
+    kubectl.ok(f"create namespace {name}")
+    kubectl.ok("wait --for=create serviceaccount/default --timeout=30s")
+    try:
+        yield kubectl
+    finally:
+        kubectl(f"delete namespace {name} --wait=false")
+
+
+@pytest.fixture
+def kubectl(api_cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Kubectl]:
+    """The real kubectl on the cluster without a node."""
+    with own_namespace(api_cluster, namespace_name(request)) as found:
+        yield found
+
+
+@pytest.fixture
+def pods(node_cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Kubectl]:
+    """The real kubectl on the cluster that runs containers."""
+    with own_namespace(node_cluster, namespace_name(request)) as found:
+        yield found

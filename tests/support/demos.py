@@ -1,0 +1,106 @@
+"""The demonstrations of the pages: each ``console`` block after ``<!-- demo: KIND -->``, one shell per page.
+
+KIND is ``cluster`` (a whole cluster with a node; needs root, runc and a network namespace of its own), ``api`` (the control
+plane alone) or ``programs`` (nothing but what the page starts). What is compared: the commands' output, with names, addresses,
+digests and ages made equal. A line ``...`` stands for any lines. A ``python`` block after ``<!-- file: NAME -->`` is a file in
+the folder of the shell.
+"""
+
+import os
+import re
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+_BLOCK = re.compile(r"<!-- demo: (\w+) -->\n```console\n(.*?)```", re.DOTALL)
+_FILE = re.compile(r"<!-- file: ([\w.]+) -->\n```python\n(.*?)```", re.DOTALL)
+_VARYING = [
+    (r"sha256:[0-9a-f]{64}", "DIGEST"),
+    (r"hello-[a-z0-9]{6,10}-[a-z0-9]{5}\b", "hello-POD"),
+    (r"\b[0-9a-f]{12}\b", "ID"),
+    (r"\b1(0|27)(\.\d+){3}\b", "IP"),
+    (r"\b\d{4}-\d\d-\d\dT[0-9:.]+Z", "TIME"),
+    (r"\b(\d+[dhms])+\b", "AGE"),
+    (r"v\d+\.\d+\.\d+(\+sextant[.\d]*)?", "VERSION"),
+    (r"(Python )\d+\.\d+\.\d+", r"\1VERSION"),
+    (r"\b\d+\.\d+MB\b", "SIZE"),
+    (r"(process|pid) \d+", r"\1 N"),
+]
+
+
+@dataclass(frozen=True)
+class Step:
+    command: str
+    expected: list[str]
+
+
+@dataclass(frozen=True)
+class Demo:
+    """The demonstrations of one page."""
+
+    page: str
+    kinds: frozenset[str]
+    steps: tuple[Step, ...]
+    files: tuple[tuple[str, str], ...]
+
+    @property
+    def needs_node(self) -> bool:
+        return "cluster" in self.kinds
+
+    @property
+    def needs_cluster(self) -> bool:
+        return self.kinds != {"programs"}
+
+    def __str__(self) -> str:
+        return self.page
+
+
+def demos(tree: Path = ROOT) -> list[Demo]:
+    pages = [tree / "README.md", *sorted(tree.glob("docs/**/*.md")), *sorted(tree.glob("examples/*/README.md"))]
+    found = []
+    for page in pages:
+        text = page.read_text()
+        blocks = _BLOCK.findall(text)
+        steps = tuple(step for _, block in blocks for step in _steps(block))
+        if steps:
+            kinds = frozenset(kind for kind, _ in blocks)
+            found.append(Demo(str(page.relative_to(tree)), kinds, steps, tuple(_FILE.findall(text))))
+    return found
+
+
+def _steps(text: str) -> list[Step]:
+    steps: list[Step] = []
+    for line in text.rstrip("\n").split("\n"):
+        if line.startswith("$ "):
+            steps.append(Step(line[2:], []))
+        elif line.startswith("> "):
+            steps[-1] = Step(f"{steps[-1].command}\n{line[2:]}", [])
+        else:
+            steps[-1].expected.append(line)
+    return steps
+
+
+def normal(lines: list[str]) -> list[str]:
+    text = "\n".join(lines).replace(os.uname().nodename.lower(), "vm")
+    for pattern, word in _VARYING:
+        text = re.sub(pattern, word, text)
+    return [" ".join(line.split()) for line in text.split("\n") if line.strip()]
+
+
+def matches(expected: list[str], actual: list[str]) -> bool:
+    """Whether the outputs are equal; ``...`` in what is expected stands for any lines."""
+    pattern = "".join("(?:.*\n)*?" if line == "..." else re.escape(f"{line}\n") for line in normal(expected))
+    return re.fullmatch(pattern, "".join(f"{line}\n" for line in normal(actual))) is not None
+
+
+def missing_for(demo: Demo) -> str:
+    """Why the demonstration cannot run here; empty if it can."""
+    if not demo.needs_node:
+        return ""
+    if os.geteuid() != 0:
+        return "a node needs root"
+    programs = [name for name in ("runc", "nft", "ip", "unshare", "curl") if shutil.which(name) is None]
+    if not any(Path(one).exists() for one in ("/bin/busybox", "/usr/bin/busybox")):
+        programs.append("busybox (static)")
+    return f"not installed: {', '.join(programs)}" if programs else ""
