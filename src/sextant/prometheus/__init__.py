@@ -1,5 +1,5 @@
-"""Prometheus' way of asking for metrics: finding targets, relabelling them, asking them in time, reading what they expose.
+"""The Prometheus base: data model, configuration, service discovery, relabeling, scraping and exposition parsing.
 
-Serves the metrics system and the collector's prometheus receiver; both see only ``batch``.
-Upstream counterpart: Prometheus' ``discovery``, ``scrape``, ``model`` and ``config`` for scrapes.
+Shared by the metrics server and the Collector's prometheus receiver, which both consume ``model.batch``. Upstream
+counterpart: Prometheus' ``discovery``, ``scrape``, ``model`` and the scrape part of ``config``.
 """

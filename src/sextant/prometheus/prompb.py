@@ -50,4 +50,4 @@ Request: 4 symbols *string, 5 timeseries *TimeSeries
 """Remote write 2.0."""
 
 TYPES: Final = ("unknown", "counter", "gauge", "histogram", "gaugehistogram", "summary", "info", "stateset")
-"""Types of metrics by their numbers."""
+"""Metric types, indexed by their protobuf enum value."""

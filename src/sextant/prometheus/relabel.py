@@ -1,7 +1,7 @@
-"""Relabelling: rules that rewrite, keep and drop label sets, of targets, samples and alerts. Pure.
+"""Relabeling: rules that rewrite, keep or drop the label sets of targets, samples and alerts.
 
-Regular expressions have the meaning of RE2 and match whole values; a dot also takes a newline.
-Upstream counterpart: ``model/relabel``.
+Regular expressions use RE2 syntax and are fully anchored; a dot also matches a newline. Upstream counterpart:
+``model/relabel``.
 """
 
 import hashlib
@@ -21,7 +21,7 @@ _LEGACY_TEMPLATE: Final = re.compile(r"(?:[a-zA-Z_]|\$(?:\{\w+\}|\w+))(?:\w|\$(?
 
 
 class Action(StrEnum):
-    """What a rule does."""
+    """The ``action`` of a relabeling rule."""
 
     REPLACE = "replace"
     KEEP = "keep"
@@ -54,19 +54,19 @@ DEFAULT_SEPARATOR: Final = ";"
 
 
 class Pattern(str):
-    """A regular expression as it stands in a file, with what it was compiled to."""
+    """The source text of a regular expression, together with its compiled form."""
 
     __slots__ = ("regex",)
     regex: Regex
     null_text: ClassVar[str] = ""
-    """``regex:`` without a value matches what is empty."""
+    """A null ``regex:`` matches the empty string."""
 
     @classmethod
     def parse(cls, text: str) -> "Pattern":
         """Compile a pattern.
 
         Raises:
-            ValueError: RE2 does not take it.
+            ValueError: it is not valid RE2 syntax.
 
         """
         pattern = cls(text)
@@ -94,10 +94,10 @@ class Rule(Settings):
     """Set by ``validate``."""
 
     def validate(self, names: NameScheme) -> None:
-        """Refuse what does not belong to the action.
+        """Check that the rule's fields are valid for its action.
 
         Raises:
-            SettingsError: in Prometheus' words.
+            SettingsError: with Prometheus' message.
 
         """
         self.names = self.names or names
@@ -125,7 +125,7 @@ class Rule(Settings):
         return self._problem_of_fields()
 
     def _problem_of_fields(self) -> str:
-        """Look for settings that an action has no use for."""
+        """Return an error message if a field is set that the action does not use."""
         has_others = (self.modulus, self.separator, self.replacement) != (0, DEFAULT_SEPARATOR, DEFAULT_REPLACEMENT)
         if self.action in (Action.DROP_EQUAL, Action.KEEP_EQUAL) and (has_others or self.regex != DEFAULT_PATTERN):
             return f"{self.action} action requires only 'source_labels' and `target_label`, and no other fields"
@@ -143,13 +143,13 @@ def _takes_template(names: NameScheme, template: str) -> bool:
 
 
 def apply(rules: Sequence[Rule], labels: dict[str, str]) -> bool:
-    """Change ``labels`` by the rules, in order; False as soon as one drops them. No value of the result is empty."""
+    """Relabel ``labels`` in place. Return False as soon as a rule drops them. Empty values are removed."""
     return all(_apply(rule, labels) for rule in rules)
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """What one rule made of a label set."""
+    """The result of applying one relabeling rule."""
 
     rule: Rule
     labels: Mapping[str, str]

@@ -1,5 +1,5 @@
-"""Settings of Prometheus as dataclasses: read from YAML strictly, in the original's words, and written back without secrets.
+"""Prometheus configuration as dataclasses: strict YAML decoding, and encoding with secrets redacted.
 
-Serves the scrape part of a configuration and the whole of ``prometheus.yml``. Pure: reads no files, knows no time.
+Used for scrape configurations and for all of ``prometheus.yml``. Error messages match Prometheus'. No I/O and no clock.
 Upstream counterpart: go-yaml's strict mode with the types of ``prometheus/common/config`` and ``model``.
 """

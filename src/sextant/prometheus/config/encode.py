@@ -1,4 +1,4 @@
-"""From settings to YAML, as ``/api/v1/status/config`` shows them: defaults filled in, secrets left out."""
+"""YAML encoding of configuration for ``/api/v1/status/config``: defaults filled in, secrets redacted."""
 
 from typing import Any, Final
 
@@ -8,16 +8,16 @@ from sextant.prometheus.config.fields import Settings, declared
 from sextant.prometheus.config.scalars import Duration, Size
 
 _NOTHING: Final[tuple[object, ...]] = (None, "", 0, False, [], {}, "0s", "0B")
-"""What is left out, unless the default is something else."""
+"""Empty values, which are omitted unless the field has a different default."""
 
 
 def dump(section: Settings) -> str:
-    """Return a section as a document, its keys in the order in which they are declared."""
+    """Encode a section as YAML, with keys in declaration order."""
     return yamlio.dump(to_plain(section), sort_keys=False)
 
 
 def to_plain(value: Any) -> Any:
-    """Return settings as what YAML has by itself."""
+    """Convert configuration objects to plain dictionaries, lists and scalars."""
     if isinstance(value, FoundKinds):
         return {key: to_plain(sections) for key, sections in value.by_key.items() if sections}
     if isinstance(value, Settings):

@@ -1,4 +1,4 @@
-"""How settings are declared: dataclasses whose fields say by which key and in which form they stand in a file."""
+"""The base class of configuration sections, and the field metadata that controls their YAML form."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
@@ -13,7 +13,7 @@ Unsigned64 = Annotated[int, "uint64"]
 
 
 class SettingsError(SextantError):
-    """Settings that Prometheus refuses, in its words; ``line`` counts from 1, 0 where it is not known."""
+    """Invalid configuration, with Prometheus' error message. ``line`` counts from 1, and is 0 if unknown."""
 
     def __init__(self, message: str, line: int = 0) -> None:
         super().__init__(message)
@@ -22,49 +22,49 @@ class SettingsError(SextantError):
 
 @dataclass(slots=True, kw_only=True)
 class Settings:
-    """A section of a configuration.
+    """Base class of configuration sections.
 
-    ``check`` runs after the section has been read, and may fill in what is inferred.
+    ``check`` runs after the section is decoded, and may fill in derived values.
     """
 
     go_type: ClassVar[str] = "config.plain"
-    """What error messages call the section."""
+    """The Go type name that error messages use for the section."""
 
     line: int = field(default=0, compare=False, repr=False, metadata={"is_setting": False})
-    """Where it begins in its file."""
+    """The line on which the section starts."""
 
     def check(self) -> None:
-        """Refuse what does not fit together.
+        """Validate the section.
 
         Raises:
-            SettingsError: in Prometheus' words.
+            SettingsError: with Prometheus' message.
 
         """
 
 
 ALWAYS: Final = {"always": True}
-"""Metadata of a setting that is written even if it has no value."""
+"""Field metadata: encode the field even if it is empty."""
 KNOWN: Final = {"is_known": True}
-"""Metadata of a setting that is not written if it has its default."""
+"""Field metadata: omit the field when it has its default value."""
 INLINE: Final = {"inline": True}
-"""Metadata of a section whose settings stand among those around it."""
+"""Field metadata: the section's keys are inlined into its parent."""
 HIDDEN: Final = {"is_setting": False}
-"""Metadata of a field that does not stand in a file."""
+"""Field metadata: the field is internal and has no YAML key."""
 
 
 def under(key: str) -> dict[str, str]:
-    """Return metadata of a setting whose name in the file is not that of the field."""
+    """Return field metadata that sets a YAML key different from the field's name."""
     return {"key": key}
 
 
 def without_empty(words: str) -> dict[str, str]:
-    """Return metadata of a list in which no item may be nothing; ``words`` are said of one."""
+    """Return field metadata that rejects null list items with the error message ``words``."""
     return {"empty": words}
 
 
 @dataclass(frozen=True, slots=True)
 class Declared:
-    """One setting of a section."""
+    """Description of one field of a configuration section."""
 
     name: str
     key: str
@@ -76,7 +76,7 @@ class Declared:
 
 
 def declared(section: type[Settings]) -> tuple[Declared, ...]:
-    """Return the settings of a section in their order."""
+    """Return the fields of a section in declaration order."""
     if section not in _DECLARED:
         _DECLARED[section] = _declared(section)
     return _DECLARED[section]
@@ -103,7 +103,7 @@ def _declared(section: type[Settings]) -> tuple[Declared, ...]:
 
 
 def place_files(value: Any, directory: str) -> Any:
-    """Take every relative name of a file as one in ``directory``, in place, and return the value."""
+    """Resolve all relative file paths against ``directory``, in place, and return the value."""
     if isinstance(value, FileName):
         return value.within(directory)
     if isinstance(value, Settings):

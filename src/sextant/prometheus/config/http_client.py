@@ -1,4 +1,4 @@
-"""How a program that Prometheus configures speaks HTTP: credentials, TLS, proxies, headers."""
+"""HTTP client configuration (``http_config``): credentials, TLS, proxies and headers."""
 
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
@@ -20,7 +20,7 @@ _RESERVED: Final = frozenset(
 
 
 def at_most_one(words: str, *values: object) -> None:
-    """Refuse more than one value.
+    """Check that at most one of the values is set.
 
     Raises:
         SettingsError: with ``words``.
@@ -37,10 +37,10 @@ class TLSVersion(str):
 
     @classmethod
     def parse(cls, text: str) -> "TLSVersion":
-        """Read a version.
+        """Parse a TLS version name.
 
         Raises:
-            ValueError: there is none of this name.
+            ValueError: the name is unknown.
 
         """
         if text not in _TLS_VERSIONS:
@@ -65,7 +65,7 @@ class BasicAuth(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Authorization(Settings):
-    """Credentials of another type than ``Basic``."""
+    """``authorization``: credentials for a scheme other than ``Basic``."""
 
     go_type: ClassVar[str] = "config.Authorization"
 
@@ -94,7 +94,7 @@ class TLS(Settings):
     max_version: TLSVersion = _ANY_VERSION
 
     def check(self) -> None:
-        """Refuse two sources of one thing, and half a pair."""
+        """Reject a certificate or key given in several ways, and a client certificate or key without the other."""
         at_most_one("at most one of ca, ca_file & ca_ref must be configured", self.ca, self.ca_file, self.ca_ref)
         certificates, keys = (self.cert, self.cert_file, self.cert_ref), (self.key, self.key_file, self.key_ref)
         at_most_one("at most one of cert, cert_file & cert_ref must be configured", *certificates)
@@ -109,7 +109,7 @@ class TLS(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Proxy(Settings):
-    """By which proxy a server is reached."""
+    """HTTP proxy settings."""
 
     proxy_url: Url = NO_URL
     no_proxy: str = ""
@@ -117,7 +117,7 @@ class Proxy(Settings):
     proxy_connect_header: dict[str, list[Secret]] = field(default_factory=dict)
 
     def check(self) -> None:
-        """Refuse settings of a proxy that is not there."""
+        """Reject proxy options when no proxy is configured."""
         if self.proxy_connect_header and not (self.proxy_from_environment or self.proxy_url):
             raise SettingsError(
                 "if proxy_connect_header is configured, proxy_url or proxy_from_environment must also be configured"
@@ -132,7 +132,7 @@ class Proxy(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class OAuth2(Settings):
-    """Where a token is fetched, and with what."""
+    """``oauth2``: the token URL and the client credentials."""
 
     client_id: str = ""
     client_secret: Secret = NO_SECRET
@@ -154,7 +154,7 @@ class OAuth2(Settings):
     proxy: Proxy = field(default_factory=Proxy, metadata=INLINE)
 
     def check(self) -> None:
-        """Refuse what gives no token."""
+        """Check that the fields needed to obtain a token are set."""
         self.proxy.check()
         if not self.client_id:
             raise SettingsError("oauth2 client_id must be configured")
@@ -193,7 +193,7 @@ class Header(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class HttpClient(Settings):
-    """``http_config``, whose settings stand among those of scrapes, Alertmanagers, remote storages and kinds of discovery."""
+    """``http_config``, inlined into scrape, Alertmanager, remote storage and service discovery configurations."""
 
     basic_auth: BasicAuth | None = None
     authorization: Authorization | None = None
@@ -262,10 +262,10 @@ class HttpClient(Settings):
 
 
 def check_headers(headers: dict[str, str], authorization_words: str) -> None:
-    """Refuse headers of remote storages and tracing that are not the user's to set.
+    """Reject reserved headers in remote storage and tracing configurations.
 
     Raises:
-        SettingsError: in Prometheus' words.
+        SettingsError: with Prometheus' message.
 
     """
     for name in headers:

@@ -1,4 +1,4 @@
-"""Values with a text form of their own: durations, sizes, secrets, URLs, names of files."""
+"""Scalar configuration types with their own syntax: durations, sizes, secrets, URLs and file paths."""
 
 import re
 from pathlib import PurePath
@@ -14,7 +14,7 @@ _UNITS: Final = {
     "s": 1000,
     "ms": 1,
 }
-"""Milliseconds, from the biggest to the smallest: so they must stand in a duration."""
+"""Milliseconds per unit, from largest to smallest, which is the order required in a duration."""
 _ONLY_WHOLE: Final = frozenset("yw")
 _PART: Final = re.compile(r"([0-9]+)([^0-9]+)")
 _LONGEST: Final = 2**63 // 10**6
@@ -28,10 +28,10 @@ class Duration(float):
 
     @classmethod
     def parse(cls, text: str) -> "Duration":
-        """Read a duration.
+        """Parse a Prometheus duration.
 
         Raises:
-            ValueError: it is none; the message is Prometheus' own.
+            ValueError: the text is invalid; the message is Prometheus'.
 
         """
         if text == "0":
@@ -81,10 +81,10 @@ class Size(int):
 
     @classmethod
     def parse(cls, text: str) -> "Size":
-        """Read a size.
+        """Parse a size in bytes.
 
         Raises:
-            ValueError: it is none; the message is that of the library that Prometheus uses.
+            ValueError: the text is invalid; the message is Prometheus'.
 
         """
         if text == "0":
@@ -115,7 +115,7 @@ class Size(int):
 
 
 class Secret(str):
-    """A text that is never shown: say ``reveal()`` where it is needed."""
+    """A string that is redacted when printed. ``reveal()`` returns the value."""
 
     __slots__ = ()
 
@@ -133,7 +133,7 @@ class Secret(str):
 
 
 class FileName(str):
-    """The name of a file; a relative one is meant from the directory of the configuration."""
+    """A file path. A relative one is resolved against the directory of the configuration file."""
 
     __slots__ = ()
 
@@ -148,10 +148,10 @@ class Url(str):
 
     @classmethod
     def parse(cls, text: str) -> "Url":
-        """Read a URL.
+        """Parse a URL.
 
         Raises:
-            ValueError: its parts cannot be told apart.
+            ValueError: the URL is malformed.
 
         """
         try:
@@ -190,7 +190,7 @@ NO_URL: Final = Url()
 
 
 def quoted(text: str) -> str:
-    """Return a text in double quotes as Go writes it, also one that is no valid UTF-8."""
+    """Quote a string like Go's ``%q``, even if it is not valid UTF-8."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\t", "\\t")
     shown = "".join(f"\\x{ord(char) - 0xDC00:02x}" if "\udc80" <= char <= "\udcff" else char for char in escaped)
     return f'"{shown}"'

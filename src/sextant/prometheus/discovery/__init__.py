@@ -1,5 +1,5 @@
-"""Finding targets: static lists, files, HTTP, DNS and Kubernetes, and whatever others add.
+"""Service discovery: static, file, HTTP, DNS, Kubernetes and plug-ins.
 
-A kind of discovery is a factory of kind ``"discovery"`` in the registry; its type is what stands before ``_sd_configs``.
+Each mechanism is a factory of kind ``"discovery"`` in the registry; its type is the prefix of its ``_sd_configs`` key.
 Upstream counterpart: Prometheus' ``discovery``.
 """

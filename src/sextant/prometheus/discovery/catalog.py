@@ -1,4 +1,4 @@
-"""The kinds of discovery that there are, as sections of a configuration."""
+"""The available service discovery mechanisms and their configuration sections."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -16,15 +16,15 @@ _SUFFIX: Final = "_sd_configs"
 BUILTIN: Final = {
     (KIND, kind): f"sextant.prometheus.discovery.{kind}:FACTORY" for kind in ("dns", "file", "http", "kubernetes")
 }
-"""The factories of this package, for the list of the distribution and for those who need no other."""
+"""Factories of the built-in service discovery mechanisms."""
 
 
 class NotCarriedOutError(SextantError):
-    """A kind of discovery of the original's that this project reads but does not carry out."""
+    """A Prometheus service discovery mechanism is configured that Sextant parses but does not implement."""
 
 
 def sections(registry: Registry) -> Kinds:
-    """Return the settings of every kind by its key: ``static_configs``, ``http_sd_configs``, …"""
+    """Return each mechanism's configuration class by YAML key: ``static_configs``, ``http_sd_configs``, …"""
     found: dict[str, type[Settings]] = {STATIC: StaticGroup}
     found.update((f"{kind}{_SUFFIX}", settings) for kind, settings in KINDS.items())
     for kind in registry.types(KIND):
@@ -38,10 +38,10 @@ def static_groups(found: FoundKinds) -> list[StaticGroup]:
 
 
 def discoverers(found: FoundKinds, registry: Registry) -> Iterator[tuple[str, Discoverer]]:
-    """Yield what finds the targets of a job, with a name for each that tells its groups from others'.
+    """Yield the discoverers of a job, each with a unique name.
 
     Raises:
-        NotCarriedOutError: the job uses a kind that is only read; the others are yielded first.
+        NotCarriedOutError: the job uses an unimplemented mechanism; the others are yielded first.
 
     """
     problems: list[str] = []

@@ -18,14 +18,14 @@ _LOGGER = logging.getLogger("sextant.prometheus.discovery")
 
 
 class DnsDiscoverer:
-    """Asks for all names at every refresh interval. One that no server knows to answer keeps its targets."""
+    """Resolves all names at every refresh interval. A name whose lookup fails keeps its previous targets."""
 
     def __init__(self, settings: DnsDiscovery, resolver: ResolverSettings | Path = SETTINGS_FILE) -> None:
         self._settings = settings
         self._resolver = resolver
 
     async def run(self, publish: Publish, clock: Clock) -> None:
-        """Ask until cancelled."""
+        """Refresh the targets until cancelled."""
         await refresh_for_ever("dns", self._settings.refresh_interval, self._refresh, publish, clock)
 
     async def _refresh(self) -> Sequence[TargetGroup]:

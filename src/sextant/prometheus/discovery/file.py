@@ -1,4 +1,4 @@
-"""``file_sd_configs``: groups of targets in files, read again soon after they change."""
+"""``file_sd_configs``: target groups from files, which are reloaded soon after they change."""
 
 import asyncio
 import logging
@@ -14,7 +14,7 @@ from sextant.prometheus.discovery.target_group import KIND, Publish, TargetGroup
 from sextant.prometheus.discovery.target_group_json import ListError, gone, read_groups
 
 LOOK_SECONDS: Final = 2.0
-"""How often files are looked at; they are read when they have changed, and at every refresh interval."""
+"""Polling interval for file changes. Files are also reread at every refresh interval."""
 _PATH_LABEL: Final = "__meta_filepath"
 
 Stamp = tuple[int, int, int]
@@ -23,7 +23,7 @@ _LOGGER = logging.getLogger("sextant.prometheus.discovery")
 
 
 class FileDiscoverer:
-    """Reads the files that match the patterns. One that cannot be read keeps the targets that it had."""
+    """Reads the files that match the patterns. An unreadable file keeps its previous targets."""
 
     def __init__(self, settings: FileDiscovery) -> None:
         self._settings = settings

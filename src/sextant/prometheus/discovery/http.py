@@ -1,4 +1,4 @@
-"""``http_sd_configs``: groups of targets that a server lists as JSON."""
+"""``http_sd_configs``: target groups fetched as JSON from an HTTP endpoint."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -17,14 +17,14 @@ _URL_LABEL: Final = "__meta_url"
 
 
 class HttpDiscoverer:
-    """Asks the server at every refresh interval, which is also the most time that it may take."""
+    """Polls the endpoint at every refresh interval, which is also the request timeout."""
 
     def __init__(self, settings: HttpDiscovery) -> None:
         self._settings = settings
         self._sources: list[str] = []
 
     async def run(self, publish: Publish, clock: Clock) -> None:
-        """Ask until cancelled."""
+        """Refresh the targets until cancelled."""
         client = WebClient(self._settings.http, clock, USER_AGENT)
 
         async def refresh() -> Sequence[TargetGroup]:

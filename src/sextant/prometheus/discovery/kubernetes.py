@@ -33,7 +33,7 @@ from sextant.prometheus.discovery.target_group import KIND, Publish, TargetGroup
 from sextant.prometheus.httpclient.user_agent import USER_AGENT
 
 GATHER_SECONDS: Final = 0.2
-"""Changes of this long are published together."""
+"""Changes within this window are published together."""
 _RESOURCES: Final = {
     Role.POD: PODS,
     Role.SERVICE: SERVICES,
@@ -46,20 +46,20 @@ _ROLES: Final = {resource: role for role, resource in _RESOURCES.items()}
 
 
 class UnsupportedClientError(SextantError):
-    """The API server would have to be reached in a way that the Kubernetes client does not know."""
+    """The configuration needs an HTTP client option that the Kubernetes client does not support."""
 
 
 class KubernetesDiscoverer:
-    """Watches objects of one role and whatever they refer to. A group is made anew when any of them changes."""
+    """Watches the objects of one role and those they refer to, and rebuilds a target group when any of them changes."""
 
     def __init__(self, settings: KubernetesDiscovery) -> None:
         self._settings = settings
         self._primary: list[SharedInformer] = []
         self._others: dict[str, list[SharedInformer]] = {}
         self._needed_by: dict[tuple[str, str], set[str]] = {}
-        """By the kind and key of an object the keys of those that refer to it."""
+        """For each (kind, key), the keys of the objects that refer to it."""
         self._needs: dict[str, set[tuple[str, str]]] = {}
-        """The reverse of it."""
+        """The inverse of ``needed_by``."""
         self._asking = ""
         self._changed: set[str] = set()
         self._wake = asyncio.Event()
@@ -138,7 +138,7 @@ class KubernetesDiscoverer:
         return changed
 
     def _find(self, kind: str, key: str) -> Object | None:
-        """Return an object that another refers to, and remember who asked."""
+        """Look up a referenced object and record the dependency."""
         self._needed_by.setdefault((kind, key), set()).add(self._asking)
         self._needs.setdefault(self._asking, set()).add((kind, key))
         found = (informer.store.get(key) for informer in self._others.get(kind, ()))
@@ -177,11 +177,11 @@ def _key(obj: JSONObject) -> str:
 
 
 def client_config(settings: KubernetesDiscovery) -> ClientConfig:
-    """Return how the API server is reached: as the settings say, as a pod, or by the user's own kubeconfig.
+    """Return the API client configuration: from the settings, in-cluster, or from the user's kubeconfig.
 
     Raises:
-        KubeconfigError: there is no way to one.
-        UnsupportedClientError: the settings ask for more than the client can do.
+        KubeconfigError: no API server is configured.
+        UnsupportedClientError: the settings use an option that the client lacks.
 
     """
     if settings.kubeconfig_file:

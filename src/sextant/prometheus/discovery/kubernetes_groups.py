@@ -19,20 +19,20 @@ _NODE_ADDRESSES: Final = ("InternalIP", "InternalDNS", "ExternalIP", "ExternalDN
 
 
 def source_of(role: Role, key: str) -> str:
-    """Return the source of the group of an object."""
+    """Return the ``source`` identifier of an object's target group."""
     return f"{'svc' if role is Role.SERVICE else role}/{key}"
 
 
 @dataclass(frozen=True, slots=True)
 class GroupBuilder:
-    """Makes the groups of one role. ``find`` gives the objects that others refer to."""
+    """Builds the target groups of one role. ``find`` looks up referenced objects."""
 
     role: Role
     attached: AttachedMetadata
     find: Find
 
     def build(self, key: str, obj: Object) -> TargetGroup:
-        """Return the group of an object."""
+        """Return the target group of an object."""
         make = {
             Role.POD: self._pod,
             Role.SERVICE: self._service,
@@ -86,7 +86,7 @@ class GroupBuilder:
         return labels
 
     def _owner_labels(self, namespace: str, owner: Object) -> Labels:
-        """Name who stands behind the controller of a pod."""
+        """Return labels that name the owner of a pod's controller, such as its Deployment."""
         key = f"{namespace}/{owner.get('name', '')}"
         labels: Labels = {}
         if owner.get("kind") == "ReplicaSet" and self.attached.deployment:
@@ -254,7 +254,7 @@ def _sanitized(name: str) -> str:
 
 
 def _own_labels(obj: Object, kind: str) -> Labels:
-    """Return the labels and annotations of an object as labels."""
+    """Return an object's labels and annotations as meta labels."""
     found: Labels = {}
     for what, word in (("labels", "label"), ("annotations", "annotation")):
         for name, value in (obj["metadata"].get(what) or {}).items():
@@ -277,7 +277,7 @@ def _controller(obj: Object | None) -> Object | None:
 
 
 def _containers(pod: Object) -> Iterator[tuple[Object, bool]]:
-    """Yield containers, and whether they are there only before the others."""
+    """Yield a pod's containers, and whether each is an init container."""
     spec = pod["spec"]
     yield from ((container, False) for container in spec.get("containers") or ())
     yield from ((container, True) for container in spec.get("initContainers") or ())
@@ -358,7 +358,7 @@ def _reference_labels(endpoint: Object, kind: str) -> Labels:
 
 
 def _is_secondary(service: Object | None, found: Object) -> bool:
-    """Whether a slice has the second addresses of a service with two families: its targets are those of the first."""
+    """Whether an EndpointSlice holds the secondary IP family of a dual-stack Service, and so duplicates targets."""
     spec = {} if service is None else service["spec"]
     families: list[str] = spec.get("ipFamilies") or []
     has_two = spec.get("ipFamilyPolicy") in {"PreferDualStack", "RequireDualStack"} and bool(families)
@@ -366,7 +366,7 @@ def _is_secondary(service: Object | None, found: Object) -> bool:
 
 
 def _covers(pattern: str, host: str) -> bool:
-    """Whether a host of a certificate, which may begin with ``*``, is this one."""
+    """Whether a TLS host pattern, which may begin with ``*``, matches the host."""
     if pattern == host:
         return True
     first, _, rest = pattern.partition(".")

@@ -1,4 +1,4 @@
-"""Runs every discovery of one section: of a job, or of a set of Alertmanagers."""
+"""The discovery manager: runs all discoverers of one scrape job or one Alertmanager configuration."""
 
 import logging
 from collections.abc import Callable, Sequence
@@ -13,15 +13,15 @@ from sextant.prometheus.discovery.catalog import NotCarriedOutError, discoverers
 from sextant.prometheus.discovery.target_group import ADDRESS, Discoverer, TargetGroup
 
 Take = Callable[[str, Sequence[TargetGroup]], None]
-"""Takes groups that have changed, and the name of what has found them: sources are unique only within it."""
+"""Callback for changed target groups. It gets the discoverer's name, as sources are unique only per discoverer."""
 
 
 class Finder:
-    """Static groups are taken at the start, others as they are found."""
+    """Runs the discoverers of one configuration. Static groups are delivered at start, others as they are found."""
 
     def __init__(self, name: str, sections: FoundKinds, registry: Registry, clock: Clock, take: Take) -> None:
         self.problem = ""
-        """Why targets may be missing, in a sentence."""
+        """An error message that explains why targets may be missing."""
         self._name = name
         self._sections = sections
         self._registry = registry
@@ -45,7 +45,7 @@ class Finder:
         await self._tasks.cancel()
 
     async def _run(self, name: str, discoverer: Discoverer) -> None:
-        """Run a discoverer, and again after it has failed."""
+        """Run a discoverer, restarting it when it fails."""
 
         async def run() -> None:
             await discoverer.run(lambda groups: self._take(name, groups), self._clock)

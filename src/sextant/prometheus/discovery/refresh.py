@@ -1,4 +1,4 @@
-"""The loop of every kind of discovery that asks again and again."""
+"""The refresh loop shared by all polling service discovery mechanisms."""
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,4 +1,4 @@
-"""Settings of the kinds of discovery that are built in."""
+"""Configuration of the built-in service discovery mechanisms."""
 
 import re
 from dataclasses import dataclass, field
@@ -28,7 +28,7 @@ class StaticGroup(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class FileDiscovery(Settings):
-    """Groups of targets in files that are read again when they change."""
+    """One item of ``file_sd_configs``: target groups from files that are reloaded on change."""
 
     go_type: ClassVar[str] = "file.plain"
 
@@ -36,7 +36,7 @@ class FileDiscovery(Settings):
     refresh_interval: Duration = _FIVE_MINUTES
 
     def check(self) -> None:
-        """Refuse names that are no patterns of JSON or YAML files."""
+        """Check that the paths are patterns for JSON or YAML files."""
         if not self.files:
             raise SettingsError("file service discovery config must contain at least one path name")
         for name in self.files:
@@ -46,7 +46,7 @@ class FileDiscovery(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class HttpDiscovery(Settings):
-    """Groups of targets that a server lists as JSON."""
+    """One item of ``http_sd_configs``: target groups fetched as JSON."""
 
     go_type: ClassVar[str] = "http.plain"
 
@@ -55,16 +55,16 @@ class HttpDiscovery(Settings):
     url: Url = NO_URL
 
     def check(self) -> None:
-        """Refuse what is no URL of a server."""
+        """Validate the URL and the HTTP client settings."""
         check_server_url(self.url)
         self.http.check()
 
 
 def check_server_url(url: Url) -> None:
-    """Refuse what is no URL of an HTTP server.
+    """Check that a URL is a valid HTTP or HTTPS URL.
 
     Raises:
-        SettingsError: in Prometheus' words.
+        SettingsError: with Prometheus' message.
 
     """
     if not url:
@@ -77,7 +77,7 @@ def check_server_url(url: Url) -> None:
 
 @dataclass(slots=True, kw_only=True)
 class DnsDiscovery(Settings):
-    """Targets from DNS records that are asked for regularly."""
+    """One item of ``dns_sd_configs``: targets from periodic DNS lookups."""
 
     go_type: ClassVar[str] = "dns.plain"
 
@@ -87,7 +87,7 @@ class DnsDiscovery(Settings):
     port: int = field(default=0, metadata=ALWAYS)
 
     def check(self) -> None:
-        """Refuse records without an address."""
+        """Validate the record names, the record type and the port."""
         if not self.names:
             raise SettingsError("DNS-SD config must contain at least one SRV record name")
         if self.type.upper() in _DNS_TYPES:
@@ -98,7 +98,7 @@ class DnsDiscovery(Settings):
 
 
 class Role(StrEnum):
-    """What Kubernetes objects become targets."""
+    """The kind of Kubernetes object to discover targets from."""
 
     POD = "pod"
     SERVICE = "service"
@@ -125,7 +125,7 @@ _SELECTABLE: Final = {
 
 @dataclass(slots=True, kw_only=True)
 class Namespaces(Settings):
-    """In which namespaces objects are looked for; none means all."""
+    """The namespaces to watch; empty means all."""
 
     go_type: ClassVar[str] = "kubernetes.plain"
 
@@ -135,7 +135,7 @@ class Namespaces(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Selector(Settings):
-    """Which objects of a role are looked at."""
+    """Label and field selectors for the objects of one role."""
 
     go_type: ClassVar[str] = "kubernetes.SelectorConfig"
 
@@ -146,7 +146,7 @@ class Selector(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class AttachedMetadata(Settings):
-    """Labels of other objects that targets get too."""
+    """``attach_metadata``: the related objects whose labels are added to targets."""
 
     go_type: ClassVar[str] = "kubernetes.plain"
 
@@ -159,7 +159,7 @@ class AttachedMetadata(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class KubernetesDiscovery(Settings):
-    """Targets from the objects of a cluster."""
+    """One item of ``kubernetes_sd_configs``."""
 
     go_type: ClassVar[str] = "kubernetes.plain"
 
@@ -172,7 +172,7 @@ class KubernetesDiscovery(Settings):
     attach_metadata: AttachedMetadata = field(default_factory=AttachedMetadata)
 
     def check(self) -> None:
-        """Refuse two ways to the API server, and selectors of objects that the role does not read."""
+        """Reject conflicting API server settings, and selectors that the role does not support."""
         if self.role is Role.NONE:
             raise SettingsError("role missing (one of: pod, service, endpoints, endpointslice, node, ingress)")
         has_own_client = self.http != HttpClient()

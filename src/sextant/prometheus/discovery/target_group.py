@@ -1,4 +1,4 @@
-"""What discovery finds, and what a kind of discovery must be."""
+"""Target groups and the ``Discoverer`` interface."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -7,14 +7,14 @@ from typing import Final, Protocol
 from sextant.foundation.clock import Clock
 
 KIND: Final = "discovery"
-"""The kind of the factories in the registry."""
+"""The registry kind of service discovery factories."""
 ADDRESS: Final = "__address__"
 META: Final = "__meta_"
 
 
 @dataclass(frozen=True, slots=True)
 class TargetGroup:
-    """Targets with labels in common. A later group of the same source takes the place of an earlier one."""
+    """Targets that share labels. A later group with the same source replaces the earlier one."""
 
     source: str
     targets: Sequence[Mapping[str, str]] = ()
@@ -22,10 +22,10 @@ class TargetGroup:
 
 
 Publish = Callable[[Sequence[TargetGroup]], None]
-"""Takes the groups that have changed; one without targets is gone."""
+"""Callback for changed target groups. A group without targets means that it was deleted."""
 
 
 class Discoverer(Protocol):
-    """Finds targets until it is cancelled. What passes by itself it logs and tries again; what it raises ends it."""
+    """Discovers targets until cancelled. It logs and retries transient errors; an exception ends the run."""
 
     async def run(self, publish: Publish, clock: Clock) -> None: ...

@@ -1,6 +1,6 @@
-"""Kinds of discovery that Prometheus has and this project has not.
+"""Prometheus service discovery mechanisms that Sextant does not implement.
 
-Their settings are read and checked, so that a file loads unchanged; a job that uses one says what to use instead.
+Their configuration is parsed and validated, so that a file loads unchanged. A job that uses one reports an alternative.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,7 +20,7 @@ INSTEAD: Final = (
 
 @dataclass(slots=True, kw_only=True)
 class Filter(Settings):
-    """Which machines of a provider are wanted."""
+    """A cloud provider's instance filter."""
 
     name: str = field(default="", metadata=ALWAYS)
     values: list[str] = field(default_factory=list, metadata=ALWAYS)
@@ -75,7 +75,7 @@ triton: account role=container dns_suffix endpoint groups:texts port:number=9163
 uyuni: server username password:secret entitlement=monitoring_entitled separator=, refresh_interval:time http
 vultr: refresh_interval:time port:number=80 http
 """
-"""Settings by kind: ``name:form=default``; ``http`` and ``tls`` stand for all settings of a client."""
+"""Fields by mechanism, as ``name:type=default``. ``http`` and ``tls`` stand for all HTTP or TLS client fields."""
 
 _REQUIRED: Final = {
     ("azure", "subscription_id"): "azure SD configuration requires a subscription_id",
@@ -135,10 +135,10 @@ _CHOICES: Final = {
 
 @dataclass(slots=True, kw_only=True)
 class Elsewhere(Settings):
-    """Settings of a kind that is not carried out."""
+    """Configuration of an unimplemented service discovery mechanism."""
 
     def check(self) -> None:
-        """Refuse what the kind refuses."""
+        """Validate the configuration as Prometheus does."""
         kind = self.kind
         for (owner, name), (choices, words) in _CHOICES.items():
             if owner == kind and getattr(self, name) not in choices:
@@ -158,7 +158,7 @@ class Elsewhere(Settings):
 
     @property
     def instead(self) -> str:
-        """What to say to a user whose job uses this."""
+        """The message that suggests an alternative to the user."""
         return INSTEAD.format(kind=self.kind)
 
 
@@ -250,4 +250,4 @@ def _kinds() -> dict[str, type[Elsewhere]]:
 
 
 KINDS: Final = _kinds()
-"""Their settings by kind."""
+"""Configuration classes by mechanism."""

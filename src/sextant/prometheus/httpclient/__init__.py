@@ -1,4 +1,4 @@
-"""Requests as Prometheus' settings want them: credentials from files and token servers, TLS, proxies, redirects.
+"""The HTTP client behind ``http_config``: credentials from files and OAuth2, TLS, proxies and redirects.
 
-Scrapes, discovery, Alertmanagers and remote storages go through here, over ``sextant.wire``.
+Used for scrapes, service discovery, Alertmanager and remote storage. Built on ``sextant.wire``.
 """

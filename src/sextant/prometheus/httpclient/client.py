@@ -1,4 +1,4 @@
-"""A client for any URL with one set of settings: connections are kept, redirects followed, replies bounded."""
+"""An HTTP client for one ``http_config``, with connection reuse, redirects and a response size limit."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -26,17 +26,17 @@ _SHOWN_BYTES: Final = 256
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """A whole reply."""
+    """A fully read HTTP response."""
 
     status: int
     headers: Headers
     body: bytes
 
     def check(self, url: str) -> "Reply":
-        """Return the reply if it is one of success.
+        """Return the response if its status is 2xx.
 
         Raises:
-            StatusError: it is not.
+            StatusError: it has another status.
 
         """
         if 200 <= self.status < 300:
@@ -50,12 +50,12 @@ class Reply:
 
 
 def status_text(status: int) -> str:
-    """Return a status with its phrase, as Go writes it."""
+    """Return a status code with its reason phrase, as Go formats it."""
     return heads.status_line(status)[9:].decode().strip()
 
 
 class WebClient:
-    """Sends requests as the settings say. A connection serves one request at a time and is kept for the next."""
+    """An HTTP client configured by ``http_config``. Connections are reused, and carry one request at a time."""
 
     def __init__(self, settings: HttpClient, clock: Clock, user_agent: str, limits: ClientLimits | None = None) -> None:
         self.settings = settings
@@ -77,10 +77,10 @@ class WebClient:
         timeout_seconds: float,
         largest_reply: int = LARGEST_REPLY,
     ) -> Reply:
-        """Send a request and return its reply, whatever its status.
+        """Send a request and return the response, whatever its status.
 
         Raises:
-            RequestError: there is no complete reply in time.
+            RequestError: no complete response arrived in time.
 
         """
         try:
@@ -105,7 +105,7 @@ class WebClient:
         return await connect(way, self._tls, self.settings.tls_config.server_name, self._limits)
 
     async def headers(self) -> Pairs:
-        """Return what the settings add to each request."""
+        """Return the configured headers that are added to each request."""
         return await self._credentials.headers()
 
     async def _follow(
@@ -176,16 +176,16 @@ class WebClient:
 
 
 def shown_url(url: str) -> str:
-    """Return a URL as it may stand in a message: without credentials."""
+    """Return a URL without its credentials, for use in messages."""
     parts = urlsplit(url)
     return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
 
 
 def request_head(method: str, url: str, way: Route, headers: Sequence[tuple[str, str]], length: int) -> bytes:
-    """Return the head of a request to ``url``.
+    """Serialize the request line and headers for ``url``.
 
     Raises:
-        RequestError: a header has characters that it must not have.
+        RequestError: a header contains invalid characters.
 
     """
     try:
@@ -195,11 +195,11 @@ def request_head(method: str, url: str, way: Route, headers: Sequence[tuple[str,
 
 
 async def exchange(connection: ClientConnection, method: str, head: bytes, body: bytes, largest_reply: int) -> Reply:
-    """Send a request on a connection and read the reply to its end.
+    """Send a request on a connection and read the whole response.
 
     Raises:
-        BrokenConnectionError: the connection ended first.
-        BodyTooLargeError: the reply has more than ``largest_reply`` bytes; the connection is of no more use.
+        BrokenConnectionError: the connection closed first.
+        BodyTooLargeError: the body exceeds ``largest_reply`` bytes; the connection cannot be reused.
 
     """
     connection.send(method, head, body)

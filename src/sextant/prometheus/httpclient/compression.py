@@ -1,4 +1,4 @@
-"""Bodies of replies as they were before compression, within a limit however small they came."""
+"""Decompression of response bodies, with a limit on the decompressed size."""
 
 from collections.abc import Iterator
 from io import BytesIO
@@ -12,17 +12,17 @@ from sextant.prometheus.httpclient.errors import BodyTooLargeError, RequestError
 STEP_BYTES: Final = 256 * 1024
 _INPUT_BYTES: Final = 32 * 1024
 _STEPS_AT_ONCE: Final = 16
-"""What is unpacked before others get their turn."""
+"""Decompression steps between yields to the event loop."""
 _GZIP: Final = 31
 _DAMAGE: Final = cast("type[Exception]", isal_zlib.error)
 
 
 async def unpacked(body: bytes, encoding: str, largest: int, clock: Clock) -> bytes:
-    """Return ``body`` unpacked.
+    """Decompress ``body``.
 
     Raises:
-        BodyTooLargeError: it has more than ``largest`` bytes.
-        RequestError: it is damaged, or packed in a way that was not asked for.
+        BodyTooLargeError: the result exceeds ``largest`` bytes.
+        RequestError: the body is corrupt, or uses an encoding that was not requested.
 
     """
     if encoding in {"", "identity"}:
@@ -48,7 +48,7 @@ async def unpacked(body: bytes, encoding: str, largest: int, clock: Clock) -> by
 
 
 def _inflated(body: bytes) -> Iterator[bytes]:
-    """Yield the content of all members. Each step takes bounded time, as its input and its output are bounded."""
+    """Yield the content of all gzip members. Each step has bounded input and output, and so takes bounded time."""
     source, rest = BytesIO(body), b""
     while rest or source.tell() < len(body):
         unpacker = isal_zlib.decompressobj(_GZIP)

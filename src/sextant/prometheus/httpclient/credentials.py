@@ -1,4 +1,4 @@
-"""What a request says of its sender. Files are read again when they change; tokens are fetched anew before they end."""
+"""Request credentials. Files are reread when they change, and OAuth2 tokens are refreshed before they expire."""
 
 import asyncio
 from base64 import b64encode, urlsafe_b64encode
@@ -17,16 +17,16 @@ from sextant.prometheus.httpclient.errors import RequestError, StatusError
 
 Pairs = list[tuple[str, str]]
 Post = Callable[[str, Pairs, bytes], Awaitable[bytes]]
-"""Sends a body to a URL and returns that of the reply."""
+"""Posts a body to a URL and returns the response body."""
 
 EARLY_SECONDS: Final = 10.0
-"""A token is fetched anew this long before it ends."""
+"""A token is refreshed this long before it expires."""
 _HASHES: Final = {"RS256": hashes.SHA256(), "RS384": hashes.SHA384(), "RS512": hashes.SHA512()}
 _CLAIMED_SECONDS: Final = 3600
 
 
 class SecretFile:
-    """The text of a small file, without blanks around it, read again when the file has changed."""
+    """A secret stored in a small file, stripped of whitespace and reread when the file changes."""
 
     def __init__(self, name: str) -> None:
         self._path = Path(name)
@@ -56,7 +56,7 @@ def _source(text: str, file: str) -> Callable[[], str]:
 
 
 class Credentials:
-    """The headers that the settings add to a request."""
+    """Produces the authentication and custom headers that ``http_config`` adds to a request."""
 
     def __init__(self, settings: HttpClient, clock: Clock, post: Post) -> None:
         self._fixed: Pairs = []
@@ -79,7 +79,7 @@ class Credentials:
         """Return the headers for the next request.
 
         Raises:
-            RequestError: a file or a token server does not give what is needed.
+            RequestError: a credentials file cannot be read, or the token request fails.
 
         """
         if not self._sources and self._token is None:
@@ -97,7 +97,7 @@ def _basic(settings: BasicAuth) -> Callable[[], str]:
 
 
 class TokenSource:
-    """A token of OAuth 2, fetched by whoever needs it first and shared until it ends."""
+    """An OAuth2 token, fetched on first use and shared until it expires."""
 
     def __init__(self, settings: OAuth2, clock: Clock, post: Post) -> None:
         self._settings = settings
@@ -110,10 +110,10 @@ class TokenSource:
         self._ends = 0.0
 
     async def get(self) -> str:
-        """Return a token that is still good.
+        """Return a valid token.
 
         Raises:
-            RequestError: the server gives none.
+            RequestError: the token request fails.
 
         """
         async with self._lock:
@@ -153,7 +153,7 @@ class TokenSource:
         self._ends = self._clock.monotonic() + seconds - EARLY_SECONDS
 
     def _assertion(self) -> str:
-        """Return a signed claim by which a token server knows the client (RFC 7523)."""
+        """Return a signed JWT assertion that authenticates the client (RFC 7523)."""
         settings = self._settings
         now = int(self._clock.now())
         algorithm = settings.signature_algorithm or "RS256"

@@ -1,4 +1,4 @@
-"""Connections to a server, straight or by a proxy, with TLS whose files may change at any time."""
+"""Dialing of servers, directly or through a proxy, with TLS files that are reloaded on change."""
 
 import ssl
 from collections.abc import Mapping
@@ -25,7 +25,7 @@ _VERSIONS: Final = {
 
 
 class TlsSource:
-    """The TLS settings as a context, made anew when a file has changed."""
+    """Builds the SSL context for a ``tls_config``, and rebuilds it when a file changes."""
 
     def __init__(self, settings: TLS) -> None:
         self._settings = settings
@@ -34,11 +34,11 @@ class TlsSource:
         self._context: ssl.SSLContext | None = None
 
     def context(self) -> ssl.SSLContext:
-        """Return the context for the next connection.
+        """Return the SSL context for the next connection.
 
         Raises:
             OSError: a file cannot be read.
-            ValueError: one does not have what it should.
+            ValueError: a file has invalid content.
 
         """
         stamp = [(stat.st_mtime_ns, stat.st_size) for stat in (file.stat() for file in self._files)]
@@ -67,10 +67,10 @@ class TlsSource:
 
 
 def route(origin: Origin, settings: Proxy, environment: Mapping[str, str] | None = None) -> Route:
-    """Choose the way to an origin.
+    """Choose between a direct connection and a proxy for an origin.
 
     Raises:
-        RequestError: the proxy is of a kind that is not spoken to.
+        RequestError: the proxy's scheme is not supported.
 
     """
     if origin.path:
@@ -103,10 +103,10 @@ def _is_excepted(origin: Origin, no_proxy: str) -> bool:
 
 
 async def connect(way: Route, tls: TlsSource, server_name: str, limits: ClientLimits) -> ClientConnection:
-    """Return a connection on which requests to the origin can be sent.
+    """Open a connection for requests to the origin.
 
     Raises:
-        RequestError: there is none.
+        RequestError: dialing failed.
 
     """
     try:

@@ -1,21 +1,21 @@
-"""What goes wrong with a request."""
+"""HTTP client errors."""
 
 from sextant.foundation.errors import SextantError
 
 
 class RequestError(SextantError):
-    """There is no complete reply; the message says why in a few words."""
+    """The request got no complete response. The message gives a short reason."""
 
 
 class BodyTooLargeError(RequestError):
-    """The reply is larger than allowed."""
+    """The response body exceeds the size limit."""
 
 
 class StatusError(RequestError):
-    """The server answered, but not with success."""
+    """The server responded with a status other than 2xx."""
 
     def __init__(self, message: str, status: int, retry_after: float | None = None) -> None:
         super().__init__(message)
         self.status = status
         self.retry_after = retry_after
-        """Seconds after which the server wants to be asked again."""
+        """The ``Retry-After`` delay, in seconds."""

@@ -1,4 +1,4 @@
-"""What a scrape hands on: the samples of one target at one time, as columns. Times are milliseconds since 1970."""
+"""Scrape results as columnar batches, and the sinks (appenders) that take them. Times are Unix milliseconds."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ from sextant.prometheus.model.labels import Labels
 
 @dataclass(frozen=True, slots=True)
 class Exemplar:
-    """An example, usually a trace, behind a sample."""
+    """An exemplar: a labelled observation, usually with a trace ID, attached to a sample."""
 
     labels: Labels
     value: float
@@ -22,7 +22,7 @@ class Exemplar:
 
 @dataclass(frozen=True, slots=True)
 class Metadata:
-    """What an exposition says of a metric."""
+    """Metric metadata: type, help text and unit."""
 
     type: str = "unknown"
     help: str = ""
@@ -31,34 +31,34 @@ class Metadata:
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """One scrape after relabelling, with ``up`` and the ``scrape_*`` series of the target.
+    """The samples of one scrape after relabeling, including ``up`` and the ``scrape_*`` series.
 
-    As long as a target exposes the same series, ``series`` is the **same object** from batch to batch: whoever has looked its series
-    up once needs only to ask ``is``. No series stands in it twice.
+    While a target exposes the same series, ``series`` is the **same object** in every batch, so a sink can validate its
+    cached lookups with ``is``. It has no duplicates.
     """
 
     time: int
     series: Sequence[Labels]
     values: NDArray[np.float64]
-    """One for each series; without meaning where ``histograms`` has one."""
+    """One value per series. It is ignored for series that have an entry in ``histograms``."""
     vanished: Sequence[Labels] = ()
-    """Series of the batch before that ended: each gets a stale marker at ``time``."""
+    """Series of the previous batch that disappeared. Each gets a stale marker at ``time``."""
     histograms: Mapping[int, Histogram] = field(default_factory=dict)
-    """By the index of their series."""
+    """Native histograms by series index."""
     times: Mapping[int, int] = field(default_factory=dict)
-    """Times of their own, by the index of the series, where a target gave them and they are honoured."""
+    """Explicit timestamps by series index, if the target exposed them and ``honor_timestamps`` is on."""
     start_times: Mapping[int, int] = field(default_factory=dict)
     exemplars: Mapping[int, Sequence[Exemplar]] = field(default_factory=dict)
 
 
 class TargetSink(Protocol):
-    """Takes the batches of one target, in order of time, on the event loop's thread."""
+    """The appender for one target. It receives batches in time order, on the event loop's thread."""
 
     def write(self, batch: Batch) -> int:
-        """Take in a batch and return how many of its series were new.
+        """Append a batch and return the number of new series.
 
         Raises:
-            OSError: nothing was taken; the scrape counts as failed.
+            OSError: nothing was appended; the scrape counts as failed.
 
         """
         ...
@@ -66,7 +66,7 @@ class TargetSink(Protocol):
     def set_metadata(self, metric: str, metadata: Metadata) -> None: ...
 
     def close(self) -> None:
-        """The target is no longer scraped; its last batch has ended its series already."""
+        """Release the sink once the target is no longer scraped. The last batch has already marked its series stale."""
         ...
 
 
@@ -75,18 +75,18 @@ class ForewarnedSink(Protocol):
     """A ``TargetSink`` that can be told of many new series in parts, between which others get their turn."""
 
     def expect(self, series: Sequence[Labels]) -> None:
-        """Prepare for series that the next batch has; the same objects come again there.
+        """Register series that the next batch will contain, as the same label objects.
 
         Raises:
-            OSError: they would not be taken.
+            OSError: the sink would reject them.
 
         """
         ...
 
 
 class Sink(Protocol):
-    """Where scrapes go to: a storage, or a pipeline."""
+    """The destination of scrapes (Prometheus' ``Appendable``): a TSDB or a Collector pipeline."""
 
     def target(self, labels: Labels) -> TargetSink:
-        """Return what takes the batches of the target with these labels."""
+        """Return the appender for the target with these labels."""
         ...

@@ -1,4 +1,4 @@
-"""Native histograms as values."""
+"""The native histogram value type."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -11,7 +11,7 @@ CUSTOM_BUCKETS: Final = -53
 
 
 class ResetHint(IntEnum):
-    """What is known of a counter reset between a histogram and the one before it; numbers as on the wire."""
+    """The counter reset hint of a native histogram, with the protobuf enum's values."""
 
     UNKNOWN = 0
     RESET = 1
@@ -21,10 +21,11 @@ class ResetHint(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Histogram:
-    """One native histogram, with counts as floats.
+    """A native histogram with float counts.
 
-    Buckets map an index to the count in that bucket alone; empty ones are left out. Index i of an exponential schema ends at
-    ``2 ** (i * 2 ** -schema)``; of custom buckets at ``custom_values[i]``, the last one at infinity.
+    Buckets map an index to a non-cumulative count; empty buckets are omitted. The upper bound of bucket i is ``2 ** (i
+    * 2 ** -schema)`` in an exponential schema. With custom buckets it is ``custom_values[i]``, or infinity for the
+    last.
     """
 
     schema: int = 0

@@ -1,4 +1,4 @@
-"""Label sets and what selects them."""
+"""Label sets and label matchers."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
@@ -7,18 +7,18 @@ from typing import Final
 from sextant.foundation.regex import Regex
 
 Labels = tuple[tuple[str, str], ...]
-"""Names and values, sorted by name, no name twice, no empty value; the metric's name is ``__name__``."""
+"""Name-value pairs sorted by name, with unique names and no empty values. The metric name is ``__name__``."""
 
 NAME: Final = "__name__"
 
 
 def labels_of(pairs: Mapping[str, str] | Iterable[tuple[str, str]]) -> Labels:
-    """Return ``pairs`` as labels: sorted, without empty values; of a name given twice the last one counts."""
+    """Return ``pairs`` as sorted labels without empty values. For a duplicate name the last value wins."""
     return tuple(sorted((name, value) for name, value in dict(pairs).items() if value))
 
 
 class MatchOp(StrEnum):
-    """How a matcher compares."""
+    """The operator of a label matcher."""
 
     EQUAL = "="
     NOT_EQUAL = "!="
@@ -27,7 +27,7 @@ class MatchOp(StrEnum):
 
 
 class Matcher:
-    """One condition on one label; a label that is missing has the value ``""``. Regular expressions match whole values."""
+    """A label matcher. A missing label has the value ``""``, and regular expressions are fully anchored."""
 
     __slots__ = ("_regex", "name", "op", "value")
 

@@ -1,4 +1,4 @@
-"""Which names of metrics and labels are valid: any text in UTF-8, or only those of the old alphabet."""
+"""Validation of metric and label names under the UTF-8 and legacy schemes."""
 
 import re
 from enum import StrEnum
@@ -30,7 +30,7 @@ class NameScheme(StrEnum):
 
 
 class Escaping(StrEnum):
-    """``metric_name_escaping_scheme``: what a target is asked to do with names beyond the old alphabet."""
+    """``metric_name_escaping_scheme``: how a target is asked to escape names outside the legacy character set."""
 
     ALLOW_UTF8 = "allow-utf-8"
     UNDERSCORES = "underscores"
@@ -39,7 +39,7 @@ class Escaping(StrEnum):
 
 
 def is_text(value: str) -> bool:
-    """Whether a text can be written in UTF-8."""
+    """Whether a string can be encoded as UTF-8."""
     if value.isascii():
         return True
     try:

@@ -1,4 +1,4 @@
-"""Names of OpenTelemetry's metrics and attributes as names of Prometheus. Pure."""
+"""Translation of OpenTelemetry metric and attribute names to Prometheus names."""
 
 import re
 from dataclasses import dataclass
@@ -23,36 +23,36 @@ _NO_LABEL_CHARACTERS: Final = re.compile(r"[^a-zA-Z0-9]+")
 
 
 class TranslationError(ValueError):
-    """Nothing valid is left of a name."""
+    """A name is empty or invalid after translation."""
 
 
 class MetricKind(Enum):
-    """What of a metric's type changes its name."""
+    """The metric type, as far as it affects the name's suffixes."""
 
     GAUGE = 0
     COUNTER = 1
-    """One that only grows."""
+    """A monotonic sum."""
     OTHER = 2
 
 
 @dataclass(frozen=True, slots=True)
 class Translation:
-    """How names are made; the defaults are Prometheus' own."""
+    """Options for name translation. The defaults are Prometheus'."""
 
     escapes: bool = True
-    """Replace what the old alphabet has not."""
+    """Replace characters outside the legacy character set."""
     adds_suffixes: bool = True
-    """Put the unit and the type behind a metric's name."""
+    """Append unit and type suffixes to metric names."""
     adds_key: bool = True
-    """Put ``key`` before a label that begins with one underscore."""
+    """Prefix ``key`` to label names that begin with a single underscore."""
     keeps_underscores: bool = True
-    """Leave several underscores in a row in labels."""
+    """Preserve consecutive underscores in label names."""
 
     def metric(self, name: str, unit: str, kind: MetricKind) -> str:
-        """Return the name of a metric.
+        """Translate a metric name.
 
         Raises:
-            TranslationError: see there.
+            TranslationError: the result is empty or invalid.
 
         """
         if not self.escapes:
@@ -67,10 +67,10 @@ class Translation:
         return found
 
     def label(self, name: str) -> str:
-        """Return the name of a label.
+        """Translate a label name.
 
         Raises:
-            TranslationError: see there.
+            TranslationError: the result is empty or invalid.
 
         """
         if not name:
@@ -95,13 +95,13 @@ class Translation:
 
 
 def unit_name(unit: str) -> str:
-    """Return a unit in the words of Prometheus: ``By/s`` is ``bytes_per_second``."""
+    """Translate an OTLP unit to its Prometheus form: ``By/s`` becomes ``bytes_per_second``."""
     parts = filter(None, map(_clean, _unit_parts(unit)))
     return "_".join(parts).removeprefix("_").removesuffix("_")
 
 
 def _unit_parts(unit: str) -> tuple[str, str]:
-    """Return the words for a unit and for what it is divided by; what stands in braces is a remark."""
+    """Return the translated main unit and "per" unit. Annotations in braces are ignored."""
     main, _, per = (part.strip() for part in unit.partition("/"))
     main = "" if "{" in main or "}" in main else UNITS.get(main, main)
     per = "" if "{" in per or "}" in per else PER_UNITS.get(per, per)
@@ -128,7 +128,7 @@ def _escaped(name: str, unit: str, kind: MetricKind) -> str:
 
 
 def _with_suffixes(name: str, unit: str, kind: MetricKind) -> str:
-    """Put suffixes behind a name that stays as it is; one that is there already is moved to the end."""
+    """Append suffixes to an unescaped name. A suffix that is already present moves to the end."""
     main, per = _unit_parts(unit)
     last = "total" if kind is MetricKind.COUNTER else "ratio" if kind is MetricKind.GAUGE and unit == "1" else ""
     for suffix in filter(None, (last, per)):

@@ -1,4 +1,4 @@
-"""Batches of one target: what it exposes and what is known of the scrape, without doubles, and what has ended since."""
+"""Builds a target's batches: scraped samples, report series such as ``up``, and stale markers, without duplicates."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -14,9 +14,9 @@ T = TypeVar("T")
 
 
 class Batcher:
-    """Makes the batches of one target, in the order of its scrapes.
+    """Builds the batches of one target, in scrape order.
 
-    ``track_times`` ends series that have times of their own too.
+    With ``track_times``, series with explicit timestamps also get stale markers.
     """
 
     def __init__(self, reports: Sequence[Labels], *, track_times: bool) -> None:
@@ -24,19 +24,19 @@ class Batcher:
         self._tracks_times = track_times
         self._layout = _Layout((), reports)
         self._exposed: Sequence[Labels] = ()
-        """The series of the last batch that the target exposes."""
+        """The scraped series of the last batch."""
         self._ending: Sequence[Labels] = ()
-        """Those of them that get a stale marker when they are gone."""
+        """The scraped series that get a stale marker when they disappear."""
         self._stamped = 0
         self._left: Sequence[Labels] = ()
-        """Series of an earlier loop for the same target."""
+        """Series inherited from a previous scrape loop for the same target."""
 
     def follow(self, previous: "Batcher") -> None:
-        """Go on after the last batch of another one."""
+        """Take over staleness tracking from the previous scrape loop's builder."""
         self._left = (*previous._ending, *previous._left, *previous._reports)  # noqa: SLF001 - its own class
 
     def compare_anew(self) -> None:
-        """Note that labels of the next batch are equal to those of the last one, but other objects."""
+        """Compare the next batch's labels by value, because they will be different objects from the last batch's."""
         self._left = (*self._left, *self._ending)
         self._exposed = self._ending = ()
 
@@ -45,7 +45,7 @@ class Batcher:
         return () if columns.series is self._exposed else missing(columns.series, self._exposed)
 
     def batch(self, time: int, columns: Columns, report: Sequence[float]) -> Batch:
-        """Return the batch of a scrape that went well."""
+        """Return the batch of a successful scrape."""
         if columns.series is not self._layout.exposed:
             self._layout = _Layout(columns.series, self._reports)
         layout = self._layout
@@ -68,16 +68,16 @@ class Batcher:
         )
 
     def empty(self, time: int, report: Sequence[float]) -> Batch:
-        """Return the batch of a scrape that brought nothing: all series have ended."""
+        """Return the batch of a failed scrape: the report series, and stale markers for all scraped series."""
         gone = [labels for labels in self._left if labels not in self._reports]
         return Batch(time, self._reports, np.array(report), [*self._ending, *gone])
 
     def end(self, time: int) -> Batch:
-        """Return the batch that ends all series."""
+        """Return the batch that marks all series stale."""
         return Batch(time, (), np.zeros(0), [*self._ending, *self._reports])
 
     def written(self, columns: Columns | None) -> None:
-        """Note that the batch with these columns, or one without any, was taken."""
+        """Record that the sink accepted the batch with these columns, or a batch without scraped samples."""
         self._left = ()
         if columns is None:
             self._exposed = self._ending = ()
@@ -91,7 +91,7 @@ class Batcher:
 
 
 class _Layout:
-    """The series of a target's batches: those it exposes, and those about the scrapes."""
+    """The series of a target's batches: the scraped series and the report series."""
 
     def __init__(self, exposed: Sequence[Labels], reports: Sequence[Labels]) -> None:
         self.exposed = exposed
@@ -113,7 +113,7 @@ class _Layout:
 
 
 def missing(old: Sequence[Labels], new: Sequence[Labels]) -> Sequence[Labels]:
-    """Return what of ``old`` is not in ``new``; equal labels are one object."""
+    """Return the series in ``old`` that are not in ``new``, compared by identity."""
     known = set(map(id, new))
     return [labels for labels in old if id(labels) not in known]
 

@@ -1,4 +1,4 @@
-"""Native histograms with fewer buckets than a target exposes. Pure."""
+"""Reduces the resolution of scraped native histograms to fit the bucket limit and minimum bucket factor."""
 
 import math
 from collections.abc import Mapping
@@ -20,10 +20,10 @@ def finest_schema(factor: float) -> int:
 
 
 def limited(histogram: Histogram, most_buckets: int, finest: int) -> Histogram:
-    """Return a histogram with at most so many buckets (0 is no limit), none finer than ``finest``.
+    """Reduce a histogram to the bucket limit (0 means none) and to a schema no finer than ``finest``.
 
     Raises:
-        ExpositionError: its buckets cannot be made fewer.
+        ExpositionError: the number of buckets cannot be reduced enough.
 
     """
     if histogram.schema == CUSTOM_BUCKETS:

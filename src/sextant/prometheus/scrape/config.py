@@ -1,4 +1,4 @@
-"""The scrape part of a configuration: ``global`` and ``scrape_configs``, with what a job inherits filled in.
+"""Scrape configuration: ``global`` and ``scrape_configs``, with global defaults applied to each job.
 
 Upstream counterpart: Prometheus' ``config`` for scrapes.
 """
@@ -44,7 +44,7 @@ _INHERITED_LIMITS: Final = (
 
 @dataclass(slots=True, kw_only=True)
 class Global(Settings):
-    """``global``: what jobs and rules inherit."""
+    """``global``: defaults for scrape jobs and rules."""
 
     scrape_interval: Duration = _NONE
     scrape_timeout: Duration = _NONE
@@ -72,7 +72,7 @@ class Global(Settings):
     extra_scrape_metrics: bool = False
 
     def check(self) -> None:
-        """Refuse labels that are none and a timeout beyond the interval; fill in the defaults."""
+        """Reject invalid external labels and a timeout longer than the interval, and fill in defaults."""
         for name, value in self.external_labels.items():
             if not self.metric_name_validation_scheme.takes_label(name):
                 raise SettingsError(f"{quoted(name)} is not a valid label name")
@@ -91,10 +91,10 @@ class Global(Settings):
 
 
 def check_protocols(names: Sequence[str]) -> tuple[Protocol, ...]:
-    """Return protocols by their names.
+    """Parse ``scrape_protocols``.
 
     Raises:
-        SettingsError: one is unknown, or named twice.
+        SettingsError: a protocol is unknown or duplicated.
 
     """
     if not names:
@@ -156,7 +156,7 @@ class ScrapeConfig(Settings):
     )
     discovery: FoundKinds = field(default_factory=FoundKinds, metadata=INLINE)
     protocols: tuple[Protocol, ...] = field(default=(), metadata=HIDDEN)
-    """What ``scrape_protocols`` names."""
+    """The parsed ``scrape_protocols``."""
     fallback: Protocol | None = field(default=None, metadata=HIDDEN)
 
     def check(self) -> None:
@@ -168,10 +168,10 @@ class ScrapeConfig(Settings):
             check_static_targets(self.discovery)
 
     def inherit(self, defaults: Global) -> None:
-        """Fill in what the job does not say.
+        """Fill in unset fields from the global configuration.
 
         Raises:
-            SettingsError: it does not fit together.
+            SettingsError: the result is inconsistent.
 
         """
         try:
@@ -222,7 +222,7 @@ class ScrapeConfig(Settings):
             self.fallback = _protocol(self.fallback_scrape_protocol, f"invalid fallback_scrape_protocol {job}: ")
 
     def _choose_names(self, defaults: Global) -> None:
-        """Choose which names are valid, and how a target is asked to write others."""
+        """Resolve the job's name validation scheme and escaping scheme."""
         common = defaults.metric_name_escaping_scheme or _escaping_for(defaults.metric_name_validation_scheme)
         _check_escaping(common, "global")
         own = self.metric_name_validation_scheme
@@ -247,10 +247,10 @@ def _check_escaping(name: str, owner: str) -> None:
 
 
 def check_static_targets(found: FoundKinds) -> None:
-    """Refuse URLs where addresses belong.
+    """Reject static targets that are URLs instead of addresses.
 
     Raises:
-        SettingsError: in Prometheus' words.
+        SettingsError: with Prometheus' message.
 
     """
     for group in static_groups(found):
@@ -259,10 +259,10 @@ def check_static_targets(found: FoundKinds) -> None:
 
 
 def check_address(address: str) -> None:
-    """Refuse what is no ``host:port``.
+    """Reject a target address that contains a slash.
 
     Raises:
-        SettingsError: in Prometheus' words.
+        SettingsError: with Prometheus' message.
 
     """
     if "/" in address:
@@ -280,23 +280,23 @@ class ScrapeFile(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class ScrapePart(Settings):
-    """A configuration of scrapes alone, as the collector's receiver has it."""
+    """A configuration with only the scrape sections, as used by the Collector's prometheus receiver."""
 
     global_: Global = field(default_factory=Global, metadata={"key": "global"})
     scrape_config_files: list[FileName] = field(default_factory=list)
     scrape_configs: list[ScrapeConfig] = field(default_factory=list, metadata=EMPTY_JOB)
 
     def check(self) -> None:
-        """Let the jobs inherit."""
+        """Validate ``global`` and apply its defaults to the jobs."""
         self.global_.check()
         inherit_all(self.scrape_configs, self.global_)
 
 
 def inherit_all(jobs: Iterable[ScrapeConfig], defaults: Global) -> None:
-    """Let every job inherit.
+    """Apply the global defaults to every job.
 
     Raises:
-        SettingsError: one does not fit, or two have one name.
+        SettingsError: a job is invalid, or two have the same name.
 
     """
     names: set[str] = set()

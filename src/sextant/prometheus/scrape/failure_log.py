@@ -1,4 +1,4 @@
-"""The files to which failed scrapes are written, as ``scrape_failure_log_file`` names them."""
+"""The scrape failure log (``scrape_failure_log_file``)."""
 
 import logging
 from collections.abc import Callable, Iterable
@@ -12,7 +12,7 @@ from sextant.foundation.clock import Clock
 
 
 class FailureLogs:
-    """One JSON object a line. Files are opened anew at every reload, so that they can be rotated."""
+    """Scrape failure log files, in JSON Lines. They are reopened on every reload, so that they can be rotated."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -42,7 +42,7 @@ class FailureLogs:
         self._files.clear()
 
     def writer(self, name: str, job: str) -> Callable[[str, str], None]:
-        """Return what notes a failure of a target of a job."""
+        """Return a function that logs a failed scrape of one of the job's targets."""
 
         def failed(target: str, error: str) -> None:
             file = self._files.get(name)

@@ -1,4 +1,4 @@
-"""The scrapes of one target, one after another, as batches for a sink."""
+"""The scrape loop: scrapes one target at its interval and appends the batches to a sink."""
 
 import hashlib
 import logging
@@ -26,18 +26,18 @@ from sextant.prometheus.textparse.columns import Columns, LabelLimitError, Reade
 from sextant.prometheus.textparse.formats import media_type_of, reader_for
 
 AHEAD_MILLISECONDS: Final = 10 * 60 * 1000
-"""A sample may be so far in the future."""
+"""How far in the future a sample's timestamp may be."""
 SERIES_AT_ONCE: Final = 5000
-"""A sink is told of more new series in parts."""
+"""New series are registered with the sink in chunks of this size."""
 CLOCK_STEP_SECONDS: Final = 0.5
-"""From this difference on the clock was set, or the machine has slept: the times of scrapes follow it."""
+"""A wall clock jump of this size (clock set, or machine suspended) realigns the scrape timestamps."""
 TOLERANCE_SECONDS: Final = 0.002
-"""A scrape that is late by less has the time at which it was due: regular times are stored in less space."""
+"""A scrape late by less than this keeps its scheduled timestamp, as regular timestamps compress better."""
 
 
 @dataclass(slots=True)
 class TargetState:
-    """How the last scrape of a target went."""
+    """The outcome of a target's last scrape."""
 
     health: str = "unknown"
     last_error: str = ""
@@ -45,25 +45,25 @@ class TargetState:
     """Unix time; 0 if there was none."""
     last_duration: float = 0.0
     metadata: dict[str, Metadata] = field(default_factory=dict)
-    """Of all families that the target has exposed."""
+    """Metadata of every metric family that the target has exposed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """What is the same for all jobs."""
+    """Scrape options that apply to all jobs."""
 
     start_times: bool = False
-    """Take ``_created`` series as times at which counters began."""
+    """Use ``_created`` series as the start timestamps of counters."""
     most_samples: int = 500_000
     """The ``sample_limit`` of jobs that have none."""
     figures: ScrapeFigures = field(default_factory=ScrapeFigures, compare=False)
-    """Where the loops count."""
+    """The self-metrics that the scrape loops update."""
     type_labels: bool = False
     """Add ``__type__`` and ``__unit__`` to every series."""
 
 
 def offset_of(target: Target, interval: float, now: float, seed: str) -> float:
-    """Return after how many seconds the first scrape is due: a place in the interval that a target keeps over restarts."""
+    """Return the seconds until the first scrape. A target's offset within the interval is stable across restarts."""
     digest = hashlib.blake2b(f"{seed}\0{target.all_labels}\0{target.url}".encode(), digest_size=8).digest()
     place = int.from_bytes(digest, "big") / 2**64 * interval
     return (place - now) % interval
@@ -85,7 +85,7 @@ class TargetLoop:
         self.target = target
         self.state = TargetState()
         self.forced_error = ""
-        """Why no scrape may succeed; the target is not asked then."""
+        """If set, every scrape fails with this error without contacting the target."""
         self._job = job
         self._fetcher = fetcher
         self._sink = sink
@@ -141,12 +141,12 @@ class TargetLoop:
         self._is_stopping = True
 
     def follow(self, previous: "TargetLoop") -> None:
-        """Go on where the loop of the same target with other settings has ended."""
+        """Take over the state of the same target's previous scrape loop, after a configuration change."""
         self.state = previous.state
         self._batcher.follow(previous._batcher)  # noqa: SLF001 - its own class
 
     async def scrape(self, time: float) -> None:
-        """Ask the target once and write what it says, or that it says nothing."""
+        """Scrape the target once and append its samples, or report the failure."""
         begin = self._clock.monotonic()
         outcome = report.Report()
         columns: Columns | None = None
@@ -174,7 +174,7 @@ class TargetLoop:
         self.state.last_scrape, self.state.last_duration = time, outcome.duration
 
     def end(self, time: float | None) -> None:
-        """End all series, as the target is gone; without a ``time`` it is back, and another loop goes on with them."""
+        """Mark all series stale and close the sink. Without ``time``, another loop takes over and none are marked."""
         if self.state.last_scrape and time is not None:
             self._is_taken(self._batcher.end(round(time * 1000)), report.Report())
         self._sink.close()
@@ -222,7 +222,7 @@ class TargetLoop:
         return self._reader
 
     async def _announce(self, columns: Columns, outcome: report.Report) -> Columns | None:
-        """Tell the sink of very many new series before it gets them; None if it does not want them."""
+        """Register a large number of new series with the sink in advance. Return None if the sink rejects them."""
         sink = self._sink
         if not isinstance(sink, ForewarnedSink) or len(columns.series) <= SERIES_AT_ONCE:
             return columns
@@ -266,7 +266,7 @@ class TargetLoop:
             self._sink.set_metadata(family, metadata)
 
     def _with_valid_times(self, columns: Columns, time: int) -> Columns:
-        """Drop times that do not count, and samples of a far future."""
+        """Drop explicit timestamps unless ``honor_timestamps`` is set, and drop samples too far in the future."""
         if not columns.times:
             return columns
         if not self._job.honor_timestamps:

@@ -1,4 +1,4 @@
-"""All jobs: a component that scrapes what its configuration says, and takes a new one while it runs."""
+"""The scrape manager: runs a scrape pool per job and applies configuration reloads."""
 
 import asyncio
 import logging
@@ -20,14 +20,14 @@ from sextant.prometheus.scrape.pool import ScrapePool, Surroundings
 
 
 class ScrapeManager:
-    """Hands everything that targets expose to ``sink``.
+    """Scrapes all jobs into ``sink``.
 
-    ``apply`` may be called before the start and at any time after it; jobs that have not changed notice nothing.
+    ``apply`` may be called before or after the start. Unchanged jobs are not interrupted.
     """
 
     def __init__(self, sink: Sink, registry: Registry | None = None, options: Options | None = None) -> None:
         self.pools: dict[str, ScrapePool] = {}
-        """By the names of their jobs."""
+        """Scrape pools by job name."""
         self._sink = sink
         self._registry = registry if registry is not None else Registry(BUILTIN)
         self._options = options or Options()
@@ -40,7 +40,7 @@ class ScrapeManager:
 
     @property
     def figures(self) -> ScrapeFigures:
-        """What scrapes cost, and why some failed."""
+        """The self-metrics of scraping."""
         return self._options.figures
 
     async def start(self, host: Host) -> None:
@@ -58,10 +58,12 @@ class ScrapeManager:
             self._failures.close()
 
     def apply(self, jobs: Sequence[ScrapeConfig], external_labels: Mapping[str, str]) -> None:
-        """Scrape these jobs from now on. ``external_labels`` tell servers apart that scrape the same targets.
+        """Replace the scrape jobs.
+
+        ``external_labels`` seed the scrape offsets, so that replicas scrape at different times.
 
         Raises:
-            OSError: a file for failed scrapes cannot be written; everything stays as it was.
+            OSError: a scrape failure log cannot be opened; the old configuration stays in effect.
 
         """
         if self._host is not None and self._failures is not None:

@@ -1,4 +1,4 @@
-"""Which samples of a target are kept and by which labels: those of the target added, metric relabelling, limits. Pure."""
+"""Per-sample label processing: target labels, ``metric_relabel_configs`` and label limits."""
 
 from typing import Final
 
@@ -27,13 +27,13 @@ class SampleAdmission:
         self._longest_value = job.label_value_length_limit
         self._is_limited = bool(self._most_labels or self._longest_name or self._longest_value)
         self._shared: dict[tuple[str, str], tuple[str, str]] = {}
-        """Most labels stand in many series: they are one object."""
+        """Interned label pairs, since most occur in many series."""
 
     def __call__(self, labels: Labels) -> Labels | None:
-        """Return the labels by which a sample is kept, or None.
+        """Return the sample's final labels, or None if it is dropped.
 
         Raises:
-            ExpositionError: a label limit is exceeded, or a name is missing or not valid.
+            ExpositionError: a label limit is exceeded, or a name is missing or invalid.
 
         """
         values = dict(labels)
@@ -60,7 +60,7 @@ class SampleAdmission:
         return tuple([share(pair, pair) for pair in sorted(values.items())])
 
     def _rename(self, conflicts: set[str], values: dict[str, str]) -> None:
-        """Keep labels that the target has too under another name."""
+        """Rename scraped labels that conflict with target labels, with the ``exported_`` prefix."""
         moved = {name: values.pop(name) for name in sorted(conflicts, key=len)}
         taken = self._names | {name for name, value in values.items() if value}
         for name, value in moved.items():

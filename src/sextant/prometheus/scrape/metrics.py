@@ -1,4 +1,4 @@
-"""What scrapes cost and why some fail, as counters that only grow, under the names of Prometheus."""
+"""Self-metrics of scraping, under Prometheus' metric names."""
 
 from collections import defaultdict
 from dataclasses import dataclass, field
@@ -9,7 +9,7 @@ from sextant.foundation.instruments import label_text
 
 @dataclass(slots=True)
 class Durations:
-    """Some durations in seconds."""
+    """The count and sum of observed durations, in seconds."""
 
     count: int = 0
     total: float = 0.0
@@ -21,21 +21,21 @@ class Durations:
 
 @dataclass(slots=True)
 class ScrapeFigures:
-    """All loops of a manager count here."""
+    """Self-metrics shared by all scrape loops of a manager."""
 
     intervals: dict[str, Durations] = field(default_factory=lambda: defaultdict(Durations))
-    """The time between two scrapes of a target, by what it should be."""
+    """Actual time between scrapes, by configured interval."""
     syncs: dict[str, Durations] = field(default_factory=lambda: defaultdict(Durations))
-    """The time to follow changes of the targets, by job."""
+    """Time taken to sync a scrape pool's targets, by job."""
     too_many_samples: int = 0
     too_large_bodies: int = 0
     beyond_label_limits: int = 0
     beyond_target_limit: int = 0
     targets_without_form: int = 0
-    """Targets that could not be made from what discovery found."""
+    """Discovered targets whose labels were invalid."""
 
     def lines(self) -> list[str]:
-        """Return all figures in the text format."""
+        """Return all metrics in the text exposition format."""
         return [
             *_durations(
                 "target_interval_length_seconds", "Actual intervals between scrapes.", "interval", self.intervals
@@ -58,7 +58,7 @@ class ScrapeFigures:
 
 
 def labelled(value: float, **labels: str) -> str:
-    """Return labels and a value as they stand behind a metric's name."""
+    """Format the labels and value that follow a metric name in the text format."""
     return f"{label_text(labels.items())} {value:.16g}"
 
 

@@ -1,4 +1,4 @@
-"""The targets of one job: found, relabelled, and scraped by a loop each."""
+"""The scrape pool: discovers and relabels the targets of one job, and runs a scrape loop for each."""
 
 import asyncio
 import logging
@@ -22,16 +22,16 @@ from sextant.prometheus.scrape.targets import Target, TargetError, discovered_la
 from sextant.prometheus.textparse.formats import accept_header
 
 GATHER_SECONDS: Final = 0.1
-"""Changes of the targets within this time are taken at once."""
+"""Target changes within this window are synced together."""
 LARGEST_SHARE: Final = 20
-"""Taking them may need one part in so many of the processor's time."""
+"""Syncing targets may use at most 1/N of the CPU time."""
 
 Discovered = Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
 class ActiveTarget:
-    """A target that is scraped, as pages show it."""
+    """A target that is being scraped, as shown by the API and the UI."""
 
     target: Target
     discovered: Discovered
@@ -41,14 +41,14 @@ class ActiveTarget:
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """What the pools of a manager share."""
+    """The dependencies shared by all scrape pools of a manager."""
 
     sink: Sink
     clock: Clock
     registry: Registry
     options: Options
     seed: str
-    """Spreads the scrapes of several servers with the same targets."""
+    """Seed for scrape offsets, so that servers with the same targets scrape at different times."""
     failed: Callable[[str, str], None]
 
 
@@ -86,7 +86,7 @@ class ScrapePool:
         self._built: dict[tuple[str, str], _Built] = {}
         self._scraped: dict[Target, _Scraped] = {}
         self._heirs: dict[tuple[tuple[str, str], ...], _Scraped] = {}
-        """Loops of the pool before this one, by the labels of their targets."""
+        """The previous pool's scrape loops, by target labels."""
         self._given: list[_Scraped] = []
         self._changed = asyncio.Event()
 
@@ -103,13 +103,13 @@ class ScrapePool:
 
     @property
     def problem(self) -> str:
-        """Why targets may be missing, in a sentence."""
+        """An error message that explains why targets may be missing."""
         return self._finder.problem
 
     # its life
 
     def start(self, previous: "ScrapePool | None" = None) -> None:
-        """Begin; targets that ``previous`` scraped too go on where it stopped."""
+        """Start the pool. Targets that ``previous`` also scraped keep their state."""
         if previous is not None:
             self._heirs = {target.labels: item for target, item in previous.give_away().items()}
         self._finder.start()
@@ -117,7 +117,7 @@ class ScrapePool:
         self._tasks.spawn(self._follow_changes(), name=f"{self.job.job_name} targets")
 
     async def stop(self) -> None:
-        """End at once: the targets are still there, so their series do not end."""
+        """Stop immediately, without stale markers, as the targets still exist."""
         self._is_over = True
         await self._finder.stop()
         if self._given:
@@ -128,7 +128,7 @@ class ScrapePool:
         await self._client.close()
 
     async def retire(self) -> None:
-        """End in order: the job is gone, and with it all series."""
+        """Stop gracefully because the job was removed, and mark all its series stale."""
         self._is_over = True
         await self._finder.stop()
         ending = [self._end(item) for item in self._scraped.values()]
@@ -139,7 +139,7 @@ class ScrapePool:
             await self.stop()
 
     def give_away(self) -> dict[Target, _Scraped]:
-        """Let every loop finish its scrape and return them; ``stop`` follows."""
+        """Hand over the scrape loops, letting each finish its current scrape. Call ``stop`` afterwards."""
         self._is_over = True
         given, self._scraped = self._scraped, {}
         for item in given.values():
@@ -190,7 +190,7 @@ class ScrapePool:
             await clock.sleep(seconds * LARGEST_SHARE)
 
     def _sync(self) -> None:
-        """Begin to scrape targets that are new, and end those that are gone."""
+        """Start scrape loops for new targets, and stop those of removed targets."""
         if self._is_over:
             return
         wanted = {target: discovered for built in self._built.values() for target, discovered in built.kept}
@@ -243,7 +243,7 @@ class ScrapePool:
             item.task.cancel()
 
     async def _end(self, item: _Scraped) -> None:
-        """End the series of a target that is gone, unless it comes back at once."""
+        """Mark the series of a removed target stale, unless the target comes back right away."""
         self._finish(item)
         await _wait_for(item.task)
         item.loop.close()
@@ -259,6 +259,6 @@ class ScrapePool:
 
 
 async def _wait_for(task: asyncio.Task[None]) -> None:
-    """Return when the task has ended, however it did."""
+    """Wait for the task to end, ignoring its result or exception."""
     if not task.done():
         await asyncio.wait([task])

@@ -1,4 +1,4 @@
-"""What is known of a scrape itself, as the series that Prometheus adds to those of the target."""
+"""The report series that Prometheus adds to every scrape: ``up`` and ``scrape_*``."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -18,7 +18,7 @@ _EXTRA_NAMES: Final = ("scrape_timeout_seconds", "scrape_sample_limit", "scrape_
 
 @dataclass(slots=True)
 class Report:
-    """How a scrape went."""
+    """The outcome and statistics of one scrape."""
 
     error: str = ""
     duration: float = 0.0
@@ -26,7 +26,7 @@ class Report:
     kept: int = 0
     added: int = 0
     body_bytes: int = 0
-    """-1 if there were more than allowed."""
+    """-1 if the body size limit was exceeded."""
 
     def values(self, *, extra: tuple[float, float] | None) -> list[float]:
         """Return the values of ``series``; ``extra`` are timeout and sample limit."""
@@ -35,6 +35,6 @@ class Report:
 
 
 def series(target: Labels, *, has_extra: bool) -> Sequence[Labels]:
-    """Return the labels of the series about the scrapes of a target."""
+    """Return the labels of a target's report series."""
     names = (*_NAMES, *_EXTRA_NAMES) if has_extra else _NAMES
     return [tuple(sorted((*target, (NAME, name)))) for name in names]

@@ -1,4 +1,4 @@
-"""One target's expositions over a connection that is kept: a scrape is one prepared request and its reply."""
+"""The scraper: fetches one target's metrics with a prepared request over a persistent connection."""
 
 from dataclasses import dataclass
 from functools import cached_property
@@ -16,20 +16,20 @@ from sextant.wire.http.client_connection import BrokenConnectionError, ClientCon
 from sextant.wire.http.pool import Origin
 
 LARGEST_BODY: Final = 128 * 1024 * 1024
-"""What a target may send unpacked if ``body_size_limit`` is not set."""
+"""Maximum decompressed body size when ``body_size_limit`` is not set."""
 _REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
 
 
 @dataclass(frozen=True, slots=True)
 class Fetched:
-    """An exposition as it came."""
+    """The unparsed response to a scrape."""
 
     body: bytes
     content_type: str
 
 
 class Fetcher:
-    """Asks one target. What the settings add to a request is looked at each time: files may have changed."""
+    """Fetches one target's metrics. Credentials are checked for every request, as their files may have changed."""
 
     def __init__(self, client: WebClient, target: Target, accept: str, *, compresses: bool, largest_body: int) -> None:
         self._client = client
@@ -47,15 +47,18 @@ class Fetcher:
 
     @cached_property
     def _way(self) -> Route:
-        """Found with the first scrape, so that a malformed address fails its target and not the job."""
+        """The route to the target.
+
+        Resolved on first use, so that a bad address fails only its target and not the job.
+        """
         url = f"unix://{self._target.unix_socket}" if self._target.unix_socket else self._target.url
         return self._client.route(Origin.parse(url.partition("?")[0]))
 
     async def fetch(self) -> Fetched:
-        """Ask for an exposition.
+        """Fetch the target's metrics.
 
         Raises:
-            RequestError: there is none in time.
+            RequestError: the request failed or timed out.
 
         """
         try:

@@ -1,4 +1,4 @@
-"""From what discovery finds to what is scraped: labels before and after relabelling, the URL, interval and timeout. Pure."""
+"""Builds scrape targets from discovered labels: relabeling, URL, interval and timeout."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -33,17 +33,17 @@ _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
 class TargetError(SextantError):
-    """The labels do not say where or how to scrape."""
+    """A target's labels do not give a valid address or valid scrape parameters."""
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Something to scrape. Equal targets are one."""
+    """A scrape target. Equal targets are deduplicated."""
 
     all_labels: Labels
-    """After relabelling, with those that begin with ``__``."""
+    """All labels after relabeling, including those that begin with ``__``."""
     labels: Labels
-    """Those that samples get."""
+    """The labels that are attached to samples."""
     url: str
     interval: Duration
     timeout: Duration
@@ -72,10 +72,10 @@ def discovered_labels(job: ScrapeConfig, group: TargetGroup, target: Mapping[str
 
 
 def make_target(job: ScrapeConfig, discovered: Mapping[str, str]) -> Target | None:
-    """Return the target with these labels; None if relabelling drops it.
+    """Relabel discovered labels into a target. Return None if relabeling drops it.
 
     Raises:
-        TargetError: the labels that remain make no sense.
+        TargetError: the resulting labels are invalid.
 
     """
     labels = dict(discovered)

@@ -1,6 +1,6 @@
-"""What targets expose, read into columns: Prometheus' text format, OpenMetrics, and the delimited protobuf form.
+"""Columnar parsers for the exposition formats: Prometheus text, OpenMetrics and delimited protobuf.
 
-A reader belongs to one target and remembers the last exposition: as long as the same series come in the same order, only numbers are
-read. Any bytes are read or refused in time and memory linear in their length. Pure: no I/O, no clock.
-Upstream counterpart: Prometheus' ``model/textparse`` and the cache of ``scrape``.
+Each target has its own reader, which caches the previous scrape: while the same series arrive in the same order, only
+the values are parsed. Any input is parsed or rejected in linear time and memory. No I/O and no clock. Upstream
+counterpart: Prometheus' ``model/textparse`` and the scrape cache.
 """

@@ -1,6 +1,6 @@
-"""Series that belong together: the parts of a classic histogram, and the series that says when a counter began.
+"""Grouping of related series: the parts of a classic histogram, and ``_created`` series.
 
-With custom buckets asked for, the parts of a classic histogram become one native histogram (``convert_classic_histograms_to_nhcb``).
+With ``convert_classic_histograms_to_nhcb``, a classic histogram becomes one native histogram with custom buckets.
 """
 
 import math
@@ -19,7 +19,7 @@ COUNTING_TYPES: Final = frozenset({"counter", "histogram", "summary"})
 
 
 class Role(Enum):
-    """What a series is within its group."""
+    """The role of a series within its histogram, summary or counter."""
 
     BUCKET = "_bucket"
     SUM = "_sum"
@@ -30,14 +30,14 @@ class Role(Enum):
 
 @dataclass(slots=True, eq=False)
 class Group:
-    """The series of one histogram, summary or counter; ``histogram`` are the labels of what they are converted into."""
+    """The series of one histogram, summary or counter. ``histogram`` holds the labels of the converted histogram."""
 
     histogram: Labels | None = None
 
 
 @dataclass(slots=True, eq=False)
 class Part:
-    """A series of a group; ``labels`` are those by which it is kept itself."""
+    """A member series of a group. ``labels`` are its final labels if it is also kept as a series of its own."""
 
     labels: Labels | None
     group: Group
@@ -46,19 +46,19 @@ class Part:
 
 
 Entry = Labels | None | Part
-"""What is known of a sample: its labels, None if it is dropped, or the part that it has in a group."""
+"""The cache entry of a sample: its labels, None if it is dropped, or its membership in a group."""
 
 
 @dataclass(frozen=True, slots=True)
 class Grouping:
-    """Which series are grouped, and what becomes of them."""
+    """Options for handling ``_created`` series, classic histograms, and type and unit labels."""
 
     start_times: bool = False
-    """Take ``_created`` series as times at which counters began, instead of as series."""
+    """Use ``_created`` series as start timestamps instead of storing them."""
     custom_buckets: bool = False
-    """Convert classic histograms."""
+    """Convert classic histograms to native histograms with custom buckets."""
     keep_classic: bool = False
-    """Keep the series that were converted."""
+    """Also keep the classic series of converted histograms."""
     type_labels: bool = False
     """Add the type and the unit of its family to each series."""
 
@@ -68,7 +68,7 @@ class Grouping:
 
 
 class Grouper:
-    """Finds the group of each series."""
+    """Assigns each series to its histogram, summary or counter."""
 
     def __init__(self, grouping: Grouping, admit: Admission) -> None:
         self._grouping = grouping
@@ -80,7 +80,7 @@ class Grouper:
         self._groups.clear()
 
     def entry(self, labels: Labels, types: Mapping[str, str]) -> Entry:
-        """Return what is to be known of a series of a family with these types, admitted."""
+        """Return the cache entry for a series, after relabeling. ``types`` gives the type of each family."""
         name = dict(labels)[NAME]
         role, family = _role_of(name, types)
         kind = types.get(family, "")
@@ -126,7 +126,7 @@ def _bound(labels: Labels) -> float:
 
 @dataclass(slots=True)
 class ClassicHistogram:
-    """Where the parts of one classic histogram stand among the samples."""
+    """The sample indexes of the parts of one classic histogram."""
 
     labels: Labels
     buckets: dict[float, int] = field(default_factory=dict)
@@ -143,7 +143,7 @@ class ClassicHistogram:
 def with_custom_buckets(
     bounds: Sequence[float], cumulative: Sequence[float], count: float | None, total: float, *, is_gauge: bool = False
 ) -> Histogram | None:
-    """Return a classic histogram as one with custom buckets; None if its counts contradict each other."""
+    """Convert a classic histogram to a native one with custom buckets. Return None if its counts are inconsistent."""
     if count is None:
         if not cumulative:
             return None
@@ -165,11 +165,11 @@ def with_custom_buckets(
 
 @dataclass(slots=True)
 class Relations:
-    """How the samples of a layout belong together, by their places."""
+    """The relations between the samples of a layout, by sample index."""
 
     histograms: list[ClassicHistogram] = field(default_factory=list)
     births: dict[int, int] = field(default_factory=dict)
-    """The place of the ``_created`` sample by the place of each sample that it speaks of."""
+    """Maps a sample's index to the index of its ``_created`` sample."""
 
     @classmethod
     def of(cls, entries: Sequence[Entry]) -> "Relations":

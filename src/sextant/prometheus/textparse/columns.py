@@ -1,4 +1,4 @@
-"""What readers of expositions hand on, and how samples by line become columns without duplicates."""
+"""The columnar result of parsing an exposition, the reader interface, and deduplication of samples."""
 
 from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -18,12 +18,12 @@ Integers = NDArray[np.int64]
 
 
 def most_entries(sample_limit: int) -> int:
-    """Return how many lines or metrics are looked at, those that relabelling drops and comments included."""
+    """Return the maximum number of lines or metrics to parse, including comments and those that relabeling drops."""
     return max(1_500_000, 3 * sample_limit) if sample_limit else 1 << 62
 
 
 class ExpositionError(SextantError):
-    """What a target exposes is not in the form that it claims, or goes beyond a limit."""
+    """A scrape response is malformed or exceeds a limit."""
 
 
 class LabelLimitError(ExpositionError):
@@ -31,7 +31,7 @@ class LabelLimitError(ExpositionError):
 
 
 class SampleLimitError(ExpositionError):
-    """There are more samples than allowed; the counts are those of the whole exposition."""
+    """``sample_limit`` is exceeded. The counts cover the whole scrape."""
 
     def __init__(self, message: str, *, scraped: int, kept: int) -> None:
         super().__init__(message)
@@ -40,20 +40,20 @@ class SampleLimitError(ExpositionError):
 
 
 class Admission(Protocol):
-    """Decides which series of a target are kept and by which labels."""
+    """Decides which scraped series are kept, and with which labels."""
 
     def __call__(self, labels: Labels) -> Labels | None:
-        """Return the labels by which a series is kept, or None.
+        """Return the final labels of a series, or None to drop it.
 
         Raises:
-            ExpositionError: the series breaks a limit; the whole exposition is refused.
+            ExpositionError: the series exceeds a limit, which fails the whole scrape.
 
         """
         ...
 
 
 class AdmitAll:
-    """Keeps every series as it is, but for empty labels."""
+    """Keeps every series, only removing labels with empty values."""
 
     def __call__(self, labels: Labels) -> Labels | None:
         return labels_of(labels)
@@ -61,10 +61,10 @@ class AdmitAll:
 
 @dataclass(slots=True)
 class Columns:
-    """The samples of one exposition that were admitted.
+    """The samples of one scrape that remain after relabeling, as columns.
 
-    ``series`` is the **same object** as in the exposition before as long as the same series come in the same order. No series stands
-    in it twice: of samples without a time the first one counts, of those with one the last.
+    ``series`` is the **same object** as in the previous scrape while the same series arrive in the same order. It has
+    no duplicates: the first sample wins among those without timestamps, the last among those with.
     """
 
     series: Sequence[Labels]
@@ -72,13 +72,13 @@ class Columns:
     scraped: int = 0
     """Samples in the exposition."""
     kept: int = 0
-    """Those that were admitted, repeated ones too."""
+    """Samples that remain after relabeling, including duplicates."""
     histograms: Mapping[int, Histogram] = field(default_factory=dict)
     times: Mapping[int, int] = field(default_factory=dict)
     start_times: Mapping[int, int] = field(default_factory=dict)
     exemplars: Mapping[int, Sequence[Exemplar]] = field(default_factory=dict)
     metadata: Mapping[str, Metadata] = field(default_factory=dict)
-    """Of families whose metadata are new or have changed."""
+    """New or changed metadata, by metric family."""
 
     @property
     def repeated(self) -> int:
@@ -86,24 +86,24 @@ class Columns:
 
 
 Reading = Generator[None, None, Columns]
-"""Reads piece by piece: whoever has other work does it in between."""
+"""An incremental parse. It yields regularly, so that the caller can do other work."""
 
 
 class Reader(Protocol):
-    """Reads the expositions of one target, in their order."""
+    """Parses the successive scrape responses of one target."""
 
     def reading(self, body: bytes) -> Reading:
-        """Read ``body``.
+        """Parse ``body`` incrementally.
 
         Raises:
-            ExpositionError: it is malformed or breaks a limit; the reader goes on with the next one.
+            ExpositionError: it is malformed or exceeds a limit; the reader stays usable.
 
         """
         ...
 
 
 def read(reader: Reader, body: bytes) -> Columns:
-    """Read ``body`` without a pause."""
+    """Parse ``body`` to completion, without yielding."""
     reading = reader.reading(body)
     while True:
         try:
@@ -115,20 +115,20 @@ def read(reader: Reader, body: bytes) -> Columns:
 
 @dataclass(slots=True)
 class Selection:
-    """Which samples of a layout are kept, by their place among all samples."""
+    """The indexes of the samples that are kept."""
 
     series: tuple[Labels, ...]
     taken: Integers | None
-    """None takes all."""
+    """None selects all samples."""
     kept: int
 
     @classmethod
     def of(
         cls, labels: Sequence[Labels | None], *, last_counts: Callable[[int], bool] = lambda _: False
     ) -> "Selection":
-        """Select what is not None, each object once. Equal labels must be one object.
+        """Select the entries that are not None, deduplicated by identity. Equal labels must be the same object.
 
-        ``last_counts`` says whether a later sample of the same series takes the place of an earlier one.
+        ``last_counts`` says whether a later sample of a series replaces an earlier one.
         """
         flags = [item is not None for item in labels]
         series = [item for item in labels if item is not None]
@@ -148,5 +148,5 @@ class Selection:
         return values if self.taken is None else values[self.taken]
 
     def places(self) -> Mapping[int, int] | None:
-        """Return the place among the kept by the place among all; None where they are the same."""
+        """Map each sample's index to its index among the kept samples. Return None if all are kept."""
         return None if self.taken is None else {place: index for index, place in enumerate(self.taken.tolist())}

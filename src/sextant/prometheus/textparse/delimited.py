@@ -6,7 +6,7 @@ from typing import Final
 from sextant.prometheus.textparse.columns import ExpositionError
 
 WHOLE_BYTES: Final = 2 << 20
-"""The most that is decoded at once, and so the size limit of a single metric."""
+"""Maximum bytes decoded at once, and so the size limit of a single metric."""
 _PIECE_BYTES: Final = 32 << 10
 _FIXED_SIZES: Final = {1: 8, 5: 4}
 _VARINT, _SIZED = 0, 2

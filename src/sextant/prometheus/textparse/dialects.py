@@ -1,4 +1,4 @@
-"""In what the text format and OpenMetrics differ: heads of samples, metadata, times, exemplars, the end."""
+"""The differences between the text format and OpenMetrics: series syntax, metadata, timestamps, exemplars and EOF."""
 
 import re
 from dataclasses import dataclass
@@ -27,23 +27,26 @@ class MetadataLine:
 
 @dataclass(frozen=True, slots=True)
 class Dialect:
-    """A text form. ``head`` matches a line up to its value; ``metadata`` a line of metadata, ``remark`` one without meaning."""
+    """A text exposition format.
+
+    ``head`` matches a line up to its value, ``metadata`` a metadata line, ``remark`` a comment.
+    """
 
     head: re.Pattern[bytes]
     metadata: re.Pattern[bytes]
     remark: re.Pattern[bytes]
     types: frozenset[str]
     milliseconds: float
-    """By what a time is multiplied."""
+    """Milliseconds per timestamp unit."""
     end: bytes = b""
-    """The last line."""
+    """The required last line, if the format has one."""
     has_exemplars: bool = False
 
     def content(self, body: bytes) -> bytes:
-        """Return the lines before the end, each with its newline.
+        """Return the newline-terminated lines before the end marker.
 
         Raises:
-            ExpositionError: the end is missing, so that something may have been cut off.
+            ExpositionError: the end marker is missing, so the body may be truncated.
 
         """
         if not self.end:
@@ -54,7 +57,7 @@ class Dialect:
         return text[: -len(self.end)]
 
     def takes_times(self, times: Floats | None) -> bool:
-        """Whether all are times: milliseconds must be whole, as seconds in their place would silently be too old."""
+        """Whether all timestamps are valid. Milliseconds must be integers, which catches seconds given by mistake."""
         if times is None:
             return True
         if not (abs(times) < 2.0**63 / self.milliseconds).all():
@@ -62,10 +65,10 @@ class Dialect:
         return self.milliseconds != 1 or not (times % 1).any()
 
     def line_of_metadata(self, line: bytes) -> MetadataLine | None:
-        """Read a line that is no sample; None if it says nothing.
+        """Parse a line that is not a sample. Return None for a comment or blank line.
 
         Raises:
-            ExpositionError: it must not stand here.
+            ExpositionError: the line is invalid.
 
         """
         match = self.metadata.fullmatch(line)

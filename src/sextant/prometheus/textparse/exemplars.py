@@ -1,4 +1,4 @@
-"""Exemplars behind the samples of OpenMetrics: ``value # {trace_id="…"} 0.67 1520879607.789``."""
+"""Parser for OpenMetrics exemplars: ``value # {trace_id="…"} 0.67 1520879607.789``."""
 
 import math
 import re
@@ -15,7 +15,7 @@ _MARK: Final = b" # "
 
 
 def exemplars_apart(text: bytes) -> tuple[bytes, dict[int, bytes]]:
-    """Split lines of values into what stands before the exemplars, and the exemplars by the numbers of their lines."""
+    """Split value lines into the text without exemplars, and the exemplars by line number."""
     lines = text.split(b"\n")
     found: dict[int, bytes] = {}
     for place, line in enumerate(lines):
@@ -25,7 +25,7 @@ def exemplars_apart(text: bytes) -> tuple[bytes, dict[int, bytes]]:
 
 
 def parse_exemplars(texts: Mapping[int, bytes], known: Mapping[bytes, Exemplar]) -> dict[int, Exemplar]:
-    """Read the exemplars of ``texts``, taking those that were read before from ``known``. One without a time has the time 0.
+    """Parse exemplars, reusing those cached in ``known``. A missing timestamp becomes 0.
 
     Raises:
         ExpositionError: one is malformed.

@@ -1,4 +1,4 @@
-"""The forms that a target may be asked for, and which reader belongs to what it answers."""
+"""Content negotiation for scrapes: the ``Accept`` header, and the parser for each ``Content-Type``."""
 
 from collections.abc import Sequence
 from enum import StrEnum
@@ -35,7 +35,7 @@ _ACCEPTED: Final = {
     Protocol.OPENMETRICS_2_0_0: "application/openmetrics-text;version=2.0.0",
 }
 _ESCAPED: Final = frozenset({Protocol.TEXT_1_0_0, Protocol.OPENMETRICS_1_0_0, Protocol.OPENMETRICS_2_0_0})
-"""Those that know how names beyond the old alphabet are to be written."""
+"""The protocols that support the ``escaping`` parameter."""
 
 DEFAULT_PROTOCOLS: Final = (
     Protocol.OPENMETRICS_1_0_0,
@@ -48,7 +48,7 @@ PROTOBUF_FIRST: Final = (Protocol.PROTOBUF, *DEFAULT_PROTOCOLS)
 
 
 def accept_header(protocols: Sequence[Protocol], escaping: str) -> str:
-    """Return what a request accepts, the most wanted first."""
+    """Return the ``Accept`` header for the protocols, in order of preference."""
     weight = len(_ACCEPTED) + 1
     accepted = [
         f"{_ACCEPTED[protocol]}{f';escaping={escaping}' * (protocol in _ESCAPED)};q=0.{weight - place}"
@@ -58,10 +58,10 @@ def accept_header(protocols: Sequence[Protocol], escaping: str) -> str:
 
 
 def media_type_of(content_type: str, fallback: Protocol | None) -> str:
-    """Return the media type that a body is to be read as.
+    """Return the media type to parse a response as.
 
     Raises:
-        ExpositionError: the target names none that is known, and there is no fallback.
+        ExpositionError: the ``Content-Type`` is unknown and there is no fallback protocol.
 
     """
     media_type, _, parameters = (part.strip().lower() for part in content_type.partition(";"))
@@ -88,7 +88,7 @@ def reader_for(
     sample_limit: int = 0,
     keeps_all: bool = False,
 ) -> Reader:
-    """Return a reader of one target's expositions of a type that ``media_type_of`` has given."""
+    """Return a per-target parser for a media type returned by ``media_type_of``."""
     if media_type == Protocol.PROTOBUF.media_type:
         return ProtobufReader(admit, grouping=grouping, native_histograms=native_histograms, sample_limit=sample_limit)
     dialect = TEXT if media_type == Protocol.TEXT_0_0_4.media_type else OPENMETRICS

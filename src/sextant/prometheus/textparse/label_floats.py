@@ -1,4 +1,4 @@
-"""Bounds and quantiles as label values: written one way, however a target writes them."""
+"""Normalization of the float values of ``le`` and ``quantile`` labels."""
 
 import math
 from decimal import Decimal

@@ -1,4 +1,4 @@
-"""From samples in the order of their lines to columns in which every series stands once."""
+"""Converts samples in line order to columns with one entry per series."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class Samples:
-    """What was read of one exposition beside its series, by the places of the samples in it."""
+    """The values, timestamps and exemplars of one scrape, by sample index."""
 
     count: int = 0
     values: list[Floats] = field(default_factory=list)
@@ -37,7 +37,7 @@ class Samples:
         self.count += len(numbers.values)
 
     def add_exemplars(self, exemplars: Mapping[int, Exemplar]) -> None:
-        """Add exemplars of the samples that come next."""
+        """Add the exemplars of the samples that will be appended next."""
         self.exemplars.update((place + self.count, exemplar) for place, exemplar in exemplars.items())
 
     def all_values(self) -> Floats:
@@ -53,14 +53,14 @@ class Samples:
 
 @dataclass(slots=True)
 class Layout:
-    """The series of a sequence of lines, made once for as long as they stay the same."""
+    """The mapping from lines to series, computed once and reused while the lines stay the same."""
 
     selection: Selection
     relations: Relations | None
     series: Sequence[Labels]
-    """Those selected, and behind them the histograms that were made of several."""
+    """The selected series, followed by the histograms converted from classic ones."""
     places: Mapping[int, int] | None
-    """By the place of a sample the one in ``series``; None where they are the same."""
+    """Maps a sample's index to its index in ``series``. None if they are the same."""
 
     @classmethod
     def of(cls, entries: Sequence[Entry], samples: Samples, *, is_grouped: bool) -> "Layout":

@@ -1,4 +1,4 @@
-"""What a reader remembers of the lines of an exposition, to find in the next one that only numbers have changed."""
+"""A cache of the previous scrape's lines, used to detect quickly that only the values have changed."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -12,7 +12,7 @@ from sextant.prometheus.textparse.columns import Integers
 E = TypeVar("E")
 
 PIECE_BYTES: Final = 256 * 1024
-"""What is read at once: it stays in the processor's cache, and is done in about a millisecond."""
+"""Bytes parsed at once: this fits the CPU cache and takes about a millisecond."""
 
 NEWLINE: Final = 10
 
@@ -24,14 +24,14 @@ class Piece:
     data: NDArray[np.uint8]
     begins: Integers
     ends: Integers
-    """Where the newlines stand."""
+    """The offsets of the newlines."""
 
     def __len__(self) -> int:
         return len(self.ends)
 
 
 def pieces(body: bytes) -> Iterator[Piece]:
-    """Cut a body that ends with a newline."""
+    """Split a newline-terminated body into pieces of whole lines."""
     start = 0
     while start < len(body):
         end = body.find(b"\n", min(start + PIECE_BYTES, len(body) - 1)) + 1
@@ -45,7 +45,7 @@ def pieces(body: bytes) -> Iterator[Piece]:
 
 
 def value_places(piece: Piece, lengths: Integers, are_samples: NDArray[np.bool_]) -> Integers | None:
-    """Return the places of what stands behind the heads of the samples, up to their newlines; None if one has nothing there."""
+    """Return the byte offsets of the samples' values, up to their newlines. Return None if a sample has no value."""
     begins = (piece.begins + lengths)[are_samples]
     sizes = piece.ends[are_samples] - begins + 1
     if not len(begins):
@@ -60,19 +60,19 @@ def value_places(piece: Piece, lengths: Integers, are_samples: NDArray[np.bool_]
 
 @dataclass(slots=True)
 class Lines(Generic[E]):
-    """Lines without their numbers: of a sample what stands before its value, of any other line all with its newline."""
+    """Cached line heads: for a sample the text before its value, for any other line the whole line with its newline."""
 
     heads: bytes
-    """All of them, one after another."""
+    """All heads, concatenated."""
     lengths: Integers
-    """Of each head."""
+    """The length of each head."""
     are_samples: NDArray[np.bool_]
     entries: list[E]
-    """What the reader knows of each sample."""
+    """The reader's cache entry for each sample."""
     ends: Integers = field(init=False)
     """Where each head ends in ``heads``; begins with a 0."""
     samples_before: Integers = field(init=False)
-    """How many samples stand before each line; one more than there are lines."""
+    """The number of samples before each line, plus a final total."""
 
     def __post_init__(self) -> None:
         self.ends = np.concatenate(([0], np.cumsum(self.lengths)))
@@ -123,31 +123,31 @@ def join(parts: list[Lines[E]]) -> Lines[E]:
 
 
 class Follower(Generic[E]):
-    """Follows a new exposition along the lines of the one before, and keeps what is new."""
+    """Matches a new scrape against the previous scrape's lines, and collects the lines that differ."""
 
     def __init__(self, known: Lines[E]) -> None:
         self._known = known
         self._parts: list[Lines[E]] = []
         self._run = 0
-        """Lines since the last part that stood where the old ones do."""
+        """The length of the current run of lines that match the cache."""
         self.line = 0
-        """The old line that is expected next."""
+        """The index of the cached line that is expected next."""
         self.read = 0
-        """Lines that are new or out of place."""
+        """The number of new or reordered lines."""
         self.admitted = 0
-        """Samples among them that are not dropped."""
+        """The number of samples on new or reordered lines that are not dropped."""
 
     @property
     def has_changed(self) -> bool:
         return bool(self._parts) or self.line != len(self._known)
 
     def follow(self, count: int) -> None:
-        """Note that the next ``count`` lines are the old ones."""
+        """Record that the next ``count`` lines match the cache."""
         self.line += count
         self._run += count
 
     def take(self, lines: Lines[E]) -> None:
-        """Note lines that are not those expected, and look where the old ones go on."""
+        """Record lines that do not match the cache, and find where matching can resume."""
         self._end_run()
         self._parts.append(lines)
         self.read += len(lines)

@@ -1,7 +1,7 @@
-"""Numbers of many lines read at once.
+"""Bulk parsing of sample values and timestamps.
 
-What stands behind the series of each line is copied out of the exposition as one text; a JSON parser reads it, as it is the fastest
-reader of correctly rounded decimals there is. Whatever is no plain number is looked at by itself.
+The text after each line's series is gathered into one buffer and given to a JSON parser, the fastest available parser
+of correctly rounded decimals. Anything that is not a plain number is parsed individually.
 """
 
 from dataclasses import dataclass
@@ -23,7 +23,7 @@ _NAMED: Final = frozenset(name.encode() for word in ("inf", "infinity") for name
 
 @dataclass(slots=True)
 class Numbers:
-    """Values, and where some lines have times, which lines those are and their times as they stand."""
+    """Parsed values, and for lines with timestamps their indexes and unscaled timestamps."""
 
     values: Floats
     stamped: Integers | None = None
@@ -31,10 +31,10 @@ class Numbers:
 
 
 def number(text: bytes) -> float:
-    """Read one number as Go does.
+    """Parse a float as Go does.
 
     Raises:
-        ValueError: it is none, or beyond what a float can hold.
+        ValueError: the text is not a number, or is out of range.
 
     """
     value = float(text)
@@ -46,7 +46,7 @@ def number(text: bytes) -> float:
 
 
 def read_numbers(text: bytes, count: int) -> Numbers | None:
-    """Read ``count`` lines of a number each, some with a time behind a space; None if any line is something else."""
+    """Parse ``count`` lines, each a value and an optional timestamp. Return None if any line has another form."""
     rest = text.translate(None, _PLAIN)
     if rest:
         blank = rest.replace(b" ", b"")

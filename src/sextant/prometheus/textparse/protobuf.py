@@ -29,7 +29,7 @@ from sextant.prometheus.textparse.type_labels import with_type_labels
 
 METRICS_BETWEEN_PAUSES: Final = 200
 MOST_BUCKETS: Final = 100_000
-"""Of one native histogram."""
+"""Maximum number of buckets in one native histogram."""
 
 _SCHEMAS: Final = range(-4, 53)
 _TYPES: Final = ("counter", "gauge", "summary", "untyped", "histogram", "gaugehistogram")
@@ -53,12 +53,12 @@ MetricFamily: 1 name string, 2 help string, 3 type int32, 4 metric *Metric, 5 un
 )
 
 Key = tuple[object, ...]
-"""What tells a series from the others: family, suffix, labels, bound."""
+"""The identity of a series: family, suffix, labels and bound."""
 
 
 @dataclass(slots=True)
 class _Found:
-    """The samples of one exposition, by their places."""
+    """The samples of one scrape, by index."""
 
     keys: list[Key] = field(default_factory=list)
     values: list[float] = field(default_factory=list)
@@ -116,7 +116,7 @@ class ProtobufReader:
                 yield
 
     def _select(self, found: _Found) -> Iterator[None]:
-        """Find the labels of the samples, which are not those of the last exposition."""
+        """Resolve the samples' labels when the series differ from those of the previous scrape."""
         labels: list[Labels | None] = []
         kept = 0
         for place, key in enumerate(found.keys):
@@ -265,7 +265,7 @@ def _labels_of_key(key: Key) -> Labels:
     """Return the labels of a series.
 
     Raises:
-        ExpositionError: a label stands in it twice.
+        ExpositionError: a label name is duplicated.
 
     """
     name, pairs, suffix, bound = key

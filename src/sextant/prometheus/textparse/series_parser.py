@@ -1,4 +1,4 @@
-"""The text of a series, ``name{label="value"}`` or ``{"name",label="value"}``, as labels."""
+"""Parses a series, ``name{label="value"}`` or ``{"name",label="value"}``, into labels."""
 
 import re
 from itertools import pairwise
@@ -30,10 +30,10 @@ def family_name(text: str) -> str:
 
 
 def parse_series(text: bytes) -> Labels:
-    """Return the labels of a series, sorted. Empty values stay: with ``honor_labels`` they keep a label of the target out.
+    """Parse a series into sorted labels. Empty values are kept: with ``honor_labels`` they suppress a target label.
 
     Raises:
-        ExpositionError: this is no series, or a label stands in it twice.
+        ExpositionError: the text is malformed, or a label name is duplicated.
 
     """
     name, brace, inner = _decoded(text).partition("{")
@@ -49,12 +49,12 @@ def parse_series(text: bytes) -> Labels:
 
 
 def parse_labels(text: bytes) -> Labels:
-    """Return what stands within braces; see ``parse_series``."""
+    """Parse a label set in braces; see ``parse_series``."""
     return labels_of(_checked(_pairs(_decoded(text)[1:-1], text, may_name=False), text))
 
 
 def shown(text: bytes) -> str:
-    """Return a text from outside as it may stand in a message."""
+    """Quote and truncate untrusted input for an error message."""
     quoted = text[:200].decode("utf-8", "replace").replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
     return f'"{quoted}…"' if len(text) > 200 else f'"{quoted}"'
 
@@ -67,7 +67,7 @@ def _decoded(text: bytes) -> str:
 
 
 def _pairs(inner: str, text: bytes, *, may_name: bool) -> Pairs:
-    """Read labels; nearly all are written without blanks, escapes and quoted names."""
+    """Parse label pairs, with a fast path for those without spaces, escapes or quoted names."""
     if "\\" not in inner and inner.endswith('"'):
         items = inner[:-1].split('",')
         pairs = [(name, value) for name, _, value in [item.partition('="') for item in items]]

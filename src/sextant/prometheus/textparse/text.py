@@ -1,4 +1,4 @@
-"""The reader of the text format and of OpenMetrics."""
+"""The parser for the Prometheus text format and OpenMetrics."""
 
 import re
 from collections.abc import Generator
@@ -28,7 +28,7 @@ from sextant.prometheus.textparse.series_parser import parse_series, shown, unes
 from sextant.prometheus.textparse.type_labels import with_type_labels
 
 LINES_BETWEEN_PAUSES: Final = 500
-"""New lines that are read before others get their turn."""
+"""Uncached lines parsed between yields to the event loop."""
 _REMARK: Final = re.compile(rb"\n(?=[ \t\r]*[#\n])")
 _UNKNOWN: Final = object()
 
@@ -39,21 +39,21 @@ def _samples_in(content: bytes) -> int:
 
 
 class TextReader:
-    """Reads the expositions of one target in one dialect; see ``columns.Reader``. A ``sample_limit`` of 0 is none.
+    """Parses one target's scrapes in a text format; see ``columns.Reader``. A ``sample_limit`` of 0 means no limit.
 
-    ``keeps_all`` says that ``admit`` leaves nothing out: then too many samples are refused before they are read.
+    ``keeps_all`` promises that ``admit`` drops nothing, so the limit can be enforced before parsing.
     """
 
     _lines: Lines[Entry]
     _layout: Layout
     _known: dict[bytes, Entry]
-    """By the head of a line."""
+    """Cache entries by line head."""
     _same: dict[Labels, Labels]
     _families: dict[str, Metadata]
     _types: dict[str, str]
-    """Of families, as the exposition says them."""
+    """The declared type of each metric family."""
     _exemplars: dict[bytes, Exemplar]
-    """By their texts, those of the last exposition: most stay for many."""
+    """The previous scrape's exemplars by their text, since most repeat over many scrapes."""
 
     def __init__(
         self,
@@ -70,7 +70,7 @@ class TextReader:
         chosen = grouping or Grouping()
         self._has_type_labels = chosen.type_labels
         self._is_countable = keeps_all and sample_limit > 0 and not chosen.is_needed
-        """Whether the lines of an exposition tell how many samples are kept."""
+        """Whether the number of kept samples can be computed from the number of lines."""
         self._grouper = Grouper(chosen, self._admit_once) if chosen.is_needed else None
         self._layout = Layout.of([], Samples(), is_grouped=False)
         self._forget()
@@ -106,7 +106,7 @@ class TextReader:
         return self._layout.columns(samples)
 
     def _forget(self) -> None:
-        """Begin anew, as too much of what is remembered has not been seen for long. Series stay the same objects."""
+        """Reset the cache because too much of it is stale. Current series keep their label objects."""
         self._same = {labels: labels for labels in self._layout.series}
         self._lines = join([])
         self._layout = Layout.of([], Samples(), is_grouped=False)
@@ -118,7 +118,7 @@ class TextReader:
             self._grouper.clear()
 
     def _check_size(self, content: bytes) -> None:
-        """Refuse by the number of lines, before any is read."""
+        """Reject a body with too many lines before parsing it."""
         lines, most = content.count(b"\n"), most_entries(self._limit)
         if lines > most:
             raise SampleLimitError(f"sample limit exceeded: more than {most} lines", scraped=lines, kept=lines)
@@ -126,7 +126,7 @@ class TextReader:
             raise self._too_many(count, count)
 
     def _check_limit(self, kept: int, content: bytes) -> None:
-        """Refuse too many samples. What was not looked at counts as kept."""
+        """Enforce the sample limit. Lines not yet parsed count as kept."""
         if self._limit and kept > self._limit:
             raise self._too_many(kept, _samples_in(content))
 
@@ -155,7 +155,7 @@ class TextReader:
         return Lines(b"".join(heads), lengths, np.array(are_samples, dtype=np.bool_), entries)
 
     def _head(self, line: bytes) -> bytes | None:
-        """Return what stands before the value of a sample; None for other lines."""
+        """Return the text before a sample's value, or None for other lines."""
         head = line[: line.rfind(b" ") + 1]
         if head in self._known:
             return head
@@ -173,7 +173,7 @@ class TextReader:
         return entry
 
     def _admit_once(self, labels: Labels) -> Labels | None:
-        """Admit a series, with one object for labels that are equal."""
+        """Relabel a series and intern the result, so that equal labels are the same object."""
         admitted = self._admit(with_type_labels(labels, self._families) if self._has_type_labels else labels)
         return None if admitted is None else self._same.setdefault(admitted, admitted)
 
@@ -210,7 +210,7 @@ class TextReader:
         samples.add(numbers, self._dialect.milliseconds)
 
     def _malformed(self, piece: Piece) -> ExpositionError:
-        """Say which line has no number where one belongs."""
+        """Return an error that names the line with an invalid value."""
         for line in piece.data.tobytes().split(b"\n")[:-1]:
             head = self._head(line)
             rest = b"" if head is None else line[len(head) :]
