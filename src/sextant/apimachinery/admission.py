@@ -80,7 +80,7 @@ def admission_rule(
     ``config`` is a dataclass or a ``msgspec.Struct`` whose fields all have defaults.
     """
     known = ("CREATE", "UPDATE", "DELETE", "CONNECT")
-    if not resources or not all(isinstance(one, str) for one in resources):
+    if not resources or not all(isinstance(resource, str) for resource in resources):
         raise TypeError('name the resources of the rule: @admission_rule("pods")')
     if not set(operations) <= set(known):
         raise ValueError(f"unknown operations in {operations!r} (valid values: {known})")

@@ -184,10 +184,13 @@ class Edges:
         key = self._credentials.signing_key
         keys, issuers = [key.public_key(), *self._credentials.verifying_keys], (config.issuer, *config.former_issuers)
         audiences = config.audiences or issuers
-        accounts, *former = (ServiceAccountTokens(keys, objects, server.clock, one, audiences) for one in issuers)
+        accounts, *former = (ServiceAccountTokens(keys, objects, server.clock, issuer, audiences) for issuer in issuers)
         tokens = TokenChain([accounts, *former, ForThisServer(self._other_tokens(server), audiences)])
         anonymous = config.authentication.anonymous or Anonymous(enabled=True)
-        is_open, paths = config.allow_anonymous and anonymous.enabled, [one.path for one in anonymous.conditions]
+        is_open, paths = (
+            config.allow_anonymous and anonymous.enabled,
+            [condition.path for condition in anonymous.conditions],
+        )
         # The chain asks authenticators it was given first: callers may bring their own.
         server.chain.authenticators.append(RequestAuthenticator(tokens, allow_anonymous=is_open, anonymous_paths=paths))
         routes.middlewares.append(Impersonation(server.chain.authorizer))
@@ -206,7 +209,10 @@ class Edges:
         kinds: list[TokenAuthenticator] = [StaticTokens.from_file(config.token_file)] if config.token_file else []
         if config.bootstrap_tokens:
             kinds.append(BootstrapTokens(RegistryLookup(server.registry), server.clock))
-        kinds += [OIDCTokens(one, server.clock, config.jwt_algorithms) for one in config.authentication.jwt]
+        kinds += [
+            OIDCTokens(authenticator, server.clock, config.jwt_algorithms)
+            for authenticator in config.authentication.jwt
+        ]
         return TokenChain(kinds)
 
     async def _add_admission(

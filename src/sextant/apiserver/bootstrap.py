@@ -119,7 +119,7 @@ class Bootstrap:
     async def _has(self, group: str, plural: str, obj: JSONObject) -> bool:
         registered = self._registry.any_version(group, plural)
         found = await _all(registered.store, meta.namespace(obj)) if registered is not None else []
-        return any(meta.name(one) == meta.name(obj) for one in found)
+        return any(meta.name(existing_object) == meta.name(obj) for existing_object in found)
 
     async def _ensure(
         self, group: str, plural: str, wanted: Sequence[JSONObject], repair: Repair | None = None

@@ -115,8 +115,8 @@ class Kubeconfig:
                 mine.setdefault(name, value)
         self.current_context = self.current_context or other.current_context
         self.preferences = {**other.preferences, **self.preferences}
-        known = {one.get("name") for one in self.extensions}
-        self.extensions += [one for one in other.extensions if one.get("name") not in known]
+        known = {extension.get("name") for extension in self.extensions}
+        self.extensions += [extension for extension in other.extensions if extension.get("name") not in known]
 
     def document(self) -> JSONObject:
         """Return the form that is written to files."""

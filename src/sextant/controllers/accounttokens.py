@@ -46,7 +46,8 @@ class TokenSecretController:
         metadata = account["metadata"]
         owner = f"{metadata['namespace']}/{metadata['name']}"
         return [
-            f"{metadata['namespace']}/{one['metadata']['name']}" for one in self._secrets.by_index("account", owner)
+            f"{metadata['namespace']}/{secret['metadata']['name']}"
+            for secret in self._secrets.by_index("account", owner)
         ]
 
     async def sync(self, key: str) -> Result | None:

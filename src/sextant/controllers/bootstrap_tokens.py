@@ -99,7 +99,7 @@ class KubeletApprover:
         wanted = read_request(spec["request"])
         if check_kubelet_client(wanted, set(spec.get("usages") or ())):
             return None
-        names = [one.value for one in wanted.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+        names = [attribute.value for attribute in wanted.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
         is_renewal = names == [spec.get("username")] and await self._may(spec, "selfnodeclient")
         if not is_renewal and not await self._may(spec, "nodeclient"):
             return Result(after=_RECHECK_SECONDS)

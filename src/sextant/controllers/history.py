@@ -39,7 +39,7 @@ def template_of(revision: JSONObject) -> JSONObject:
 
 def matching(revisions: Revisions, data: JSONObject) -> JSONObject | None:
     """Find the newest revision that keeps exactly this."""
-    return next((one for one in reversed(in_order(revisions)) if one.get("data") == data), None)
+    return next((revision for revision in reversed(in_order(revisions)) if revision.get("data") == data), None)
 
 
 def in_order(revisions: Revisions) -> Revisions:
@@ -53,7 +53,9 @@ def hash_of(revision: JSONObject) -> str:
 
 def to_clean_up(revisions: Revisions, used: set[str], limit: int) -> Revisions:
     """Return the unused revisions beyond the limit, oldest first. ``used`` are hashes or names that are in use."""
-    idle = [one for one in in_order(revisions) if not {hash_of(one), one["metadata"]["name"]} & used]
+    idle = [
+        revision for revision in in_order(revisions) if not {hash_of(revision), revision["metadata"]["name"]} & used
+    ]
     return idle[: max(0, len(idle) - limit)]
 
 
@@ -75,7 +77,7 @@ class History:
         """Return the revision of the owner's present template, which becomes the newest; made if there is none."""
         known = self.of(owner) + await self._adopt(owner)
         data = snapshot(owner)
-        newest = max((one["revision"] for one in known), default=0)
+        newest = max((revision["revision"] for revision in known), default=0)
         found = matching(known, data)
         if found is None:
             return await self._create(owner, data, newest + 1)
@@ -85,9 +87,11 @@ class History:
 
     async def clean_up(self, owner: JSONObject, used: set[str]) -> None:
         limit = owner["spec"].get("revisionHistoryLimit", 10)
-        for one in to_clean_up(self.of(owner), used, limit):
+        for revision in to_clean_up(self.of(owner), used, limit):
             try:
-                await self._client.delete(CONTROLLERREVISIONS, one["metadata"]["name"], one["metadata"]["namespace"])
+                await self._client.delete(
+                    CONTROLLERREVISIONS, revision["metadata"]["name"], revision["metadata"]["namespace"]
+                )
             except StatusError as exc:
                 if not is_not_found(exc):
                     raise
@@ -95,7 +99,7 @@ class History:
     async def _adopt(self, owner: JSONObject) -> Revisions:
         """Take over the revisions that a predecessor left, so that ``rollout undo`` still finds them."""
         selector = selector_of(owner)
-        orphans = [one for one in candidates(self._store, owner, selector) if controller_of(one) is None]
+        orphans = [revision for revision in candidates(self._store, owner, selector) if controller_of(revision) is None]
         return await self._claimer.claim(owner, selector, orphans)
 
     async def _create(self, owner: JSONObject, data: JSONObject, number: int) -> JSONObject:

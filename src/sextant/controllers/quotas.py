@@ -34,7 +34,10 @@ class ResourceQuotaController:
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
         self._discovery = Discovery(context.client)
-        watched = {(one.group, one.plural): context.informers.informer(one) for one in (PODS, SERVICES)}
+        watched = {
+            (resource_type.group, resource_type.plural): context.informers.informer(resource_type)
+            for resource_type in (PODS, SERVICES)
+        }
         watched["", "persistentvolumeclaims"] = context.informers.informer(PERSISTENTVOLUMECLAIMS)
         watched["", "resourcequotas"] = quotas = context.informers.informer(RESOURCEQUOTAS)
         self._quotas = quotas.store

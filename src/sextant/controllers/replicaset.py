@@ -75,8 +75,8 @@ class ReplicaSetController:
         related = self._sets.by_index(CONTROLLER_INDEX, owner["uid"]) if owner else [replica_set]
         return Counter(
             pod["spec"].get("nodeName", "")
-            for one in related
-            for pod in self._pods.by_index(CONTROLLER_INDEX, one["metadata"]["uid"])
+            for replica_set in related
+            for pod in self._pods.by_index(CONTROLLER_INDEX, replica_set["metadata"]["uid"])
             if pods.is_active(pod)
         )
 

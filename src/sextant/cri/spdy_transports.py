@@ -19,7 +19,7 @@ def offered_protocols(request: Request) -> list[str]:
 
 
 def upgrade_headers(*protocols: str) -> list[tuple[str, str]]:
-    return [("connection", "Upgrade"), ("upgrade", "SPDY/3.1"), *((VERSION_HEADER, one) for one in protocols)]
+    return [("connection", "Upgrade"), ("upgrade", "SPDY/3.1"), *((VERSION_HEADER, protocol) for protocol in protocols)]
 
 
 class Carrier(Protocol):

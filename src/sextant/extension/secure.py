@@ -104,7 +104,9 @@ class SecureServer:
         return orjson.loads(self._trust.get(f"requestheader-{key}") or "[]") or []
 
     def _values(self, request: Request, key: str) -> tuple[str, ...]:
-        return tuple(_text(one) for name in self._listed(key) for one in request.headers.get_all(name.lower()) if one)
+        return tuple(
+            _text(value) for name in self._listed(key) for value in request.headers.get_all(name.lower()) if value
+        )
 
     def _extra(self, request: Request) -> dict[str, tuple[str, ...]]:
         extra: dict[str, tuple[str, ...]] = {}

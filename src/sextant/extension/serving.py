@@ -81,7 +81,9 @@ class GroupHandler:
 
     def delegate(self) -> Delegate:
         name, version = self._group.name, self._group.version
-        described = [describe(one.resource, self._schema(one.resource)) for one in self._registry.all()]
+        described = [
+            describe(registered.resource, self._schema(registered.resource)) for registered in self._registry.all()
+        ]
         rows = msgspec.convert(self._discovery.resource_list(name, version)["resources"], tuple[ListedResource, ...])
         v2, v3 = (orjson.dumps(make(described, self._schema, version)) for make in (document_v2, document_v3))
         return Delegate(name, version, self, rows, openapi_v2=v2, openapi_v3=v3)

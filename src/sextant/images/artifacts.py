@@ -54,14 +54,14 @@ async def fetch_artifact(
         verdict = await verify_image(pinned, repository, policies, must_be_covered=must_be_covered)
         manifest = parse_manifest(data, top.media_type)
         if isinstance(manifest, Index):
-            entries = [one for one in manifest.manifests if one.platform.get("os") != "unknown"]
+            entries = [descriptor for descriptor in manifest.manifests if descriptor.platform.get("os") != "unknown"]
             if len(entries) == 1:
                 manifest = parse_manifest((await repository.manifest(entries[0].digest))[1], entries[0].media_type)
         if isinstance(manifest, Index):
             raise ImageError(f"{reference} is an index of several artifacts: name one by its digest")
-        layers = [one for one in manifest.layers if not media_types or one.media_type in media_types]
+        layers = [layer for layer in manifest.layers if not media_types or layer.media_type in media_types]
         if len(layers) != 1:
-            found = ", ".join(one.media_type for one in manifest.layers[:8]) or "none"
+            found = ", ".join(layer.media_type for layer in manifest.layers[:8]) or "none"
             raise ImageError(
                 f"{reference}: expected one layer of {' or '.join(media_types) or 'any type'}, found {found}"
             )

@@ -145,7 +145,7 @@ def _store(content: ContentStore, file: IO[bytes], expected: Descriptor) -> None
 
 
 def _load_archive(archive: tarfile.TarFile, content: ContentStore) -> LocalImage:
-    members = {posixpath.normpath(one.name): one for one in archive}
+    members = {posixpath.normpath(member.name): member for member in archive}
 
     def member(name: str) -> IO[bytes]:
         if name not in members or (file := archive.extractfile(members[name])) is None:
@@ -162,7 +162,7 @@ def _load_layout(open_file: _Open, content: ContentStore) -> LocalImage:
 
     with open_file("index.json") as file:
         index = parse_manifest(file.read(MAX_MANIFEST_BYTES + 1))
-    if not isinstance(index, Index) or len({one.digest for one in index.manifests}) != 1:
+    if not isinstance(index, Index) or len({manifest.digest for manifest in index.manifests}) != 1:
         raise ImageError("index.json must list exactly one image")
     *_, top = _walk(index.manifests[0], content, take, set())
     return LocalImage(content, Descriptor(top.media_type, top.digest, top.size))

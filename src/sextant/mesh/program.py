@@ -106,7 +106,7 @@ def discovery(serve: Serve, /, **options: Any) -> int:
         click.echo(f"warning: {options['mesh_config']} does not exist; using the default mesh configuration", err=True)
     if options["registries"] == "Kubernetes" and fields.get("config_dir") and not fields.get("kubeconfig"):
         raise click.UsageError("--registries Kubernetes beside --configDir needs --kubeconfig")
-    levels = dict(one.rpartition(":")[::2] for one in options["log_output_level"].split(","))
+    levels = dict(part.rpartition(":")[::2] for part in options["log_output_level"].split(","))
     level = levels.get("default") or levels.get("all") or levels.get("") or "info"
     if level not in _LEVELS:
         raise click.UsageError(f"invalid output level {level!r} (valid values: {', '.join(_LEVELS)})")

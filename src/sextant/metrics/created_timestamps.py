@@ -23,7 +23,7 @@ class ZeroingStorage:
         return _ZeroingTarget(self._storage.target(labels), self)
 
     def append(self, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
-        ordered = [one for sample in samples for one in (*self._zero_before(sample), sample)]
+        ordered = [point for sample in samples for point in (*self._zero_before(sample), sample)]
         given = set(map(id, samples))
         return [refused for refused in self._storage.append(ordered) if id(refused[0]) in given]
 

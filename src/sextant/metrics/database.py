@@ -100,7 +100,7 @@ class Database:
         self.damages: list[Damage] = []
         """What cannot be read; all else is there."""
         self._view = View(Path(path), self.damages.append)
-        self._engine = Engine(dialect=Dialect(functions=tuple(one.in_process() for one in functions)))
+        self._engine = Engine(dialect=Dialect(functions=tuple(function.in_process() for function in functions)))
 
     def query(self, query: str, time: Time | None = None, *, max_samples: int = 50_000_000) -> Answer:
         """Evaluate PromQL at one time; without one at that of the newest sample."""

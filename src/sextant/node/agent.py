@@ -233,7 +233,11 @@ class NodeAgent:
         return admit(pod, self._neighbours(pod), self._registration.node)
 
     def _neighbours(self, pod: JSONObject) -> list[JSONObject]:
-        return [one.reserved for one in self._workers.values() if one.uid != pod["metadata"]["uid"] and one.is_counted]
+        return [
+            worker.reserved
+            for worker in self._workers.values()
+            if worker.uid != pod["metadata"]["uid"] and worker.is_counted
+        ]
 
     def _is_active(self, uid: str) -> bool:
         if (worker := self._workers.get(uid)) is None:
@@ -249,7 +253,7 @@ class NodeAgent:
             worker.update(pod)
         else:
             name = (pod["metadata"]["namespace"], pod["metadata"]["name"])
-            older = [one for one in self._workers.values() if one.name == name and not one.done.is_set()]
+            older = [worker for worker in self._workers.values() if worker.name == name and not worker.done.is_set()]
             self._begin(PodWorker(pod, self._services, older[-1] if older else None))
 
     def _pod_changed(self, old: JSONObject, new: JSONObject) -> None:

@@ -52,6 +52,6 @@ def read_unsafe_sysctls(file: Path) -> tuple[str, ...]:
     allowed = document.pop("allowedUnsafeSysctls", None) or []
     if others := [str(key) for key in document if key not in ("apiVersion", "kind")]:
         raise ConfigError(f"{file}: not supported: {', '.join(others)} (valid values: allowedUnsafeSysctls)")
-    if not isinstance(allowed, list) or not all(isinstance(one, str) for one in allowed):
+    if not isinstance(allowed, list) or not all(isinstance(pattern, str) for pattern in allowed):
         raise ConfigError(f"{file}: allowedUnsafeSysctls: {allowed!r} is not a list of names")
     return tuple(allowed)

@@ -267,7 +267,7 @@ def container_of(item: Mapping[str, Any], status: Mapping[str, Any]) -> Containe
         image=image.get("userSpecifiedImage") or image.get("image") or "",
         image_id=status.get("imageRef") or "",
         recursive_read_only=tuple(
-            one["containerPath"] for one in status.get("mounts") or () if one.get("recursiveReadOnly")
+            mount["containerPath"] for mount in status.get("mounts") or () if mount.get("recursiveReadOnly")
         ),
         user=_user_of(status.get("user") or {}),
     )

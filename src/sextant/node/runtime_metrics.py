@@ -22,7 +22,7 @@ class OperationCounts:
     @contextmanager
     def counted(self, method: str) -> Iterator[None]:
         """Count one call; what is raised in the block is a failure of it."""
-        kind = "".join(f"_{one.lower()}" if one.isupper() else one for one in method).strip("_")
+        kind = "".join(f"_{character.lower()}" if character.isupper() else character for character in method).strip("_")
         started = self._clock.monotonic()
         self.calls[kind] += 1
         try:

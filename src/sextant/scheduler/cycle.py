@@ -64,10 +64,10 @@ class Filtered:
     def reject(self, plugin: str, rejections: Iterable[Rejection]) -> None:
         """Note a plug-in's rejections of the nodes that are still feasible."""
         before = self.feasible
-        for one in rejections:
-            hit = one.nodes & before
+        for rejection in rejections:
+            hit = rejection.nodes & before
             if hit.any():
-                self.rejections.append((plugin, Rejection(one.reason, hit, one.resolvable)))
+                self.rejections.append((plugin, Rejection(rejection.reason, hit, rejection.resolvable)))
                 self.feasible = self.feasible & ~hit
 
 
@@ -128,7 +128,7 @@ def respect_nominated(
         slot = columns.slot_of.get(node)
         if slot is None or not found.feasible[slot] or not (rivals := rivals_of(pod, node, nominated)):
             continue
-        with columns.trying(added=[(one, node) for one in rivals]):
+        with columns.trying(added=[(rival, node) for rival in rivals]):
             plugin, reasons = objection(pod, columns, filters, slot)
         begin(pod, columns, filters)
         found.reject(plugin, [Rejection(reason, columns.where([slot])) for reason in reasons])
@@ -136,19 +136,21 @@ def respect_nominated(
 
 def rivals_of(pod: PodInfo, node: str, nominated: Nominated) -> list[PodInfo]:
     """The pods nominated for a node whose room ``pod`` may not take."""
-    return [one for one in nominated.get(node, {}).values() if one.priority >= pod.priority and one.uid != pod.uid]
+    return [
+        other for other in nominated.get(node, {}).values() if other.priority >= pod.priority and other.uid != pod.uid
+    ]
 
 
 def pod_dependent(pod: PodInfo, columns: Columns, filters: Sequence[Plugin]) -> list[Plugin]:
     """The filters whose verdict other pods can change."""
-    return [one for one in filters if one.filter_scope(pod, columns) in (Scope.LOCAL, Scope.CLUSTER)]
+    return [plugin for plugin in filters if plugin.filter_scope(pod, columns) in (Scope.LOCAL, Scope.CLUSTER)]
 
 
 def objection(pod: PodInfo, columns: Columns, filters: Sequence[Plugin], slot: int) -> tuple[str, list[str]]:
     """The first plug-in that rejects one node because of other pods, and its reasons."""
     begin(pod, columns, filters)
     for plugin in pod_dependent(pod, columns, filters):
-        if reasons := [one.reason for one in plugin.filter(pod, columns) if one.nodes[slot]]:
+        if reasons := [rejection.reason for rejection in plugin.filter(pod, columns) if rejection.nodes[slot]]:
             return plugin.name, reasons
     return "", []
 

@@ -63,13 +63,15 @@ def trimmed_pod(pod: JSONObject, paths: Iterable[str] = ()) -> JSONObject:
     """The cache's view of a pod: a fraction of the whole, stable under a second pass."""
     spec, status = pod["spec"], pod.get("status") or {}
     kept_spec, kept_status = _only(spec, _POD_SPEC), _only(status, _POD_STATUS)
-    kept_spec["volumes"] = [one for one in spec.get("volumes") or () if _NODE_LOCAL_VOLUMES.isdisjoint(one)]
-    kept_status["conditions"] = [one for one in status.get("conditions") or () if one["type"] in _CONDITIONS]
+    kept_spec["volumes"] = [volume for volume in spec.get("volumes") or () if _NODE_LOCAL_VOLUMES.isdisjoint(volume)]
+    kept_status["conditions"] = [
+        condition for condition in status.get("conditions") or () if condition["type"] in _CONDITIONS
+    ]
     for key in ("containers", "initContainers"):
-        kept_spec[key] = [_trimmed_container(one) for one in spec.get(key) or ()]
+        kept_spec[key] = [_trimmed_container(container) for container in spec.get(key) or ()]
     for key in ("containerStatuses", "initContainerStatuses"):
         if status.get(key):
-            kept_status[key] = [_only(one, ("name", "resources", "allocatedResources")) for one in status[key]]
+            kept_status[key] = [_only(entry, ("name", "resources", "allocatedResources")) for entry in status[key]]
     kept = {"metadata": _only(pod["metadata"], _POD_META), "spec": kept_spec, "status": kept_status}
     return _with_paths(kept, pod, paths)
 
@@ -92,7 +94,9 @@ def _with_paths(kept: JSONObject, whole: JSONObject, paths: Iterable[str]) -> JS
 
 def _trimmed_container(container: JSONObject) -> JSONObject:
     kept = _only(container, _CONTAINER)
-    if mounts := [one for one in container.get("volumeMounts") or () if one.get("bindMountOptions")]:
+    if mounts := [
+        volume_mount for volume_mount in container.get("volumeMounts") or () if volume_mount.get("bindMountOptions")
+    ]:
         kept["volumeMounts"] = mounts
     return kept
 

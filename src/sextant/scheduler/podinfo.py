@@ -125,8 +125,10 @@ class PodInfo:
         near, away = affinity.get("podAffinity") or {}, affinity.get("podAntiAffinity") or {}
         group, fields = (spec.get("schedulingGroup") or {}).get("podGroupName"), values_at(pod, paths)
         volumes, controller = spec.get("volumes") or (), _controller(meta)
-        named = [one["persistentVolumeClaim"]["claimName"] for one in volumes if one.get("persistentVolumeClaim")]
-        ephemeral = [f"{meta['name']}-{one['name']}" for one in volumes if one.get("ephemeral")]
+        named = [
+            volume["persistentVolumeClaim"]["claimName"] for volume in volumes if volume.get("persistentVolumeClaim")
+        ]
+        ephemeral = [f"{meta['name']}-{volume['name']}" for volume in volumes if volume.get("ephemeral")]
         return cls(
             namespace=namespace,
             name=meta["name"],
@@ -147,7 +149,10 @@ class PodInfo:
             away=affinity_terms(away.get(REQUIRED), namespace),
             rather_near=weighted_terms(near.get(PREFERRED), namespace),
             rather_away=weighted_terms(away.get(PREFERRED), namespace),
-            spread=tuple(spread_constraint(one, labels) for one in spec.get("topologySpreadConstraints") or ()),
+            spread=tuple(
+                spread_constraint(topology_spread_constraint, labels)
+                for topology_spread_constraint in spec.get("topologySpreadConstraints") or ()
+            ),
             images=tuple(_images(spec)),
             gates=tuple(gate["name"] for gate in spec.get("schedulingGates") or ()),
             controller=controller,
@@ -171,7 +176,7 @@ def is_final(pod: JSONMapping) -> bool:
 
 
 def _is_preempted(status: JSONMapping) -> bool:
-    return any(one.get("reason") == "PreemptionByScheduler" for one in status.get("conditions") or ())
+    return any(condition.get("reason") == "PreemptionByScheduler" for condition in status.get("conditions") or ())
 
 
 def _features(spec: JSONMapping) -> Iterable[str]:
@@ -203,7 +208,11 @@ def _tagged(name: str) -> str:
 
 
 def _host_ports(spec: JSONMapping) -> Iterable[HostPort]:
-    sidecars = [one for one in spec.get("initContainers") or () if one.get("restartPolicy") == "Always"]
+    sidecars = [
+        init_container
+        for init_container in spec.get("initContainers") or ()
+        if init_container.get("restartPolicy") == "Always"
+    ]
     for container in (*sidecars, *(spec.get("containers") or ())):
         for port in container.get("ports") or ():
             if port.get("hostPort"):

@@ -145,21 +145,21 @@ class Search:
         needs = dependent[0].needs(pod) if len(dependent) == 1 and isinstance(dependent[0], NodeResourcesFit) else None
         for slot in slots:
             node = columns.node(slot)
-            rivals = [one for one in rivals_of(pod, node.name, self._nominated) if columns.pod(one.uid) is None]
-            lower = sorted((one for one in node.pods.values() if one.priority < pod.priority), key=importance)
+            rivals = [rival for rival in rivals_of(pod, node.name, self._nominated) if columns.pod(rival.uid) is None]
+            lower = sorted((other for other in node.pods.values() if other.priority < pod.priority), key=importance)
             protected = _protected(lower, budgets)
             if protected:
                 lower.sort(key=lambda one: one.uid not in protected)
-            if needs and not any(one.away for one in rivals):
+            if needs and not any(rival.away for rival in rivals):
                 victims, reasons = self._by_resources(slot, lower, rivals, needs)
             else:
                 victims, reasons = self._by_filters(slot, lower, rivals)
             if not victims:
                 outcome.reasons.update(reasons or ["Preemption is not helpful for scheduling"])
                 continue
-            violations = sum(one.uid in protected for one in victims)
+            violations = sum(victim.uid in protected for victim in victims)
             outcome.candidates.append(Victims(node.name, tuple(sorted(victims, key=importance)), violations))
-            if len(outcome.candidates) >= wanted and any(not one.violations for one in outcome.candidates):
+            if len(outcome.candidates) >= wanted and any(not candidate.violations for candidate in outcome.candidates):
                 return
 
     def _by_filters(
@@ -168,14 +168,14 @@ class Search:
         """Remove the less important pods, then let back in, in order, whoever leaves room. Return the others, or why none help."""
         columns, node = self._columns, self._columns.node(slot).name
         victims = []
-        with columns.trying([(one, node) for one in rivals], lower):
+        with columns.trying([(rival, node) for rival in rivals], lower):
             if reasons := objection(self._pod, columns, self._filters, slot)[1]:
                 return [], reasons
-            for one in lower:
-                columns.add_pod(one, node)
+            for pod in lower:
+                columns.add_pod(pod, node)
                 if objection(self._pod, columns, self._filters, slot)[1]:
-                    columns.remove_pod(one.uid)
-                    victims.append(one)
+                    columns.remove_pod(pod.uid)
+                    victims.append(pod)
         return victims, []
 
     def _by_resources(
@@ -189,7 +189,7 @@ class Search:
             - needed
             for name, needed in needs.items()
         ]
-        uses = [[1 if name == PODS else one.requests.get(name, 0) for name in needs] for one in (*lower, *rivals)]
+        uses = [[1 if name == PODS else pod.requests.get(name, 0) for name in needs] for pod in (*lower, *rivals)]
         for number, use in enumerate(uses):
             spare = list(map(operator.add if number < len(lower) else operator.sub, spare, use))
         if min(spare) < 0:

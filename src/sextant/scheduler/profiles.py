@@ -63,17 +63,20 @@ def profiles_of(settings: SchedulerConfig, client: object = None) -> dict[str, P
     registry, config = Registry(), settings.configuration
     registry.load_entry_points()
     known = {name: registry.get(KIND, name) for name in registry.types(KIND)} | {
-        one.type: one for one in settings.plugins
+        plugin.type: plugin for plugin in settings.plugins
     }
     if taken := known.keys() & {*_BY_NAME, *_STAGES}:
         raise ConfigError(f"{KIND} {min(taken)!r} has the name of a built-in plug-in")
     ignored = [
-        one.name for extender in config.extenders for one in extender.managed_resources if one.ignored_by_scheduler
+        managed_resource.name
+        for extender in config.extenders
+        for managed_resource in extender.managed_resources
+        if managed_resource.ignored_by_scheduler
     ]
     everything = ProfileConfig(settings.name, plugins={"multiPoint": PluginSet(tuple(map(NamedPlugin, known)))})
     return {
-        one.scheduler_name: _Builder(one, known, {"client": client}, ignored).build()
-        for one in config.profiles or (everything,)
+        profile.scheduler_name: _Builder(profile, known, {"client": client}, ignored).build()
+        for profile in config.profiles or (everything,)
     }
 
 
@@ -85,12 +88,12 @@ class _Builder:
         deps: Deps,
         ignored_resources: Sequence[str],
     ) -> None:
-        modules = {one.name: wasm_factory(one.name) for one in config.plugin_config if "guestURL" in one.args}
+        modules = {entry.name: wasm_factory(entry.name) for entry in config.plugin_config if "guestURL" in entry.args}
         self._config, self._factories, self._deps = config, {**factories, **modules}, deps
         self._plugins: dict[str, Plugin] = {}
         self._arguments = {
-            one.name: {key: value for key, value in one.args.items() if key not in ("apiVersion", "kind")}
-            for one in config.plugin_config
+            entry.name: {key: value for key, value in entry.args.items() if key not in ("apiVersion", "kind")}
+            for entry in config.plugin_config
         }
         if ignored_resources:
             self._arguments.setdefault(NodeResourcesFit.name, {})["ignoredResources"] = ignored_resources
@@ -114,7 +117,7 @@ class _Builder:
     def _check_names(self) -> None:
         valid = sorted({*_BY_NAME, *_STAGES, *self._factories})
         for point, plugins in self._config.plugins.items():
-            for name in (one.name for one in plugins.enabled):
+            for name in (plugin.name for plugin in plugins.enabled):
                 if name not in valid:
                     raise self._error(f'plugins.{point}: "{name}" does not exist (valid values: {valid})')
                 is_checked = point in ("filter", "score") or (
@@ -130,9 +133,9 @@ class _Builder:
         enabled: dict[str, int | None] = dict.fromkeys((*_BY_NAME, *_STAGES))
         for layer in (self._config.plugins.get("multiPoint"), self._config.plugins.get(point)):
             if layer is not None:
-                disabled = {one.name for one in layer.disabled}
+                disabled = {plugin.name for plugin in layer.disabled}
                 enabled = {name: weight for name, weight in enabled.items() if disabled.isdisjoint((name, "*"))}
-                enabled |= {one.name: one.weight for one in layer.enabled}
+                enabled |= {plugin.name: plugin.weight for plugin in layer.enabled}
         return enabled
 
     def _at(self, point: Point) -> list[Plugin]:

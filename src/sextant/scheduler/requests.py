@@ -33,7 +33,10 @@ def pod_requests(spec: JSONMapping, *, nonzero: bool, status: JSONMapping | None
     total, pod_level = _aggregate(spec, _stated, defaults), _amounts(_stated(spec))
     if status and status.get("containerStatuses"):
         conditions = status.get("conditions") or ()
-        infeasible = any(one["type"] == "PodResizePending" and one.get("reason") == "Infeasible" for one in conditions)
+        infeasible = any(
+            condition["type"] == "PodResizePending" and condition.get("reason") == "Infeasible"
+            for condition in conditions
+        )
         total = _maximum({} if infeasible else total, _held(spec, status, defaults, infeasible))
         if pod_level and status.get("resources"):
             held = _maximum(_amounts(_stated(status)), _amounts(status.get("allocatedResources")))
@@ -43,7 +46,9 @@ def pod_requests(spec: JSONMapping, *, nonzero: bool, status: JSONMapping | None
 
 def _held(spec: JSONMapping, status: JSONMapping, defaults: Amounts, infeasible: bool) -> Amounts:
     """The greater of what the node has allocated to the containers and what they run with."""
-    statuses = {one["name"]: one for one in (*status["containerStatuses"], *status.get("initContainerStatuses", ()))}
+    statuses = {
+        entry["name"]: entry for entry in (*status["containerStatuses"], *status.get("initContainerStatuses", ()))
+    }
 
     def allocated(container: JSONMapping) -> JSONMapping:
         granted: JSONMapping | None = statuses.get(container["name"], {}).get("allocatedResources")

@@ -34,8 +34,8 @@ class Ranker:
 
     def __init__(self, columns: Columns, filters: Sequence[Plugin], scores: Sequence[Plugin]) -> None:
         self._columns, self._filters, self._scores = columns, filters, scores
-        self._stateful = [one for one in (*filters, *scores) if one.implements("begin")]
-        self._refusing = [one for one in filters if one.implements("refuse")]
+        self._stateful = [plugin for plugin in (*filters, *scores) if plugin.implements("begin")]
+        self._refusing = [plugin for plugin in filters if plugin.implements("refuse")]
         self._kept: OrderedDict[Hashable, _Ranking] = OrderedDict()
 
     def decide(self, pod: PodInfo, tie_break: TieBreak, nominated: Nominated = NOBODY) -> Decision:
@@ -83,10 +83,10 @@ class _Ranking:
         self.version = columns.version
         self._columns = columns
         node_filters, self._local_filters, self._cluster_filters = _by_scope(
-            [(one, one.filter_scope(pod, columns)) for one in filters]
+            [(plugin, plugin.filter_scope(pod, columns)) for plugin in filters]
         )
         self._node_scores, self._local_scores, self._cluster_scores = _by_scope(
-            [(one, one.score_scope(pod, columns)) for one in scores]
+            [(score, score.score_scope(pod, columns)) for score in scores]
         )
         self._allowed = self._passing(pod, node_filters, columns.live, ALL_SLOTS)
         self._fits = np.zeros(columns.capacity, dtype=np.bool_)
@@ -122,13 +122,18 @@ class _Ranking:
 
     def _mend(self, pod: PodInfo, at: Slots) -> None:
         self._fits[at] = self._passing(pod, self._local_filters, self._allowed, at)
-        self._local_total[at] = sum(one.weight * one.score_at(pod, self._columns, at) for one in self._local_scores)
+        self._local_total[at] = sum(
+            local_score.weight * local_score.score_at(pod, self._columns, at) for local_score in self._local_scores
+        )
 
     def _mend_one(self, pod: PodInfo, slot: int) -> None:
         if self._allowed[slot]:
-            self._fits[slot] = all(one.passes_on(pod, self._columns, slot) for one in self._local_filters)
+            self._fits[slot] = all(
+                local_filter.passes_on(pod, self._columns, slot) for local_filter in self._local_filters
+            )
             self._local_total[slot] = sum(
-                one.weight * one.score_on(pod, self._columns, slot) for one in self._local_scores
+                local_score.weight * local_score.score_on(pod, self._columns, slot)
+                for local_score in self._local_scores
             )
 
     def _passing(self, pod: PodInfo, filters: Sequence[Plugin], among: Mask, at: Slots) -> Mask:

@@ -28,12 +28,14 @@ class NodeTerm(NamedTuple):
         if not self.labels and not self.fields:
             return False
         named = {"metadata.name": node_name}
-        return all(one.matches(labels) for one in self.labels) and all(one.matches(named) for one in self.fields)
+        return all(label.matches(labels) for label in self.labels) and all(
+            field.matches(named) for field in self.fields
+        )
 
 
 def node_term(term: JSONMapping) -> NodeTerm:
-    labels = tuple(_requirement(one) for one in term.get("matchExpressions") or ())
-    return NodeTerm(labels, tuple(_requirement(one) for one in term.get("matchFields") or ()))
+    labels = tuple(_requirement(match_expression) for match_expression in term.get("matchExpressions") or ())
+    return NodeTerm(labels, tuple(_requirement(match_field) for match_field in term.get("matchFields") or ()))
 
 
 def node_terms(selector: JSONMapping | None) -> tuple[NodeTerm, ...] | None:
@@ -63,10 +65,13 @@ def tolerates(tolerations: Sequence[JSONMapping], taint: Taint) -> bool:
     """Whether any toleration covers ``taint``."""
     key, value, effect = taint
     return any(
-        (one.get("effect") or effect) == effect
-        and (one.get("key") or key) == key
-        and (one.get("operator") == "Exists" or (bool(one.get("key")) and (one.get("value") or "") == value))
-        for one in tolerations
+        (toleration.get("effect") or effect) == effect
+        and (toleration.get("key") or key) == key
+        and (
+            toleration.get("operator") == "Exists"
+            or (bool(toleration.get("key")) and (toleration.get("value") or "") == value)
+        )
+        for toleration in tolerations
     )
 
 
@@ -97,7 +102,7 @@ def affinity_terms(terms: Iterable[JSONMapping] | None, namespace: str) -> tuple
 
 def weighted_terms(terms: Iterable[JSONMapping] | None, namespace: str) -> tuple[AffinityTerm, ...]:
     return tuple(
-        _affinity_term(one["podAffinityTerm"], namespace)._replace(weight=int(one["weight"])) for one in terms or ()
+        _affinity_term(term["podAffinityTerm"], namespace)._replace(weight=int(term["weight"])) for term in terms or ()
     )
 
 

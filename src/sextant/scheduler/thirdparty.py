@@ -40,7 +40,8 @@ class Guarded(Plugin):
         answer = self._call("filter", pod, columns)
         with self._blamed("filter"):
             return [
-                Rejection(one.reason, _per_slot(one.nodes, np.bool_, columns), one.resolvable) for one in answer or ()
+                Rejection(rejection.reason, _per_slot(rejection.nodes, np.bool_, columns), rejection.resolvable)
+                for rejection in answer or ()
             ]
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
@@ -90,7 +91,7 @@ class Guarded(Plugin):
 
 
 def as_plugins(given: Iterable[object]) -> list[Plugin]:
-    return [one if isinstance(one, Plugin) else Guarded(one) for one in given]
+    return [plugin if isinstance(plugin, Plugin) else Guarded(plugin) for plugin in given]
 
 
 def _per_slot(values: object, kind: type, columns: Columns) -> Any:

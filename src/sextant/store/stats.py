@@ -43,14 +43,14 @@ class Measures:
     def count(self, response: TxnResponse) -> int:
         """Count the operations of a transaction, also those of transactions inside it."""
         total = 0
-        for one in response.responses:
-            if isinstance(one, TxnResponse):
-                total += self.count(one)
+        for response_op in response.responses:
+            if isinstance(response_op, TxnResponse):
+                total += self.count(response_op)
                 continue
             total += 1
-            if isinstance(one, PutResponse):
+            if isinstance(response_op, PutResponse):
                 self.puts += 1
-            elif isinstance(one, RangeResponse):
+            elif isinstance(response_op, RangeResponse):
                 self.ranges += 1
             else:
                 self.deletes += 1

@@ -58,7 +58,7 @@ class BackgroundCluster:
 
     def apply(self, *manifests: Manifest) -> list[JSONObject]:
         """Apply objects, YAML or JSON files and folders of those, in order. Definitions are served when it returns."""
-        return self._run(_apply(self._cluster.client(), [obj for one in manifests for obj in _objects(one)]))
+        return self._run(_apply(self._cluster.client(), [obj for manifest in manifests for obj in _objects(manifest)]))
 
     def _run(self, work: Coroutine[Any, Any, Result]) -> Result:
         return asyncio.run_coroutine_threadsafe(work, self._loop.result()).result()

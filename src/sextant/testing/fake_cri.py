@@ -99,7 +99,7 @@ class FakeRuntime:
     # --------------------------------------------------------------------------------------------------- what tests do
     def named(self, name: str) -> list[FakeContainer]:
         """The runs of a container, oldest first."""
-        return [one for one in self.containers.values() if one.name == name]
+        return [container for container in self.containers.values() if container.name == name]
 
     def exit(self, container: FakeContainer, code: int, reason: str = "") -> None:
         """End a run, as if its process had."""
@@ -111,9 +111,9 @@ class FakeRuntime:
     def kill_sandbox(self, sandbox: FakeSandbox) -> None:
         """End a sandbox and everything in it, as if the pause process had died."""
         sandbox.state = "SANDBOX_NOTREADY"
-        for one in self.containers.values():
-            if one.sandbox == sandbox.id and one.state != "CONTAINER_EXITED":
-                self.exit(one, 137)
+        for container in self.containers.values():
+            if container.sandbox == sandbox.id and container.state != "CONTAINER_EXITED":
+                self.exit(container, 137)
 
     # ---------------------------------------------------------------------------------------------------- the endpoint
     async def handle(self, request: Request) -> Reply:
@@ -262,8 +262,8 @@ class FakeRuntime:
         return {"status": _container_item(self._find(body))}
 
     async def _list_containers(self, body: JSONObject) -> JSONObject:
-        chosen = (one for one in self.containers.values() if _selected(body, one.config))
-        return {"containers": [_container_item(one) for one in chosen]}
+        chosen = (container for container in self.containers.values() if _selected(body, container.config))
+        return {"containers": [_container_item(container) for container in chosen]}
 
     async def _exec_sync(self, body: JSONObject) -> JSONObject:
         container = self._find(body)

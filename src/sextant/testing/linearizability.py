@@ -184,7 +184,7 @@ class _Search:
             events = model.apply(call.request).events
             kvs = {event.kv for event in events}
             state = hash(frozenset(model.state.values()))
-            now = frozenset(one for one in (*used, number) if self._ceilings[one] > revision)
+            now = frozenset(position for position in (*used, number) if self._ceilings[position] > revision)
             if not events or not self._evidence.get(revision, set()) <= kvs or (revision, now, state) in self._seen:
                 continue
             self._seen.add((revision, now, state))

@@ -169,11 +169,15 @@ class LocalMesh:
             MeshError: the control plane or a proxy refuses them.
 
         """
-        documents = [each for one in manifests for each in (yamlio.load_all(one) if isinstance(one, str) else [one])]
+        documents = [
+            document
+            for manifest in manifests
+            for document in (yamlio.load_all(manifest) if isinstance(manifest, str) else [manifest])
+        ]
         configs = list(configs_of(documents, self._namespace))
         for key in self._applied:
             withdraw(self._world, key)
-        self._applied = {one.key for one in configs}
+        self._applied = {config.key for config in configs}
         if refusals := apply(self._world, configs):
             raise MeshError("\n".join(refusals))
         follow_settings(self._world)

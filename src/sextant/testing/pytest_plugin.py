@@ -19,8 +19,10 @@ def cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> 
     """A new Kubernetes control plane, which KUBECONFIG names for the time of the test."""
     markers = list(request.node.iter_markers("cluster"))[::-1]
     options = {name: value for marker in markers for name, value in marker.kwargs.items()}
-    manifests = [one for marker in markers for one in marker.args]
+    manifests = [arg for marker in markers for arg in marker.args]
     with import_module("sextant.testing.background").BackgroundCluster(**options) as running:
         monkeypatch.setenv("KUBECONFIG", str(running.kubeconfig))
-        running.apply(*(one if isinstance(one, dict) else request.config.rootpath / one for one in manifests))
+        running.apply(
+            *(manifest if isinstance(manifest, dict) else request.config.rootpath / manifest for manifest in manifests)
+        )
         yield running

@@ -80,7 +80,7 @@ def check_snapshotter(open_snapshotter: Callable[[], Snapshotter]) -> None:
         snapshotter.commit_layer(layer, name, parent, {"implied": [], "size": 10})
     try:
         first, second = (snapshotter.prepare(key, "upper") for key in ("first", "second"))
-        assert {one.name: one.read_text() for one in first.iterdir()} == {
+        assert {path.name: path.read_text() for path in first.iterdir()} == {
             "lower": "lower",
             "upper": "upper",
             "both": "upper",
@@ -96,7 +96,7 @@ def check_snapshotter(open_snapshotter: Callable[[], Snapshotter]) -> None:
         for key in ("first", "second", "first"):
             snapshotter.remove(key)
     assert not first.exists(), "nothing stays of a snapshot"
-    assert {one.key for one in open_snapshotter().all()} == {"lower", "upper"}
+    assert {snapshot.key for snapshot in open_snapshotter().all()} == {"lower", "upper"}
 
 
 async def check_verifier(verifier: ImageVerifier, allowed: Candidate, refused: Candidate) -> None:
@@ -115,7 +115,7 @@ async def check_runtime(config: RuntimeConfig, plugins: Registry, image: Path | 
     try:
         async with _serving(config, plugins) as cri:
             listed = (await cri.call(RUNTIME, "ListPlugins", {}))["plugins"]
-            assert not [one for one in listed if one["status"] == "error"], listed
+            assert not [entry for entry in listed if entry["status"] == "error"], listed
             await (cri.pull(image) if isinstance(image, str) else cri.call(IMAGES, "ImportImage", {"path": str(image)}))
             (found,) = await cri.images()
             sandbox = await cri.run_sandbox(pod, handler)

@@ -106,7 +106,7 @@ def items(given: Payload) -> list[dict[str, Any]]:
 
 def resources(given: Payload) -> list[dict[str, Any]]:
     """Return the attributes of all resources of a payload."""
-    return [raw(Map(one.resource.attributes)) for one in getattr(given.message(), RESOURCES[given.signal])]
+    return [raw(Map(group.resource.attributes)) for group in getattr(given.message(), RESOURCES[given.signal])]
 
 
 def configured(kind: str, type_: str, config: str) -> tuple[Any, Any]:

@@ -41,7 +41,7 @@ class Module:
             self.native = library.Module(native, code)
         except library.WasmtimeError as error:
             raise WasmError(f"not a WebAssembly core module: {str(error).splitlines()[0]}") from error
-        exports = {one.name: one.type for one in self.native.exports}
+        exports = {export.name: export.type for export in self.native.exports}
         if not isinstance(exports.get("memory"), library.MemoryType):
             raise WasmError("the module exports no memory")
         self.functions = frozenset(name for name, kind in exports.items() if isinstance(kind, library.FuncType))
@@ -50,12 +50,16 @@ class Module:
         self.linker.allow_shadowing = True
         given = {wasi.MODULE: wasi.REPLACED, **host}
         with _linking:  # the library's table of callbacks has no lock of its own
-            for one in self.native.imports:
-                function = given.get(one.module, {}).get(one.name)
-                if function and isinstance(one.type, library.FuncType):
-                    self.linker.define_func(one.module, one.name, one.type, partial(_call_host, function))
-                elif one.module != wasi.MODULE:
-                    raise WasmError(f"the module imports {one.module} {one.name}, which this interface does not have")
+            for imported in self.native.imports:
+                function = given.get(imported.module, {}).get(imported.name)
+                if function and isinstance(imported.type, library.FuncType):
+                    self.linker.define_func(
+                        imported.module, imported.name, imported.type, partial(_call_host, function)
+                    )
+                elif imported.module != wasi.MODULE:
+                    raise WasmError(
+                        f"the module imports {imported.module} {imported.name}, which this interface does not have"
+                    )
 
 
 def _call_host(function: Callable[..., int | None], *arguments: int) -> int | None:

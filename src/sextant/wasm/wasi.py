@@ -53,7 +53,9 @@ def _poll_oneoff(guest: _Caller, subscriptions: int, events: int, count: int, ha
     if not 0 < count <= MAX_ENTRIES:
         return _INVALID
     listed = guest.memory.read(subscriptions, count * _SUBSCRIPTION.size)
-    guest.memory.write(events, b"".join(_EVENT.pack(*one) for one in _SUBSCRIPTION.iter_unpack(listed)))
+    guest.memory.write(
+        events, b"".join(_EVENT.pack(*subscription) for subscription in _SUBSCRIPTION.iter_unpack(listed))
+    )
     guest.memory.write(happened, _SIZE.pack(count))
     return 0
 

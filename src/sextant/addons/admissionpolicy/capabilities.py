@@ -73,4 +73,4 @@ class Capabilities:
         found = await self._client.list(
             resource, namespace, selection=Selection(asked.label_selector or "", asked.field_selector or "")
         )
-        return {**found, "items": [{**kind, **one} for one in found["items"]]}
+        return {**found, "items": [{**kind, **item} for item in found["items"]]}

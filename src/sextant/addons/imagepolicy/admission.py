@@ -53,7 +53,7 @@ async def pin_digests(review: Review[object]) -> None:
     """Append the digest to each tag whose verdict depends on it."""
     policies = await _policies(review)
     for use, image in _new_images(review) if policies else ():
-        asking = [one for one in policies if not image.digest and one.needs_digest(image)]
+        asking = [policy for policy in policies if not image.digest and policy.needs_digest(image)]
         if not asking:
             continue
         try:
@@ -79,7 +79,7 @@ async def verify_images(review: Review[object]) -> None:
         except CodedError as problem:
             raise DeniedError(f"{use.place}: {problem}") from problem
         except TimeoutError as problem:
-            _object_to(review, use, problem, [one for one in policies if one.covers(image)])
+            _object_to(review, use, problem, [policy for policy in policies if policy.covers(image)])
             continue
         for warning in verdict.warnings:
             review.warn(warning)
@@ -89,7 +89,7 @@ async def verify_images(review: Review[object]) -> None:
 
 def _object_to(review: Review[object], use: _Use, problem: Exception, policies: list[Policy]) -> None:
     text = f"{use.place}: {use.text} cannot be verified: {str(problem) or 'its registry does not answer'}"
-    if not policies or any(one.spec.mode == "enforce" for one in policies):
+    if not policies or any(policy.spec.mode == "enforce" for policy in policies):
         raise DeniedError(text) from problem
     review.warn(text)
 
@@ -104,7 +104,7 @@ def _recently_passed(review: Review[object], policies: list[Policy]) -> set[tupl
 
 
 async def _policies(review: Review[object]) -> list[Policy]:
-    return [_parsed(one) for one in await review.objects.list(POLICIES.group, POLICIES.plural, fresh=True)]
+    return [_parsed(policy) for policy in await review.objects.list(POLICIES.group, POLICIES.plural, fresh=True)]
 
 
 def _parsed(document: JSONObject) -> Policy:
@@ -123,7 +123,9 @@ def _pod_spec(resource: str, document: JSONObject) -> JSONObject:
 def _uses(spec: JSONObject) -> Iterator[_Use]:
     for group in ("initContainers", "containers", "ephemeralContainers"):
         yield from (
-            _Use(f"container {one.get('name')}", one, "image") for one in spec.get(group) or () if one.get("image")
+            _Use(f"container {container.get('name')}", container, "image")
+            for container in spec.get(group) or ()
+            if container.get("image")
         )
     for volume in spec.get("volumes") or ():
         if (volume.get("image") or {}).get("reference"):
@@ -136,7 +138,7 @@ def _new_images(review: Review[object]) -> Iterator[tuple[_Use, Reference]]:
     A workload that a controller owns must keep its owner's template; its pods are judged like all others.
     """
     owners = review.object["metadata"].get("ownerReferences") or ()
-    if not review.resource.startswith("pods") and any(one.get("controller") for one in owners):
+    if not review.resource.startswith("pods") and any(owner.get("controller") for owner in owners):
         return
     before = {(use.place, use.text) for use in _uses(_pod_spec(review.resource, review.old or {}))}
     for use in _uses(_pod_spec(review.resource, review.object)):
@@ -155,5 +157,5 @@ async def _access(review: Review[object]) -> Access:
     spec, find = _pod_spec(review.resource, review.object), review.objects.find
     account = await find("", "serviceaccounts", review.namespace, spec.get("serviceAccountName") or "default")
     names = spec.get("imagePullSecrets") or (account or {}).get("imagePullSecrets") or ()
-    secrets = [await find("", "secrets", review.namespace, one.get("name", "")) for one in names]
+    secrets = [await find("", "secrets", review.namespace, name.get("name", "")) for name in names]
     return Access(secret_credentials(secrets), clock=review.clock)

@@ -53,7 +53,9 @@ class Catalogue:
         """Why a model, or its newest version, is not served."""
 
     def serve(self, name: str, models: Mapping[str, Model], percent: int = 100) -> None:
-        kept = {one.name: one.figures for one in self.rollouts[name].versions} if name in self.rollouts else {}
+        kept = (
+            {version.name: version.figures for version in self.rollouts[name].versions} if name in self.rollouts else {}
+        )
         versions = [Version(key, model, kept.get(key) or Figures(self.clock)) for key, model in models.items()]
         self.rollouts[name] = Rollout(versions, percent if len(versions) > 1 else 100)
         self.problems.pop(name, None)
@@ -67,9 +69,9 @@ class Catalogue:
         if name not in self.rollouts:
             cause = f"is unavailable: {self.problems[name]}" if name in self.problems else "is not found"
             raise UnknownModelError(f"Request for unknown model: '{name[:200]}' {cause}")
-        for one in reversed(self.rollouts[name].versions):
-            if version in ("", one.name):
-                return one
+        for model_version in reversed(self.rollouts[name].versions):
+            if version in ("", model_version.name):
+                return model_version
         raise UnknownModelError(f"Request for unknown model: '{name}' version {version[:40]} is not found")
 
     def choose(self, name: str, version: str = "") -> Version:

@@ -47,17 +47,17 @@ class Model:
 
     def __init__(self, source: Path | bytes) -> None:
         self._session = open_session(source)
-        self.inputs = {one.name: _declared(one) for one in self._session.get_inputs()}
+        self.inputs = {tensor.name: _declared(tensor) for tensor in self._session.get_inputs()}
         # the protocol has no form for sequences and maps, which classifiers give beside their tensors
         self.outputs = {
-            one.name: _declared(one) for one in self._session.get_outputs() if one.type.startswith("tensor")
+            tensor.name: _declared(tensor) for tensor in self._session.get_outputs() if tensor.type.startswith("tensor")
         }
         if not self.outputs:
             raise InferenceError("cannot load the model: none of its outputs is a tensor")
         self._warm_up()
 
     def _warm_up(self) -> None:
-        if sum(abs(math.prod(one.shape)) for one in self.inputs.values()) > WARM_UP_ELEMENTS:
+        if sum(abs(math.prod(tensor.shape)) for tensor in self.inputs.values()) > WARM_UP_ELEMENTS:
             return
         zeros = {
             name: np.full([abs(size) for size in shape], "" if datatype == "BYTES" else 0, DTYPES[datatype])

@@ -74,8 +74,8 @@ class Repository:
                     return
                 known = self._loaded.get(name, {})
                 models = {
-                    one: known[one] if one in known else await asyncio.to_thread(Model, one.path)
-                    for one in stamps.values()
+                    stamp: known[stamp] if stamp in known else await asyncio.to_thread(Model, stamp.path)
+                    for stamp in stamps.values()
                 }
             except (InferenceError, OSError) as error:
                 if self._catalogue.problems.get(name) != str(error):

@@ -6,7 +6,9 @@ from sextant.addons.pipelines.model.validation import check_pipeline, check_run,
 from sextant.apimachinery.admission import DeniedError, Review, admission_rule
 
 
-@admission_rule(*(one.group_resource for one in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS)), name="pipelines")
+@admission_rule(
+    *(resource_type.group_resource for resource_type in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS)), name="pipelines"
+)
 async def validate(review: Review[object]) -> None:
     """Where Tekton itself has defined the kinds, its own webhook judges them."""
     defined = await review.objects.find("apiextensions.k8s.io", "customresourcedefinitions", "", review.resource)

@@ -36,9 +36,9 @@ class Cluster:
         """Return the runs that a PipelineRun owns."""
         stores = (self.caches[resource].store for resource in (TASKRUNS, PIPELINERUNS))
         return [
-            one
+            child
             for store in stores
-            for one in store.by_index(BY_OWNER, f"{run['metadata']['namespace']}/{run['metadata']['uid']}")
+            for child in store.by_index(BY_OWNER, f"{run['metadata']['namespace']}/{run['metadata']['uid']}")
         ]
 
     async def find(self, resource: ResourceType, name: str, namespace: str) -> JSONObject | None:
@@ -78,10 +78,10 @@ class Cluster:
         namespace, spec = run["metadata"]["namespace"], run["spec"].get("taskRunTemplate", run["spec"])
         account = await self.find(SERVICEACCOUNTS, spec.get("serviceAccountName") or "default", namespace) or {}
         names = [
-            one.get("name", "")
+            entry.get("name", "")
             for key in lists
             for holder in (spec.get("podTemplate", {}), account)
-            for one in holder.get(key) or ()
+            for entry in holder.get(key) or ()
         ]
         return [secret for name in names if (secret := await self.find(SECRETS, name, namespace))]
 

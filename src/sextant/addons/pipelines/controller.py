@@ -45,7 +45,10 @@ class Pipelines:
     def __init__(self, client: RestClient, config: PipelinesConfig) -> None:
         self._config = config
         by_owner = {BY_OWNER: lambda run: [f"{run['metadata']['namespace']}/{owner_of(run).get('uid')}"]}
-        caches = {one: SharedInformer(client, one, indexers=by_owner) for one in (TASKRUNS, PIPELINERUNS)}
+        caches = {
+            resource_type: SharedInformer(client, resource_type, indexers=by_owner)
+            for resource_type in (TASKRUNS, PIPELINERUNS)
+        }
         caches[PODS] = SharedInformer(client, PODS, selection=Selection(labels=RUN_LABEL))
         self._cluster = Cluster(client, caches, EventRecorder(client, MANAGER))
 
@@ -56,7 +59,7 @@ class Pipelines:
             raise ConfigError(
                 f"{TASKRUNS.group_resource} is defined by another controller, which would run the same tasks"
             )
-        await install_definitions(cluster.client, [definition(one) for one in KINDS.values()], MANAGER)
+        await install_definitions(cluster.client, [definition(kind) for kind in KINDS.values()], MANAGER)
         for resource, cache in cluster.caches.items():
             host.spawn(cache.run(), name=f"pipelines.{resource.plural}")
         await asyncio.gather(*(cache.wait_synced() for cache in cluster.caches.values()))
@@ -73,8 +76,8 @@ class Pipelines:
         def runner(name: str, reconcile: Reconcile, resource: ResourceType, *owned: ResourceType) -> Runner:
             made = Runner(name, reconcile, cluster.client.clock, concurrency=_WORKERS)
             made.watch(cluster.caches[resource])
-            for one in owned:
-                made.watch(cluster.caches[one], controller_key(resource.kind))
+            for resource_type in owned:
+                made.watch(cluster.caches[resource_type], controller_key(resource.kind))
             return made
 
         tasks = partial(cluster.advance, TASKRUNS, step=TaskRuns(cluster, config.shell_image).step)
@@ -83,7 +86,10 @@ class Pipelines:
         return [
             runner("taskrun", tasks, TASKRUNS, PODS),
             runner("pipelinerun", pipelines, PIPELINERUNS, TASKRUNS, PIPELINERUNS),
-            *(runner(f"chains-{one.plural}", partial(signer.reconcile, one), one) for one in (TASKRUNS, PIPELINERUNS)),
+            *(
+                runner(f"chains-{resource_type.plural}", partial(signer.reconcile, resource_type), resource_type)
+                for resource_type in (TASKRUNS, PIPELINERUNS)
+            ),
         ]
 
 

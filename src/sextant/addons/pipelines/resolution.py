@@ -67,7 +67,7 @@ async def resolve(
                 f"{resource.kind} {name!r} of bundle {params.get('bundle')!r}: {problem}", reason
             ) from problem
     namespace = params.get("namespace") or run["metadata"]["namespace"]
-    is_name = all(_NAME.fullmatch(one) for one in (name, namespace))
+    is_name = all(_NAME.fullmatch(part) for part in (name, namespace))
     if not is_name or (found := await cluster.find(resource, name, namespace)) is None:
         raise RunError(f'{resource.group_resource} "{name}" not found in namespace "{namespace}"', reason)
     return Resolved(found, resource.path(namespace, name))
@@ -78,7 +78,7 @@ async def _from_bundle(cluster: Cluster, run: JSONObject, resource: ResourceType
     async with (await cluster.access_of(run)).open(parse_reference(bundle)) as repository:
         top, data = await repository.manifest(repository.reference.target)
         layers = manifest.layers if isinstance(manifest := parse_manifest(data), Manifest) else ()
-        layer = next((one for one in layers if wanted.items() <= one.annotations.items()), None)
+        layer = next((layer for layer in layers if wanted.items() <= layer.annotations.items()), None)
         if layer is None or layer.size > MAX_BUNDLED_BYTES:
             raise ImageError(f"not found, or larger than {MAX_BUNDLED_BYTES} bytes")
         data = await repository.blob(layer)

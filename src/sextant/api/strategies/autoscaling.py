@@ -26,7 +26,7 @@ def check_autoscaling(spec: JSONObject, path: Path) -> Iterator[FieldError]:
         if metric.get("type") in _SOURCES:
             yield from _check_source(metric, where)
     if spec.get("minReplicas") == 0 and not any(
-        one.get("type") in ("Object", "External") for one in spec.get("metrics") or ()
+        metric.get("type") in ("Object", "External") for metric in spec.get("metrics") or ()
     ):
         yield field.forbidden(
             path.child("metrics"),

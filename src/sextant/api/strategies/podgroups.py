@@ -30,7 +30,7 @@ def _check_group(spec: JSONObject, path: Path) -> list[FieldError]:
         if spec.get(name)
     ]
     topology = (spec.get("schedulingConstraints") or {}).get("topology") or ()
-    if len(topology) > 1 or not all(one.get("key") for one in topology):
+    if len(topology) > 1 or not all(constraint.get("key") for constraint in topology):
         errors.append(field.invalid(path.child("schedulingConstraints", "topology"), topology, "must name one key"))
     policy, where = spec.get("schedulingPolicy") or {}, path.child("schedulingPolicy")
     gang = policy.get("gang")

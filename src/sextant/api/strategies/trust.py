@@ -74,7 +74,9 @@ def check_bundle_projection(source: JSONObject, path: Path) -> list[FieldError]:
     elif name is None:
         errors.append(field.required(path, "either name or signerName must be specified"))
     else:
-        problems = [f"not a valid clustertrustbundlename: {one}" for one in dns1123_subdomain(name.rpartition(":")[2])]
+        problems = [
+            f"not a valid clustertrustbundlename: {problem}" for problem in dns1123_subdomain(name.rpartition(":")[2])
+        ]
         errors += invalid_each(path.child("name"), name, problems)
         if selector is not None:
             text = "labelSelector must be unset if name is specified"
@@ -255,7 +257,14 @@ def _requested_key(spec: JSONObject) -> Any:
 
 def _verdict(status: JSONObject) -> str:
     conditions = status.get("conditions") or []
-    return next((one["type"] for one in conditions if one["type"] in _VERDICTS and one["status"] == "True"), "")
+    return next(
+        (
+            condition["type"]
+            for condition in conditions
+            if condition["type"] in _VERDICTS and condition["status"] == "True"
+        ),
+        "",
+    )
 
 
 def _check_conditions(conditions: list[JSONObject]) -> list[FieldError]:

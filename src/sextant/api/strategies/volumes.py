@@ -170,7 +170,12 @@ def _check_projected(source: JSONObject, path: Path) -> list[FieldError]:
 
 
 def _files_of(source: JSONObject) -> list[str]:
-    return [one[key] for one in (source, *(source.get("items") or ())) for key in _FILE_FIELDS if one and one.get(key)]
+    return [
+        entry[key]
+        for entry in (source, *(source.get("items") or ()))
+        for key in _FILE_FIELDS
+        if entry and entry.get(key)
+    ]
 
 
 def _check_projection(kind: str, source: JSONObject, path: Path) -> list[FieldError]:

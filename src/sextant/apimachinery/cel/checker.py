@@ -126,10 +126,10 @@ class Checker:
             node.function, node.target = qualified, None
         given = [*([node.target] if node.target is not None else []), *node.arguments]
         is_mixed, self._may_mix = self._may_mix, self._may_mix or node.function in MIXING
-        types = [self._type(one) for one in given]
+        types = [self._type(argument) for argument in given]
         self._may_mix = is_mixed
         if node.function in ("_&&_", "_||_"):
-            wrong = [one for one in types if one.name not in ("bool", "dyn")]
+            wrong = [cel_type for cel_type in types if cel_type.name not in ("bool", "dyn")]
             return self._no_overload(node, types) if wrong else BOOL
         if node.function == _CHOICE:
             return self._choice(node, types)
@@ -145,17 +145,21 @@ class Checker:
         return name if name in self._functions else None
 
     def _overloaded(self, node: Call, types: Sequence[Type]) -> Type:
-        known = [one for one in self._functions.get(node.function, ()) if one.is_method == (node.target is not None)]
+        known = [
+            overload
+            for overload in self._functions.get(node.function, ())
+            if overload.is_method == (node.target is not None)
+        ]
         if not known and node.function not in self._functions:
             return self._fail(node, f"undeclared reference to '{node.function}' (in container '')")
-        fitting = [(one, result) for one in known if (result := one.accepts(types)) is not None]
+        fitting = [(overload, result) for overload in known if (result := overload.accepts(types)) is not None]
         if not fitting:
             return self._no_overload(node, types)
         self.chosen[node] = [one for one, _ in fitting]
         return fitting[0][1] if all(result == fitting[0][1] for _, result in fitting) else DYN
 
     def _no_overload(self, node: Call, types: Sequence[Type]) -> Type:
-        given = [str(one) for one in types]
+        given = [str(cel_type) for cel_type in types]
         told = f"{given[0]}.({', '.join(given[1:])})" if node.target is not None else f"({', '.join(given)})"
         return self._fail(node, f"found no matching overload for '{node.function}' applied to '{told}'")
 

@@ -69,7 +69,7 @@ class _Foresight:
             case Select():
                 return Least().after(self.least(node.operand, known).cost)
             case ListOf():
-                return Least().after(sum(self.least(one, known).cost for one in node.items))
+                return Least().after(sum(self.least(item, known).cost for item in node.items))
             case _:
                 return Least()
 
@@ -82,21 +82,21 @@ class _Foresight:
             return _UNKNOWN
 
     def _call(self, node: Call, known: _Known) -> Least:
-        parts = [self.least(one, known) for one in (node.target, *node.arguments) if one is not None]
+        parts = [self.least(argument, known) for argument in (node.target, *node.arguments) if argument is not None]
         match node.function:
             case "!_":
                 return parts[0].negated()
             case "_&&_":
                 return _conjunction(parts)
             case "_||_":
-                return _conjunction([one.negated() for one in parts]).negated()
+                return _conjunction([part.negated() for part in parts]).negated()
             case "_?_:_":
                 yes, no = parts[1].after(parts[0].if_true), parts[2].after(parts[0].if_false)
                 return Least(min(yes.if_true, no.if_true), min(yes.if_false, no.if_false))
             case name if name in {"_[_]", "_[?_]", *FALLBACKS}:
                 return Least().after(parts[0].cost)
             case _:
-                return Least().after(sum(one.cost for one in parts))
+                return Least().after(sum(part.cost for part in parts))
 
     def _loop(self, node: Loop, known: _Known) -> Least:
         over, inner = self.least(node.over, known), _without(known, *node.variables)
@@ -112,7 +112,7 @@ class _Foresight:
 
 
 def _conjunction(parts: list[Least]) -> Least:
-    return Least(sum(one.if_true for one in parts), min(one.if_false for one in parts))
+    return Least(sum(part.if_true for part in parts), min(part.if_false for part in parts))
 
 
 def _every(turns: int, step: Least) -> Least:

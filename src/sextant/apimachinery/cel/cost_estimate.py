@@ -48,16 +48,18 @@ def estimate(node: Node) -> Estimate:
 
 
 def _total(*nodes: Node | None) -> int:
-    return sum(estimate(one).cost for one in nodes if one is not None)
+    return sum(estimate(node).cost for node in nodes if node is not None)
 
 
 def _call(node: Call) -> Estimate:
     operands = [*([node.target] if node.target is not None else []), *node.arguments]
     given = list(map(estimate, operands))
     if node.function == "_?_:_":
-        return Estimate(given[0].cost + max(one.cost for one in given[1:]), max(one.size for one in given[1:]))
-    own = _function(node, operands, [one.size for one in given]) if operands else Estimate(1)
-    return Estimate(own.cost + sum(one.cost for one in given), own.size)
+        return Estimate(
+            given[0].cost + max(argument.cost for argument in given[1:]), max(argument.size for argument in given[1:])
+        )
+    own = _function(node, operands, [argument.size for argument in given]) if operands else Estimate(1)
+    return Estimate(own.cost + sum(argument.cost for argument in given), own.size)
 
 
 def _function(node: Call, operands: Sequence[Node], sizes: Sequence[int]) -> Estimate:

@@ -189,7 +189,7 @@ class Maker:
     def _call(self, node: Call) -> Run:
         match node.function:
             case "_&&_" | "_||_":
-                return _logical([self.make(one) for one in node.arguments], decisive=node.function == "_||_")
+                return _logical([self.make(argument) for argument in node.arguments], decisive=node.function == "_||_")
             case "_?_:_":
                 return _choice(self.make(node.arguments[0]), *map(self._inlined, node.arguments[1:]))
             case "_[_]" | "_[?_]":
@@ -199,11 +199,11 @@ class Maker:
                 return lambda scope: type(value := sought(scope)) is str and value in texts
         call, cost = dispatcher(self._chosen[node])
         given = [*([node.target] if node.target is not None else []), *node.arguments]
-        arguments = [self.make(one) for one in given]
+        arguments = [self.make(argument) for argument in given]
         if node.function in FALLBACKS:
             return _fallback(node.function, call, *arguments)
         if node.function in ("_==_", "_!=_") and has_unordered_lists(given[0].type):
-            arguments = [partial(self._in_order, one, given[0].type) for one in arguments]
+            arguments = [partial(self._in_order, argument, given[0].type) for argument in arguments]
         return _applied(node.function, call, cost, arguments)
 
     def _in_order(self, run: Run, held: Type, scope: Scope) -> Any:
@@ -214,7 +214,7 @@ class Maker:
         if held is None:
             return value
         if isinstance(value, list):
-            items = [self._ordered(one, _value_type(held)) for one in value]
+            items = [self._ordered(element, _value_type(held)) for element in value]
             return sorted(items, key=repr) if held.is_unordered else items
         if isinstance(value, dict):
             fields = {self._unescape(name): one for name, one in (held.fields or {}).items()}
@@ -224,8 +224,8 @@ class Maker:
         return value
 
     def _list(self, node: ListOf) -> Run:
-        items, optional = [self.make(one) for one in node.items], node.optional
-        constants = [one.value for one in node.items if isinstance(one, Literal)]
+        items, optional = [self.make(item) for item in node.items], node.optional
+        constants = [item.value for item in node.items if isinstance(item, Literal)]
         if len(constants) == len(items):  # upstream folds it, so it costs nothing
             return lambda _: constants.copy()
 
@@ -425,7 +425,7 @@ def _applied(name: str, call: Callable[..., Any], cost: Cost | None, arguments: 
     is_binary = len(arguments) == 2
 
     def run(scope: Scope) -> Any:
-        given = (arguments[0](scope), arguments[1](scope)) if is_binary else [one(scope) for one in arguments]
+        given = (arguments[0](scope), arguments[1](scope)) if is_binary else [argument(scope) for argument in arguments]
         try:
             scope.budget.spend(1 if cost is None else cost(*given))
             return call(*given)
@@ -439,7 +439,7 @@ def _applied(name: str, call: Callable[..., Any], cost: Cost | None, arguments: 
 def _constant_texts(node: Node) -> frozenset[str]:
     """The elements of a list that has only literal strings."""
     items = node.items if isinstance(node, ListOf) else []
-    texts = [one.value for one in items if isinstance(one, Literal) and type(one.value) is str]
+    texts = [item.value for item in items if isinstance(item, Literal) and type(item.value) is str]
     return frozenset(texts if len(texts) == len(items) else ())
 
 

@@ -58,7 +58,7 @@ class Library:
             raise ValueError(f"{text!r} declares no function")
         given = [match["self"]] if match["self"] else []
         given += _parted(match["given"])
-        params = tuple(parse_type(one) for one in given)
+        params = tuple(parse_type(argument) for argument in given)
         overload = Overload(match["name"], params, parse_type(match["result"]), bool(match["self"]), call, cost)
         self.overloads.setdefault(match["name"], []).append(overload)
 
@@ -88,9 +88,9 @@ def joined(libraries: Iterable[Library]) -> dict[str, list[Overload]]:
 def dispatcher(overloads: Sequence[Overload]) -> tuple[Callable[..., Any], Cost | None]:
     """Return what to call for overloads that the checker could not tell apart: the first argument's type decides."""
     first = overloads[0]
-    if all(one.call is first.call for one in overloads):
+    if all(overload.call is first.call for overload in overloads):
         return first.call, first.cost
-    by_type = {one.params[0].name if one.params else "": one for one in reversed(overloads)}
+    by_type = {overload.params[0].name if overload.params else "": overload for overload in reversed(overloads)}
     general = next((one for name, one in by_type.items() if len(name) == 1 or name == "dyn"), None)
 
     def chosen(*arguments: Any) -> Any:

@@ -78,7 +78,7 @@ def least_bytes(schema: Mapping[str, Any]) -> int:
 def _most_characters(schema: Mapping[str, Any]) -> int:
     if "maxLength" in schema:
         return 4 * int(schema["maxLength"])
-    return max((len(str(one)) for one in schema.get("enum") or ()), default=REQUEST_BYTES - 2)
+    return max((len(str(value)) for value in schema.get("enum") or ()), default=REQUEST_BYTES - 2)
 
 
 def _object(schema: Mapping[str, Any], *, is_root: bool) -> Type:

@@ -392,7 +392,7 @@ class Parser:
         shape = _LOOPS.get((name, len(arguments)))
         if shape is None:
             return None
-        variables = tuple(self._variable(one) for one in arguments[: shape[0]])
+        variables = tuple(self._variable(argument) for argument in arguments[: shape[0]])
         rest = arguments[shape[0] :]
         condition = rest.pop(0) if shape[1] else None
         return Loop(position, _SPELLED.get(name, name), over, variables, condition, rest[0] if rest else None)

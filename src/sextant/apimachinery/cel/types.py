@@ -114,14 +114,14 @@ def bound(declared: Type, bindings: Bindings) -> Type:
         return bindings.get(declared.name, DYN)
     if not declared.params:
         return declared
-    return Type(declared.name, tuple(bound(one, bindings) for one in declared.params))
+    return Type(declared.name, tuple(bound(param, bindings) for param in declared.params))
 
 
 def common(types: Sequence[Type]) -> Type | None:
     """Return the type of a list of such elements; None if they have none in common."""
-    known = [one for one in types if one.name != "dyn"]
+    known = [cel_type for cel_type in types if cel_type.name != "dyn"]
     if not known:
         return DYN
-    if any(not (fits(known[0], one, {}) or fits(one, known[0], {})) for one in known):
+    if any(not (fits(known[0], cel_type, {}) or fits(cel_type, known[0], {})) for cel_type in known):
         return None
     return known[0] if len(known) == len(types) else DYN

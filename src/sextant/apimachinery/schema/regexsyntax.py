@@ -291,7 +291,7 @@ class _Parser:
             quoted, _, _ = self.rest().partition("\\E")
             self._at += len(quoted)
             self._take("\\E")
-            return [_literal(one, flags) for one in quoted] or [Sequence()]
+            return [_literal(character, flags) for character in quoted] or [Sequence()]
         named = self._named_set()
         if named is not None:
             return [replace(named, ignores_case=flags.ignores_case)]

@@ -61,6 +61,6 @@ def read_admission_settings(file: Path) -> dict[str, JSONObject]:
 
     """
     return {
-        one.name: one.configuration or (read_mapping(file.parent / one.path) if one.path else {})
-        for one in read_config_file(file, "AdmissionConfiguration", _File).plugins
+        plugin.name: plugin.configuration or (read_mapping(file.parent / plugin.path) if plugin.path else {})
+        for plugin in read_config_file(file, "AdmissionConfiguration", _File).plugins
     }

@@ -70,7 +70,7 @@ class Conditions:
     @classmethod
     def of(cls, wanted: JSONObject) -> "Conditions":
         rows = wanted.get("matchConditions") or []
-        return cls(tuple((str(one.get("name", "")), str(one.get("expression", ""))) for one in rows))
+        return cls(tuple((str(row.get("name", "")), str(row.get("expression", ""))) for row in rows))
 
     def hold(self, variables: Mapping[str, Any], program: Callable[[str], Program] = condition) -> bool:
         """Whether all hold. One that does not decides, whatever becomes of the others.

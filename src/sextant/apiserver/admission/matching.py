@@ -55,7 +55,7 @@ class Matcher:
         if wanted.get("matchPolicy") == "Exact":
             return None
         others = list(self._versions.others(request.registered))
-        return next((one for rule in listed for one in others if _covered([rule], request, one)), None)
+        return next((other for rule in listed for other in others if _covered([rule], request, other)), None)
 
     async def _selects_namespace(self, selector: JSONObject | None, request: AdmissionRequest) -> bool:
         name = _namespace(request)
@@ -79,7 +79,9 @@ def _selects_object(selector: JSONObject | None, request: AdmissionRequest) -> b
     if not selector:
         return True
     found = selector_from_label_selector(selector)
-    return found.empty or any(found.matches(_labels(one)) for one in (request.new, request.old) if one is not None)
+    return found.empty or any(
+        found.matches(_labels(version)) for version in (request.new, request.old) if version is not None
+    )
 
 
 def _labels(obj: JSONObject) -> Mapping[str, str]:
@@ -97,14 +99,14 @@ def _covers(rule: Mapping[str, Any], request: AdmissionRequest, seen: Registered
         _lists(rule.get("operations"), request.operation)
         and _lists(rule.get("apiGroups"), resource.group)
         and _lists(rule.get("apiVersions"), resource.version)
-        and any(_names(one, resource.plural, request.subresource) for one in rule.get("resources") or [])
+        and any(_names(pattern, resource.plural, request.subresource) for pattern in rule.get("resources") or [])
         and rule.get("scope", "*") in ("*", "Namespaced" if resource.namespaced else "Cluster")
         and (not names or request.name in names)
     )
 
 
 def _lists(values: Iterable[str] | None, value: str) -> bool:
-    return any(one in ("*", value) for one in values or ())
+    return any(listed_value in ("*", value) for listed_value in values or ())
 
 
 def _names(pattern: str, plural: str, subresource: str) -> bool:

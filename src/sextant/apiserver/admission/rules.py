@@ -30,7 +30,7 @@ class RulePlugin:
     ) -> None:
         self.name = factory.type
         self._rule = factory.create(_configured(factory, settings), {})
-        self._resources = [one.partition("/")[::2] for one in self._rule.resources]
+        self._resources = [resource.partition("/")[::2] for resource in self._rule.resources]
         self._live = live
         self._clock = clock
         self._state: dict[str, Any] = {}

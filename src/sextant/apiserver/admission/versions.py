@@ -16,9 +16,9 @@ class Versions:
     def others(self, registered: RegisteredResource) -> Iterator[RegisteredResource]:
         """The same resource in its other served versions."""
         group, version, plural = registered.key
-        for one in self._registry.all():
-            if one.key[0] == group and one.key[2] == plural and one.key[1] != version:
-                yield one
+        for sibling in self._registry.all():
+            if sibling.key[0] == group and sibling.key[2] == plural and sibling.key[1] != version:
+                yield sibling
 
     async def convert(
         self, obj: JSONObject | None, source: RegisteredResource, target: RegisteredResource

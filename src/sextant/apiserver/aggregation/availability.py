@@ -84,7 +84,7 @@ def was_available(api_service: JSONObject) -> bool:
 
 def _available(api_service: JSONObject) -> JSONObject:
     conditions: list[JSONObject] = (api_service.get("status") or {}).get("conditions") or []
-    return next((one for one in conditions if one.get("type") == "Available"), {})
+    return next((condition for condition in conditions if condition.get("type") == "Available"), {})
 
 
 async def check(backend: Backend) -> Availability:
@@ -116,7 +116,7 @@ async def openapi_v2(backend: Backend) -> bytes:
         for item in own.values():
             for holder in (item, *item.values()):
                 if isinstance(holder, dict) and "parameters" in holder:
-                    holder["parameters"] = [_inlined(one, whole) for one in holder["parameters"]]
+                    holder["parameters"] = [_inlined(parameter, whole) for parameter in holder["parameters"]]
         part = {"swagger": "2.0", "info": {"title": "", "version": ""}, "paths": own, "definitions": whole.definitions}
         encode_v2(part)
         return orjson.dumps(part)

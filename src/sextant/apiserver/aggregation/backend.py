@@ -111,7 +111,9 @@ def identity_headers(user: UserInfo) -> list[tuple[str, str]]:
     fields = [("x-remote-user", user.name), *(("x-remote-group", group) for group in user.groups)]
     if user.uid:
         fields.append(("x-remote-uid", user.uid))
-    fields += [(f"x-remote-extra-{quote(key, safe='')}", one) for key, values in user.extra.items() for one in values]
+    fields += [
+        (f"x-remote-extra-{quote(key, safe='')}", value) for key, values in user.extra.items() for value in values
+    ]
     for name, value in fields:
         if not value.isprintable() or value != value.strip():
             raise status.bad_request(f"{value!r} cannot be passed to an extension API server as {name}")

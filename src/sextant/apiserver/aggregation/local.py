@@ -39,7 +39,12 @@ class LocalServices:
             await self._clock.sleep(_DELAY_SECONDS)
             self._changed.clear()
             groups = (group for group in self._served.groups() if group.name != GROUP)
-            wanted = {f"{one.version}.{one.group}" for group in groups for one in group.versions if not one.delegate}
+            wanted = {
+                f"{version.version}.{version.group}"
+                for group in groups
+                for version in group.versions
+                if not version.delegate
+            }
             await asyncio.gather(*(self._reconcile(name, name in wanted) for name in wanted | self._objects.keys()))
             await self._changed.wait()
 

@@ -93,9 +93,9 @@ class _Trail:
             return None
         if self._rule.omit_managed_fields and isinstance(document, dict):
             items = document.get("items")
-            for one in (document, *(items if isinstance(items, list) else ())):
-                if isinstance(one, dict):
-                    meta.metadata(one).pop("managedFields", None)
+            for element in (document, *(items if isinstance(items, list) else ())):
+                if isinstance(element, dict):
+                    meta.metadata(element).pop("managedFields", None)
         return document
 
     def _await_end(self, reply: Reply) -> None:
@@ -132,7 +132,7 @@ class _Trail:
 
 def _event(context: RequestContext, level: str) -> JSONObject:
     request, info = context.request, context.info
-    forwarded = [one.strip() for one in request.headers.get("x-forwarded-for").split(",") if one.strip()]
+    forwarded = [part.strip() for part in request.headers.get("x-forwarded-for").split(",") if part.strip()]
     peer = request.peer.address
     event: JSONObject = {
         "kind": "Event",

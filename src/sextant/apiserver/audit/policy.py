@@ -52,7 +52,7 @@ class Rule(Section):
             return is_named or not (self.urls or self.resources or self.namespaces)
         if self.urls or (self.namespaces and info.namespace not in self.namespaces):
             return False
-        return not self.resources or any(one.matches(info) for one in self.resources)
+        return not self.resources or any(resource.matches(info) for resource in self.resources)
 
 
 class Policy(ConfigFile):
@@ -69,7 +69,7 @@ class Policy(ConfigFile):
 
     def rule_for(self, user: UserInfo, info: RequestInfo) -> Rule | None:
         """None: the request is not recorded."""
-        rule = next((one for one in self.rules if one.matches(user, info)), None)
+        rule = next((rule for rule in self.rules if rule.matches(user, info)), None)
         return None if rule is None or rule.level == "None" else rule
 
 

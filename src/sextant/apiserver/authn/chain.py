@@ -44,7 +44,7 @@ class ForThisServer:
         self._audiences = audiences
 
     async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenAnswer | None:
-        shared = tuple(one for one in audiences or self._audiences if one in self._audiences)
+        shared = tuple(audience for audience in audiences or self._audiences if audience in self._audiences)
         return await self._tokens.authenticate_token(token, shared) if shared else None
 
 

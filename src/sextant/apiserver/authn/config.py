@@ -85,9 +85,9 @@ class JWTConfig(Section):
 
     def __post_init__(self) -> None:
         name = self.claim_mappings.username.expression
-        others = [one.expression for one in self.claim_validation_rules]
-        others += [one.value_expression for one in self.claim_mappings.extra]
-        if "claims.email" in name.replace("?", "") and not any("email_verified" in one for one in (name, *others)):
+        others = [claim_validation_rule.expression for claim_validation_rule in self.claim_validation_rules]
+        others += [mapping.value_expression for mapping in self.claim_mappings.extra]
+        if "claims.email" in name.replace("?", "") and not any("email_verified" in other for other in (name, *others)):
             raise ValueError("claims.email_verified must be checked when claims.email is used for the username")
 
 
@@ -105,7 +105,7 @@ class AuthenticationConfig(ConfigFile):
     anonymous: Anonymous | None = None
 
     def __post_init__(self) -> None:
-        if len({one.issuer.url for one in self.jwt}) < len(self.jwt):
+        if len({authenticator.issuer.url for authenticator in self.jwt}) < len(self.jwt):
             raise ValueError("each issuer's url may be listed once")
 
 

@@ -98,7 +98,7 @@ def read_key_set(document: Mapping[str, Any]) -> dict[str, PublicKey]:
     """
     keys: dict[str, PublicKey] = {}
     try:
-        for position, key in enumerate(one for one in document["keys"] if one.get("use", "sig") == "sig"):
+        for position, key in enumerate(key for key in document["keys"] if key.get("use", "sig") == "sig"):
             name = str(key.get("kid", position))
             if key["kty"] == "RSA":
                 keys[name] = rsa.RSAPublicNumbers(_number(key["e"]), _number(key["n"])).public_key()

@@ -121,7 +121,9 @@ class OIDCTokens:
         name, uid = _value(mappings.username, claims), _value(mappings.uid, claims) if mappings.uid else ""
         if not name or not isinstance(name, str) or not isinstance(uid, str):
             raise jws.TokenError("username and uid must be strings")
-        extra = {one.key: _texts(_evaluate("claims", one.value_expression, claims)) for one in mappings.extra}
+        extra = {
+            mapping.key: _texts(_evaluate("claims", mapping.value_expression, claims)) for mapping in mappings.extra
+        }
         extra[CREDENTIAL_ID] = (f"JTI={claims['jti']}",) if claims.get("jti") else ()
         extra = {key: values for key, values in extra.items() if values}
         user = UserInfo((mappings.username.prefix or "") + name, uid, _groups(mappings.groups, claims), extra)
@@ -146,6 +148,6 @@ def _groups(source: PrefixedClaim | None, claims: JSONObject) -> tuple[str, ...]
 
 def _texts(value: Any) -> tuple[str, ...]:
     items = value if isinstance(value, list) else [] if value is None else [value]
-    if not all(isinstance(one, str) for one in items):
+    if not all(isinstance(item, str) for item in items):
         raise jws.TokenError(f"expected a string or a list of strings, got {value!r}")
     return tuple(filter(None, items))

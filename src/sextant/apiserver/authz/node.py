@@ -80,7 +80,7 @@ class NodeIndex:
         if named and event.type != "DELETED":
             self._volume_secrets[meta.name(event.object)] = (
                 ("persistentvolumeclaims", claim.get("namespace", ""), claim.get("name", "")),
-                {("secrets", one.get("namespace", ""), one.get("name", "")) for one in named},
+                {("secrets", reference.get("namespace", ""), reference.get("name", "")) for reference in named},
             )
         node = meta.annotations(event.object).get(_SELECTED_NODE)
         if event.type == "DELETED" or not node:

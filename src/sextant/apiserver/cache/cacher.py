@@ -133,7 +133,10 @@ class WatchCache:
 
     def held(self) -> set[Stored]:
         """The present objects and those of the remembered changes."""
-        return {*self._objects.values(), *(one for change in self._ring for one in (change.new, change.old) if one)}
+        return {
+            *self._objects.values(),
+            *(version for change in self._ring for version in (change.new, change.old) if version),
+        }
 
     def changes_after(self, revision: int) -> list[Change]:
         """The changes after a revision.

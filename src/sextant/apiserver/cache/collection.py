@@ -55,14 +55,14 @@ class KindStorage:
         Versions that nobody watches are not converted, so a webhook that is down does not stop the stored version.
         """
         while view.is_converted and (
-            missing := [one for one in self.cache.held() if view.api_version not in one.views]
+            missing := [obj for obj in self.cache.held() if view.api_version not in obj.views]
         ):
             await view.prepare(missing)
         self._followed.add(view)
 
     async def _prepare(self, items: list[Stored]) -> None:
         done: set[VersionView] = set()
-        while due := {one for one in self.views if one in self._followed or not one.is_converted} - done:
+        while due := {view for view in self.views if view in self._followed or not view.is_converted} - done:
             view = due.pop()
             try:
                 await view.prepare(items)

@@ -39,7 +39,7 @@ class WebhookConverter:
             StatusError: 500, the webhook does not answer, or not with these objects.
 
         """
-        foreign = [one for one in objects if one["apiVersion"] != wanted]
+        foreign = [obj for obj in objects if obj["apiVersion"] != wanted]
         if not foreign:
             return list(objects)
         try:
@@ -47,11 +47,11 @@ class WebhookConverter:
         except CallError as error:
             shown = f"{foreign[0]['apiVersion']}, Kind={foreign[0].get('kind', '')}"
             raise status.internal(f"conversion webhook for {shown} failed: {error}") from error
-        return [one if one["apiVersion"] == wanted else next(converted) for one in objects]
+        return [obj if obj["apiVersion"] == wanted else next(converted) for obj in objects]
 
     async def _ask(self, objects: list[JSONObject], wanted: str) -> list[JSONObject]:
         versions = self._webhook.get("conversionReviewVersions") or []
-        version = next((one for one in versions if one in _KNOWN), None)
+        version = next((version for version in versions if version in _KNOWN), None)
         if version is None:
             raise CallError(f"unrecognized conversion review versions: {versions}")
         uid = str(uuid.uuid4())

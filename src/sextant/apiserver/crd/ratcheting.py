@@ -18,8 +18,8 @@ def predecessors(items: list[Any], old: Any, schema: Mapping[str, Any]) -> list[
     def key(item: Any) -> tuple[str, ...]:
         return tuple(repr(item.get(name)) for name in names) if isinstance(item, Mapping) else ()
 
-    known = {key(one): one for one in old}
-    return [known.get(key(one), ABSENT) for one in items]
+    known = {key(element): element for element in old}
+    return [known.get(key(item), ABSENT) for item in items]
 
 
 def ratcheted(errors: list[FieldError], schema: Mapping[str, Any], new: Any, old: Any) -> list[FieldError]:

@@ -26,7 +26,7 @@ class _Place(NamedTuple):
 
 def check_definition(schema: Schema, path: Path) -> Iterator[FieldError]:
     costs: list[tuple[str, Path, int]] = []
-    for place in (one for one in _places(_Place(schema, path)) if one.schema.get(RULES)):
+    for place in (place for place in _places(_Place(schema, path)) if place.schema.get(RULES)):
         held = type_of_schema(place.schema, is_root=place.schema is schema)
         for position, raw in enumerate(place.schema[RULES]):
             at = place.path.child(RULES).index(position)

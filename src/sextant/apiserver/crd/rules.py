@@ -126,7 +126,7 @@ def check(root: Node, new: Any, old: Any, errors: list[FieldError]) -> list[Fiel
 
     What an update leaves as it was may go on breaking rules that came later.
     """
-    if any(one.type in _BLOCKING for one in errors):
+    if any(error.type in _BLOCKING for error in errors):
         return [field.invalid("<nil>", None, _NOT_CHECKED)]
     return list(_Check(Budget(OBJECT_BUDGET)).run(root, new, ABSENT if old is None else old, Path(), is_same=False))
 

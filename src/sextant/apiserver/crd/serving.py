@@ -173,7 +173,7 @@ def deprecation(crd: JSONObject, version: JSONObject) -> str:
     group, kind, name = definition.group(crd), definition.names(crd)["kind"], version["name"]
     if version.get("deprecationWarning"):
         return str(version["deprecationWarning"])
-    others = [str(one["name"]) for one in served_versions(crd) if not one.get("deprecated")]
+    others = [str(version["name"]) for version in served_versions(crd) if not version.get("deprecated")]
     best = min(others, key=version_priority_key, default=name)
     text = f"{group}/{name} {kind} is deprecated"
     return f"{text}; use {group}/{best} {kind}" if version_priority_key(best) < version_priority_key(name) else text

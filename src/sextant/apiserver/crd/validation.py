@@ -38,7 +38,7 @@ def validate(crd: JSONObject, old: JSONObject | None = None) -> list[FieldError]
         text = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead"
         errors.append(field.invalid(_SPEC.child("preserveUnknownFields"), True, text))
     errors += _check_names(definition.names(crd), _SPEC.child("names"))
-    errors += _check_versions(crd, [definition.schema_of(one) for one in definition.versions(old or {})])
+    errors += _check_versions(crd, [definition.schema_of(version) for version in definition.versions(old or {})])
     errors += _check_conversion(spec)
     return errors
 

@@ -46,10 +46,10 @@ class FlowControl:
 
     def _observe(self, followed: Followed, event: WatchEvent) -> None:
         followed.observe(event)
-        levels = [one for one in self._levels.all() if one.get("spec")]
-        self._seats.configure({meta.name(one): one["spec"] for one in levels})
-        self._level_uids = {meta.name(one): meta.uid(one) for one in levels}
-        usable = (one for one in self._schemas.all() if _level_of(one) in self._level_uids)
+        levels = [level for level in self._levels.all() if level.get("spec")]
+        self._seats.configure({meta.name(level): level["spec"] for level in levels})
+        self._level_uids = {meta.name(level): meta.uid(level) for level in levels}
+        usable = (flow_schema for flow_schema in self._schemas.all() if _level_of(flow_schema) in self._level_uids)
         self._in_force = sorted(usable, key=lambda one: one["spec"].get("matchingPrecedence", 1000))
         self._changed.set()
 
@@ -57,7 +57,7 @@ class FlowControl:
         user, info = context.user, context.info
         if context.request.peer.address == IN_PROCESS or info.subresource in LONG_SUBRESOURCES:
             return await handler(context)
-        schema = next((one for one in self._in_force if matches(one, user, info)), None)
+        schema = next((flow_schema for flow_schema in self._in_force if matches(flow_schema, user, info)), None)
         if schema is None:
             return await handler(context)
         name, level_name = meta.name(schema), _level_of(schema)
@@ -99,12 +99,12 @@ class FlowControl:
 
         async def transform(live: JSONObject | None) -> JSONObject:
             assert live is not None
-            others = [one for one in _conditions(live) if one.get("type") != "Dangling"]
+            others = [condition for condition in _conditions(live) if condition.get("type") != "Dangling"]
             now = meta.rfc3339(self._server.clock.now())
             return {**live, "status": {"conditions": [*others, {**wanted, "lastTransitionTime": now}]}}
 
         try:
-            if not any(wanted.items() <= one.items() for one in _conditions(schema)):
+            if not any(wanted.items() <= condition.items() for condition in _conditions(schema)):
                 store = self._server.registry.store_of(GROUP, "flowschemas")
                 await store.update("", meta.name(schema), transform, subresource="status")
         except (status.StatusError, StoreError) as error:

@@ -10,7 +10,10 @@ def matches(schema: JSONObject, user: UserInfo, info: RequestInfo) -> bool:
     key, covers = ("resourceRules", _covers_resource) if info.is_resource else ("nonResourceRules", _covers_path)
     return any(
         any(_is_subject(subject, user) for subject in rule.get("subjects") or ())
-        and any(_lists(one, "verbs", info.verb) and covers(one, info) for one in rule.get(key) or ())
+        and any(
+            _lists(resource_rule, "verbs", info.verb) and covers(resource_rule, info)
+            for resource_rule in rule.get(key) or ()
+        )
         for rule in schema["spec"].get("rules") or ()
     )
 

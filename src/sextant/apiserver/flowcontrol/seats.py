@@ -102,7 +102,7 @@ class Seats:
             return True
         return (
             level.taken < level.ceiling
-            and sum(max(one.taken, one.reserved) for one in self.levels.values()) < self._total
+            and sum(max(level.taken, level.reserved) for level in self.levels.values()) < self._total
         )
 
     def _dispatch(self, *levels: Level) -> None:

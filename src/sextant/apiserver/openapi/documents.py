@@ -43,7 +43,7 @@ def _paths(entries: Iterable[Described], operation: Any, parameter: Any) -> JSON
             node = paths.setdefault(item.path, {})
             node[item.method] = operation(item)
             if item.path_parameters:
-                node["parameters"] = [parameter(each) for each in item.path_parameters]
+                node["parameters"] = [parameter(path_parameter) for path_parameter in item.path_parameters]
     return dict(sorted(paths.items()))
 
 
@@ -61,7 +61,7 @@ def _base(item: Operation) -> JSONObject:
 def _operation_v3(item: Operation) -> JSONObject:
     operation = _base(item)
     if item.parameters:
-        operation["parameters"] = [_parameter_v3(each) for each in item.parameters]
+        operation["parameters"] = [_parameter_v3(parameter) for parameter in item.parameters]
     if item.body:
         schema = {"schema": {"$ref": f"#/components/schemas/{item.body}"}}
         operation["requestBody"] = {"content": dict.fromkeys(item.body_types, schema)}
@@ -87,7 +87,7 @@ def _operation_v2(item: Operation) -> JSONObject:
     operation = _base(item)
     consumes = item.body_types if item.body else ("*/*",)
     operation |= {"schemes": ["https"], "consumes": list(consumes), "produces": list(_JSON_TYPES)}
-    parameters = [_parameter_v2(each) for each in item.parameters]
+    parameters = [_parameter_v2(parameter) for parameter in item.parameters]
     if item.body:
         schema = {"$ref": f"#/definitions/{item.body}"}
         parameters.insert(0, {"name": "body", "in": "body", "schema": schema})

@@ -132,8 +132,8 @@ class EncryptionConfig(ConfigFile):
     def ciphers_of(self, group: str, plural: str) -> list[Cipher]:
         """The first writes, all read; none for a resource that the file does not name."""
         for names in ({f"{plural}.{group}", f"{plural}.{group}".rstrip(".")}, {f"*.{group}"}, {"*.*"}):
-            if entries := [one for one in self.resources if not names.isdisjoint(one.resources)]:
-                return [cipher for one in entries for provider in one.providers for cipher in provider.ciphers()]
+            if entries := [resource for resource in self.resources if not names.isdisjoint(resource.resources)]:
+                return [cipher for entry in entries for provider in entry.providers for cipher in provider.ciphers()]
         return []
 
 

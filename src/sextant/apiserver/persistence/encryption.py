@@ -18,7 +18,7 @@ class EncryptedBackend:
 
     async def range(self, request: engine.RangeRequest) -> engine.RangeResponse:
         response = await self._inner.range(request)
-        return replace(response, kvs=[self._opened(one) for one in response.kvs])
+        return replace(response, kvs=[self._opened(kv) for kv in response.kvs])
 
     async def txn(self, request: engine.TxnRequest) -> engine.TxnResponse:
         return await self._inner.txn(replace(request, success=tuple(map(self._sealed, request.success))))
@@ -32,7 +32,7 @@ class EncryptedBackend:
     async def is_stale(self, key: bytes) -> bool:
         """Whether the value was written with another cipher than would be used now."""
         response = await self._inner.range(engine.RangeRequest(key))
-        return any(_open(self._ciphers[0], one) is None for one in response.kvs)
+        return any(_open(self._ciphers[0], kv) is None for kv in response.kvs)
 
     def _sealed(self, operation: engine.Operation) -> engine.Operation:
         if not isinstance(operation, engine.PutRequest):
@@ -61,7 +61,7 @@ class _OpenedWatch:
     async def next(self) -> engine.WatchBatch:
         batch = await self._inner.next()
         put = engine.EventType.PUT
-        events = [engine.Event(put, self._opened(one.kv)) if one.type is put else one for one in batch.events]
+        events = [engine.Event(put, self._opened(event.kv)) if event.type is put else event for event in batch.events]
         return engine.WatchBatch(batch.revision, events)
 
     def request_progress(self) -> None:

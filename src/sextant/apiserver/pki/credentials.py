@@ -30,7 +30,7 @@ class FrontProxy:
     def published(self) -> dict[str, str]:
         """Return the lists of the config map extension-apiserver-authentication."""
         lists = ("allowed_names", "username_headers", "uid_headers", "group_headers", "extra_headers_prefix")
-        return {f"requestheader-{one.replace('_', '-')}": orjson.dumps(getattr(self, one)).decode() for one in lists}
+        return {f"requestheader-{pem.replace('_', '-')}": orjson.dumps(getattr(self, pem)).decode() for pem in lists}
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,7 +52,11 @@ class Standard(NamedTuple):
 
     def complaint(self, obj: JSONObject) -> str:
         found = self.violations(obj) if self.level != "privileged" else []
-        return f'PodSecurity "{self}": ' + ", ".join(f"{one.reason} ({one.detail})" for one in found) if found else ""
+        return (
+            f'PodSecurity "{self}": ' + ", ".join(f"{violation.reason} ({violation.detail})" for violation in found)
+            if found
+            else ""
+        )
 
 
 class PodSecurity(PassivePlugin):
@@ -119,7 +123,7 @@ class PodSecurity(PassivePlugin):
         by_reasons: dict[str, list[str]] = {}
         for pod in pods[:_PODS_CHECKED]:
             if not self._exemption("", "", pod) and (found := wanted.violations(pod)):
-                by_reasons.setdefault(", ".join(one.reason for one in found), []).append(meta.name(pod))
+                by_reasons.setdefault(", ".join(violation.reason for violation in found), []).append(meta.name(pod))
         if by_reasons:
             request.warn(
                 f'existing pods in namespace "{request.name}" violate the new PodSecurity enforce level "{wanted}"'
@@ -149,7 +153,7 @@ def _is_stricter(one: Standard, other: Standard) -> bool:
 
 
 def _images(pod: JSONObject) -> list[str]:
-    return [one.get("image", "") for one in Pod(pod, 0).containers]
+    return [container.get("image", "") for container in Pod(pod, 0).containers]
 
 
 def _label_errors(labels: Mapping[str, str]) -> list[field.FieldError]:

@@ -23,20 +23,22 @@ class Pod:
         self.annotations = meta.annotations(obj)
         self.spec: JSONObject = obj.get("spec") or {}
         kinds = ("initContainers", "containers", "ephemeralContainers")
-        self.containers: list[JSONObject] = [one for kind in kinds for one in self.spec.get(kind) or ()]
+        self.containers: list[JSONObject] = [container for kind in kinds for container in self.spec.get(kind) or ()]
         self.is_excused_as_windows = minor >= 25 and at(self.spec, "os.name") == "windows"
         self.has_own_users = minor >= 35 and self.spec.get("hostUsers") is False
 
     def setting(self, path: str, is_bad: Callable[[Any], object]) -> dict[str, Any]:
         """Return who sets a field of the security context to a bad value, with the value."""
-        holders = [(POD, self.spec), *((one["name"], one) for one in self.containers)]
+        holders = [(POD, self.spec), *((container["name"], container) for container in self.containers)]
         values = ((name, at(holder, f"securityContext.{path}")) for name, holder in holders)
         return {name: value for name, value in values if value is not None and is_bad(value)}
 
     def lacking(self, path: str, is_good: Callable[[Any], object] = bool) -> list[str]:
         """Return the containers that neither set nor inherit a good value."""
         good = self.setting(path, is_good)
-        return [] if POD in good else [one["name"] for one in self.containers if one["name"] not in good]
+        return (
+            [] if POD in good else [container["name"] for container in self.containers if container["name"] not in good]
+        )
 
 
 def at(value: Any, path: str) -> Any:
@@ -46,7 +48,7 @@ def at(value: Any, path: str) -> Any:
 
 
 def quoted(items: Iterable[str]) -> str:
-    return ", ".join(f'"{one}"' for one in items)
+    return ", ".join(f'"{item}"' for item in items)
 
 
 def plural(noun: str, items: Sequence[object]) -> str:

@@ -76,7 +76,7 @@ def _app_armor(pod: Pod) -> Violations:
 
 def _added_beyond(pod: Pod, allowed: frozenset[str]) -> str:
     bad = pod.setting("capabilities.add", lambda added: set(added) - allowed)
-    values = sorted({one for added in bad.values() for one in added} - allowed)
+    values = sorted({capability for added in bad.values() for capability in added} - allowed)
     return f"{who(bad)} must not include {quoted(values)} in securityContext.capabilities.add" if bad else ""
 
 
@@ -91,12 +91,16 @@ def _host_namespaces(pod: Pod) -> Violations:
 
 
 def _host_paths(pod: Pod) -> Violations:
-    if names := [one["name"] for one in pod.spec.get("volumes") or () if one.get("hostPath") is not None]:
+    if names := [volume["name"] for volume in pod.spec.get("volumes") or () if volume.get("hostPath") is not None]:
         yield Violation("hostPath volumes", named("volume", names))
 
 
 def _host_ports(pod: Pod) -> Violations:
-    ports = ((one["name"], port.get("hostPort")) for one in pod.containers for port in one.get("ports") or ())
+    ports = (
+        (container["name"], port.get("hostPort"))
+        for container in pod.containers
+        for port in container.get("ports") or ()
+    )
     if bad := [(name, str(port)) for name, port in ports if port]:
         numbers = sorted({port for _, port in bad})
         detail = f"{using('container', list(dict(bad)))} {plural('hostPort', numbers)} {', '.join(numbers)}"
@@ -105,7 +109,7 @@ def _host_ports(pod: Pod) -> Violations:
 
 def _host_probes(pod: Pod) -> Violations:
     paths = [f"{handler}.{action}.host" for handler in _HANDLERS for action in ("httpGet", "tcpSocket")]
-    bad = [(one["name"], host) for one in pod.containers for path in paths if (host := at(one, path))]
+    bad = [(container["name"], host) for container in pod.containers for path in paths if (host := at(container, path))]
     if bad and pod.minor >= 34:
         reason, hosts = "probe or lifecycle host", sorted({host for _, host in bad})
         yield Violation(reason, f"{using('container', sorted(dict(bad)))} {named(reason, hosts)}")
@@ -131,7 +135,9 @@ def _selinux(pod: Pod) -> Violations:
     types = set(pod.setting("seLinuxOptions.type", lambda name: not _is_allowed(_SELINUX_TYPES, name, pod)).values())
     if bad := pod.setting("seLinuxOptions", lambda one: one.get("type") in types or one.get("user") or one.get("role")):
         parts = [named("type", sorted(types))] if types else []
-        parts += [f"{key} may not be set" for key in ("user", "role") if any(one.get(key) for one in bad.values())]
+        parts += [
+            f"{key} may not be set" for key in ("user", "role") if any(offender.get(key) for offender in bad.values())
+        ]
         yield Violation(
             "seLinuxOptions", f"{who(bad)} set forbidden securityContext.seLinuxOptions: {'; '.join(parts)}"
         )
@@ -147,7 +153,7 @@ def _unconfined(pod: Pod) -> Violations:
 
 def _unconfined_by_annotation(pod: Pod) -> Violations:
     domain = "seccomp.security.alpha.kubernetes.io"
-    keys = {f"{domain}/pod", *(f"container.{domain}/{one['name']}" for one in pod.containers)}
+    keys = {f"{domain}/pod", *(f"container.{domain}/{container['name']}" for container in pod.containers)}
     if bad := sorted(
         f"{key}={quote(value)}"
         for key, value in pod.annotations.items()
@@ -157,7 +163,7 @@ def _unconfined_by_annotation(pod: Pod) -> Violations:
 
 
 def _sysctls(pod: Pod) -> Violations:
-    names = (one.get("name", "") for one in at(pod.spec, "securityContext.sysctls") or ())
+    names = (sysctl.get("name", "") for sysctl in at(pod.spec, "securityContext.sysctls") or ())
     if bad := [name for name in names if not _is_allowed(_SYSCTLS, name, pod)]:
         yield Violation("forbidden sysctls", ", ".join(bad))
 
@@ -184,7 +190,9 @@ def _no_capabilities(pod: Pod) -> Violations:
 
 def _volume_types(pod: Pod) -> Violations:
     volumes = pod.spec.get("volumes") or ()
-    sources = [(one["name"], {key for key, value in one.items() if isinstance(value, dict)}) for one in volumes]
+    sources = [
+        (volume["name"], {key for key, value in volume.items() if isinstance(value, dict)}) for volume in volumes
+    ]
     if bad := {name: min(keys, default="unknown") for name, keys in sources if not keys & _SAFE_VOLUMES}:
         types = named("restricted volume type", sorted(set(bad.values())))
         yield Violation("restricted volume types", f"{using('volume', list(bad))} {types}")

@@ -29,16 +29,16 @@ class Compiled:
             self._variables["params"] = DYN
         self.named: list[tuple[str, Program | CompileError]] = []
         fields: dict[str, Type] = {}
-        for one in policy["spec"].get("variables") or []:
+        for variable in policy["spec"].get("variables") or []:
             self._variables["variables"] = object_of("variables", dict(fields))
             try:
-                program = self.program(str(one.get("expression", "")))
+                program = self.program(str(variable.get("expression", "")))
             except CompileError as error:
-                self.named.append((str(one.get("name", "")), error))
-                fields[str(one.get("name", ""))] = DYN
+                self.named.append((str(variable.get("name", "")), error))
+                fields[str(variable.get("name", ""))] = DYN
             else:
-                self.named.append((str(one.get("name", "")), program))
-                fields[str(one.get("name", ""))] = program.type
+                self.named.append((str(variable.get("name", "")), program))
+                fields[str(variable.get("name", ""))] = program.type
             self._programs.clear()
         self._variables["variables"] = object_of("variables", fields)
 

@@ -60,4 +60,4 @@ class Parameters:
             one = await self._live.find(group, plural, place, str(wanted["name"]))
             return [] if one is None else [one]
         selector = selector_from_label_selector(wanted.get("selector"))
-        return [one for one in await self._live.list(group, plural, place) if selector.matches(meta.labels(one))]
+        return [obj for obj in await self._live.list(group, plural, place) if selector.matches(meta.labels(obj))]

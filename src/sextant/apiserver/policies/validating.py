@@ -86,8 +86,8 @@ def _judged(policy: Compiled, variables: dict[str, Any], notes: dict[str, str]) 
 
 def _annotate(policy: Compiled, values: dict[str, Any], budget: Budget, notes: dict[str, str]) -> Iterator[Finding]:
     """Add the policy's audit annotations to ``notes``; yield those that fail."""
-    for one in policy.spec.get("auditAnnotations") or []:
-        source, key = one.get("valueExpression", ""), f"{policy.name}/{one.get('key')}"
+    for audit_annotation in policy.spec.get("auditAnnotations") or []:
+        source, key = audit_annotation.get("valueExpression", ""), f"{policy.name}/{audit_annotation.get('key')}"
         try:
             value = policy.program(source).evaluate(values, budget)
         except (EvaluationError, CompileError) as error:

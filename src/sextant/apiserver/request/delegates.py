@@ -69,7 +69,10 @@ class Delegates:
     def all(self) -> list[Delegate]:
         """Those to announce. Of a group that is put no mounted version is, or clients might prefer it."""
         taken = {group for group, _ in self._delegates}
-        return [*(one for one in self._mounted.values() if one.group not in taken), *self._delegates.values()]
+        return [
+            *(delegate for delegate in self._mounted.values() if delegate.group not in taken),
+            *self._delegates.values(),
+        ]
 
     def for_path(self, path: str) -> Delegate | None:
         if not path.startswith("/apis/"):

@@ -107,9 +107,12 @@ def _grouped(resources: Iterable[Resource], delegates: Iterable[Delegate]) -> tu
     for resource in sorted(resources, key=lambda resource: resource.plural):
         local.setdefault((resource.group, resource.version), []).append(resource)
     versions = {key: ServedVersion(*key, tuple(found)) for key, found in local.items()}
-    versions |= {(one.group, one.version): ServedVersion(one.group, one.version, (), one) for one in delegates}
+    versions |= {
+        (delegate.group, delegate.version): ServedVersion(delegate.group, delegate.version, (), delegate)
+        for delegate in delegates
+    }
     groups: dict[str, list[ServedVersion]] = {}
     for one in sorted(versions.values(), key=lambda one: (-one.priorities[1], version_priority_key(one.version))):
         groups.setdefault(one.group, []).append(one)
-    names = sorted(groups, key=lambda name: (-max(one.priorities[0] for one in groups[name]), name))
+    names = sorted(groups, key=lambda name: (-max(version.priorities[0] for version in groups[name]), name))
     return tuple(ServedGroup(name, tuple(groups[name])) for name in names)

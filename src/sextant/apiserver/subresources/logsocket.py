@@ -10,7 +10,14 @@ _PIECE_BYTES = 32 * 1024
 
 def as_websocket(request: Request, reply: Response) -> WebSocketResponse:
     """The reply's body, sent in messages of the first subprotocol that both sides know."""
-    protocol = next((one for one in request.websocket_protocols if one in (BINARY, BASE64)), "")
+    protocol = next(
+        (
+            websocket_protocol
+            for websocket_protocol in request.websocket_protocols
+            if websocket_protocol in (BINARY, BASE64)
+        ),
+        "",
+    )
 
     async def send(socket: WebSocket) -> None:
         if isinstance(reply.body, bytes):

@@ -58,7 +58,7 @@ class Webhooks:
     def of(self, plural: str) -> Iterator[Hook]:
         """All webhooks of one kind of configuration, in the order in which they are asked."""
         found = self.configured[plural].all()
-        return (Hook(meta.name(one), hook) for one in found for hook in one.get("webhooks") or [])
+        return (Hook(meta.name(obj), hook) for obj in found for hook in obj.get("webhooks") or [])
 
     async def seen_by(self, hook: Hook, request: AdmissionRequest) -> "Seen | None":
         """Return the write as ``hook`` is to see it; None: it is not asked."""

@@ -51,7 +51,14 @@ def ask(webhook: JSONObject, uid: str, request: JSONObject) -> JSONObject:
         CallError: it reads none that is written here.
 
     """
-    version = next((one for one in webhook.get("admissionReviewVersions") or [] if one in _KNOWN), None)
+    version = next(
+        (
+            admission_review_version
+            for admission_review_version in webhook.get("admissionReviewVersions") or []
+            if admission_review_version in _KNOWN
+        ),
+        None,
+    )
     if version is None:
         raise CallError("webhook does not accept known AdmissionReview versions (v1, v1beta1)")
     return {"kind": "AdmissionReview", "apiVersion": f"{_GROUP}/{version}", "request": {"uid": uid, **request}}

@@ -38,7 +38,9 @@ class Services:
         spec = service.get("spec") or {}
         if spec.get("type") == "ExternalName":
             return str(spec.get("externalName", "")), port
-        found = next((one for one in spec.get("ports") or [] if one.get("port") == port), None)
+        found = next(
+            (service_port for service_port in spec.get("ports") or [] if service_port.get("port") == port), None
+        )
         if found is None:
             raise UnreachableServiceError(f'no service port {port} found for service "{name}"', "ServicePortError")
         endpoints = await self._objects.find("", "endpoints", namespace, name)
@@ -52,11 +54,11 @@ class Services:
         """A service without a selector may have slices only."""
         return [
             (endpoint["addresses"][0], port["port"])
-            for one in await self._objects.list("discovery.k8s.io", "endpointslices", namespace)
-            if meta.labels(one).get("kubernetes.io/service-name") == name
-            for port in one.get("ports") or []
+            for endpoint_slice in await self._objects.list("discovery.k8s.io", "endpointslices", namespace)
+            if meta.labels(endpoint_slice).get("kubernetes.io/service-name") == name
+            for port in endpoint_slice.get("ports") or []
             if (port.get("name") or "") == port_name and port.get("port")
-            for endpoint in one.get("endpoints") or []
+            for endpoint in endpoint_slice.get("endpoints") or []
             if (endpoint.get("conditions") or {}).get("ready", True) and is_proxyable(endpoint["addresses"][0])
         ]
 

@@ -28,25 +28,25 @@ def api_resources(
     async def work(opened: session.Session) -> int:
         mapper = await opened.discovery.mapper()
         found = [
-            one
-            for one in mapper.preferred()
-            if (api_group is None or one.type.group == api_group)
-            and (namespaced is None or one.type.namespaced == namespaced)
+            resource
+            for resource in mapper.preferred()
+            if (api_group is None or resource.type.group == api_group)
+            and (namespaced is None or resource.type.namespaced == namespaced)
         ]
         found.sort(key=lambda one: (one.type.group, one.type.plural))
         if output == "name":
-            click.echo("\n".join(one.type.group_resource for one in found))
+            click.echo("\n".join(resource.type.group_resource for resource in found))
             return exit_codes.OK
         header = ["NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND"]
         rows = [
             [
-                one.type.plural,
-                ",".join(one.short_names),
-                one.type.api_version,
-                str(one.type.namespaced).lower(),
-                one.type.kind,
+                resource.type.plural,
+                ",".join(resource.short_names),
+                resource.type.api_version,
+                str(resource.type.namespaced).lower(),
+                resource.type.kind,
             ]
-            for one in found
+            for resource in found
         ]
         if output == "wide":
             header += ["VERBS", "CATEGORIES"]

@@ -41,14 +41,15 @@ def plugins() -> None:
 def list_plugins(context: click.Context, filters: tuple[str, ...], quiet: bool, detailed: bool, data_dir: Path) -> int:
     """List them in the order of their start; a filter is type==VALUE, id==VALUE or status==VALUE."""
     found = _ask(context.meta["address"] or Layout(data_dir.absolute()).cri_socket)
-    chosen = [one for one in found if not filters or any(_matches(one, text) for text in filters)]
+    chosen = [entry for entry in found if not filters or any(_matches(entry, text) for text in filters)]
     if quiet or detailed:
-        for one in chosen:
-            click.echo(one["id"] if quiet else _details(one))
+        for plugin in chosen:
+            click.echo(plugin["id"] if quiet else _details(plugin))
     else:
         click.echo(
             format_table(
-                ["TYPE", "ID", "PLATFORMS", "STATUS"], [[one["type"], one["id"], "-", one["status"]] for one in chosen]
+                ["TYPE", "ID", "PLATFORMS", "STATUS"],
+                [[entry["type"], entry["id"], "-", entry["status"]] for entry in chosen],
             )
         )
     return exit_codes.OK

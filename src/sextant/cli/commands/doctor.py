@@ -37,10 +37,11 @@ def doctor() -> int:
     """
     findings = look()
     rows = [
-        [one.name, "ok" if one.is_well else "missing", one.value, "" if one.is_well else one.remedy] for one in findings
+        [finding.name, "ok" if finding.is_well else "missing", finding.value, "" if finding.is_well else finding.remedy]
+        for finding in findings
     ]
     click.echo(format_table(["CHECK", "RESULT", "VALUE", "REMEDY"], rows))
-    return exit_codes.OK if all(one.is_well or one.is_optional for one in findings) else exit_codes.FINDINGS
+    return exit_codes.OK if all(finding.is_well or finding.is_optional for finding in findings) else exit_codes.FINDINGS
 
 
 def look() -> list[Finding]:

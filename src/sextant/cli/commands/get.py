@@ -49,7 +49,7 @@ def get(words: tuple[str, ...], connection: Connection, raw: str, **options: Any
     if raw:
         return session.run(connection, _raw(raw))
     if options["label_columns"]:
-        options["label_columns"] = tuple(one for text in options["label_columns"] for one in text.split(","))
+        options["label_columns"] = tuple(part for text in options["label_columns"] for part in text.split(","))
     getter = Getter(GetOptions(**options))
     return session.run(connection, lambda opened: getter.run(opened, words))
 

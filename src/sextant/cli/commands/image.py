@@ -40,8 +40,8 @@ def load(archive: Path, data_dir: Path) -> int:
     """Import an OCI layout or docker-save archive; ``-`` reads it from standard input."""
     with _named(archive, Layout(data_dir.absolute())) as path:
         reply = _call(data_dir, "ImportImage", {"path": str(path.absolute())})
-    for one in reply.get("images") or []:
-        for name in one.get("repoTags") or [one["id"]]:
+    for listed_image in reply.get("images") or []:
+        for name in listed_image.get("repoTags") or [listed_image["id"]]:
             click.echo(f"loaded {name}")
     return exit_codes.OK
 
@@ -60,7 +60,7 @@ def pull(name: str, data_dir: Path) -> int:
 @data_dir_option
 def list_images(data_dir: Path) -> int:
     """List the images that are present."""
-    rows = [row for one in _call(data_dir, "ListImages", {}).get("images") or [] for row in _rows(one)]
+    rows = [row for image in _call(data_dir, "ListImages", {}).get("images") or [] for row in _rows(image)]
     click.echo(format_table(["IMAGE", "ID", "SIZE"], rows))
     return exit_codes.OK
 

@@ -76,7 +76,7 @@ def mesh() -> None:
 def _documents(files: Sequence[str]) -> list[JSONObject]:
     if not files:
         raise click.UsageError("name the manifests with -f")
-    return [one.obj for one in read_manifests(files, recursive=True)]
+    return [manifest.obj for manifest in read_manifests(files, recursive=True)]
 
 
 def _namespace(connection: Connection) -> str:
@@ -178,7 +178,7 @@ def analyze(
     configs = list(configs_of(_documents(files), namespace)) if files else []
     apply(world, configs)
     follow_settings(world)
-    namespaces = {namespace, *(one.namespace for one in configs)}
+    namespaces = {namespace, *(config.namespace for config in configs)}
     found = [
         (config, one)
         for config, one in analysis.analyze(world)
@@ -205,7 +205,9 @@ def validate(files: Sequence[str]) -> int:
     from sextant.mesh.sources.files import configs_of
     from sextant.mesh.validation.checks import file_problems
 
-    found = [f"{one.origin}: {reason}" for one in configs_of(_documents(files)) for reason in file_problems(one)]
+    found = [
+        f"{problem.origin}: {reason}" for problem in configs_of(_documents(files)) for reason in file_problems(problem)
+    ]
     click.echo("\n".join(found) or "validation succeeded", err=bool(found))
     return exit_codes.FAILURE if found else exit_codes.OK
 
@@ -219,17 +221,22 @@ def proxy_status(name: str, output: str, address: str, connection: Connection) -
     """Show whether each proxy has acknowledged its configuration."""
     pattern = f"{name.rpartition('/')[2]}*"
     found = [
-        one
-        for one in _ask(address, "syncz")
-        if fnmatch.fnmatchcase(one["proxy"], pattern) and connection.namespace in ("", one["proxy"].rpartition(".")[2])
+        entry
+        for entry in _ask(address, "syncz")
+        if fnmatch.fnmatchcase(entry["proxy"], pattern)
+        and connection.namespace in ("", entry["proxy"].rpartition(".")[2])
     ]
     if name and not found:
         raise click.ClickException(f"no proxy {name!r} is connected")
     table = format_table(
         ["NAME", "TYPE", "CDS", "LDS", "EDS", "RDS", "SDS"],
-        [[one["proxy"], one["proxy_type"], *one["states"].values()] for one in found],
+        [[entry["proxy"], entry["proxy_type"], *entry["states"].values()] for entry in found],
     )
-    _show(output, found, "\n".join([table, *(f"{one['proxy']}: {error}" for one in found for error in one["errors"])]))
+    _show(
+        output,
+        found,
+        "\n".join([table, *(f"{entry['proxy']}: {error}" for entry in found for error in entry["errors"])]),
+    )
 
 
 @mesh.command(
@@ -250,9 +257,9 @@ def proxy_config(
 
     if what == "log":
         changes = sorted(
-            urlencode({"paths" if ":" in one else "level": one} if one else {}) for one in level.split(",")
+            urlencode({"paths" if ":" in part else "level": part} if part else {}) for part in level.split(",")
         )
-        return _ask_envoy(connection, proxy, *(f"POST /logging?{one}" for one in changes))
+        return _ask_envoy(connection, proxy, *(f"POST /logging?{change}" for change in changes))
     if level:
         raise click.UsageError("--level goes with log")
     views = {
@@ -266,8 +273,8 @@ def proxy_config(
     dump, tables = _ask(address, "config_dump", {"proxyID": proxy, "namespace": _namespace(connection)}), []
     for name, view in views.items():
         rows = [
-            [[str(cell or "-") for cell in row] for row in view.rows(one) if _is_wanted(view.columns, row, wanted)]
-            for one in dump[name]
+            [[str(cell or "-") for cell in row] for row in view.rows(entry) if _is_wanted(view.columns, row, wanted)]
+            for entry in dump[name]
         ]
         dump[name] = [one for one, own in zip(dump[name], rows, strict=True) if own or not wanted]
         tables.append(format_table(view.columns, [row for own in rows for row in own]))
@@ -320,9 +327,9 @@ def explain(
     connection: Connection,
 ) -> None:
     """Say where a request goes, and which object and field send it there. With -f, by these manifests alone."""
-    if malformed := [one for one in headers if ":" not in one]:
+    if malformed := [header for header in headers if ":" not in header]:
         raise click.UsageError(f"header {malformed[0]!r} is not 'NAME: VALUE'")
-    pairs = {name.strip(): value.strip() for name, _, value in (one.partition(":") for one in headers)}
+    pairs = {name.strip(): value.strip() for name, _, value in (header.partition(":") for header in headers)}
     question = {
         "url": url,
         "source": source,
@@ -331,7 +338,7 @@ def explain(
         "headers": pairs,
     }
     found = _explain_files(files, question) if files else _ask(address, "explain", question)
-    rows = [[one["stage"], one["decision"], f"{one['origin']} {one['field']}".strip()] for one in found["steps"]]
+    rows = [[step["stage"], step["decision"], f"{step['origin']} {step['field']}".strip()] for step in found["steps"]]
     _show(output, found, format_table(["STEP", "DECISION", "BECAUSE OF"], rows))
 
 
@@ -364,14 +371,14 @@ def plan(files: Sequence[str], delete: bool, diff: bool, output: str, address: s
         address, "plan", {"documents": _documents(files), "namespace": _namespace(connection), "delete": delete}
     )
     lines = []
-    for one in found["changes"]:
-        more = f" and {len(one['proxies']) - 3} more" if one["proxies"][3:] else ""
+    for change in found["changes"]:
+        more = f" and {len(change['proxies']) - 3} more" if change["proxies"][3:] else ""
         lines += [
-            f"{one['action']} {one['kind']} {one['name']} in {', '.join(one['proxies'][:3])}{more}",
-            *([one["diff"]] if diff else []),
+            f"{change['action']} {change['kind']} {change['name']} in {', '.join(change['proxies'][:3])}{more}",
+            *([change["diff"]] if diff else []),
         ]
     _show(output, found, "\n".join([*(lines or ["No proxy would change."]), *found["findings"]]))
-    return exit_codes.FINDINGS if any(one.startswith("Error") for one in found["findings"]) else exit_codes.OK
+    return exit_codes.FINDINGS if any(finding.startswith("Error") for finding in found["findings"]) else exit_codes.OK
 
 
 @mesh.command()
@@ -391,7 +398,7 @@ def inject(files: Sequence[str], address: str, connection: Connection) -> None:
         click.echo(
             f"warning: no mesh answers at {address}; using {default.image} and {default.discovery_address}", err=True
         )
-        injected = [inject_manifest(World(), default, one, namespace) for one in documents]
+        injected = [inject_manifest(World(), default, document, namespace) for document in documents]
     click.echo(yamlio.dump_all(injected), nl=False)
 
 

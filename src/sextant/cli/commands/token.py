@@ -83,13 +83,16 @@ def list_tokens(data_dir: Path) -> int:
     from sextant.client.resources import SECRETS
 
     found = [
-        one
-        for one in _as_admin(data_dir, lambda client: client.list(SECRETS, "kube-system"))["items"]
-        if one["type"] == _TYPE
+        item
+        for item in _as_admin(data_dir, lambda client: client.list(SECRETS, "kube-system"))["items"]
+        if item["type"] == _TYPE
     ]
     rows = [
-        [base64.b64decode(one.get("data", {}).get(key, "")).decode() or "<none>" for key in ("token-id", "expiration")]
-        for one in found
+        [
+            base64.b64decode(secret.get("data", {}).get(key, "")).decode() or "<none>"
+            for key in ("token-id", "expiration")
+        ]
+        for secret in found
     ]
     click.echo(format_table(["ID", "EXPIRES"], rows))
     return exit_codes.OK

@@ -110,7 +110,7 @@ def _authentication(flags: Flags) -> AuthenticationConfig:
     mappings = {"username": {"claim": claim, "prefix": "" if prefix == "-" else prefix}}
     if flags.text("oidc-groups-claim"):
         mappings["groups"] = {"claim": flags.text("oidc-groups-claim"), "prefix": flags.text("oidc-groups-prefix")}
-    required = (one.partition("=") for one in flags.given.get("oidc-required-claim", ()))
+    required = (claim.partition("=") for claim in flags.given.get("oidc-required-claim", ()))
     authority = contents(flags, "oidc-ca-file").decode(errors="replace")
     jwt = {
         "issuer": {"url": url, "audiences": [flags.text("oidc-client-id")], "certificateAuthority": authority},

@@ -125,7 +125,7 @@ async def _established(session: Session, name: str) -> None:
     while session.clock.monotonic() < deadline:
         crd = await session.client.get(CUSTOMRESOURCEDEFINITIONS, name)
         conditions = (crd.get("status") or {}).get("conditions") or ()
-        if any(one["type"] == "Established" and one["status"] == "True" for one in conditions):
+        if any(condition["type"] == "Established" and condition["status"] == "True" for condition in conditions):
             break
         await session.clock.sleep(POLL_SECONDS)
     session.discovery.invalidate()

@@ -109,8 +109,8 @@ class Deleter:
                 selection = Selection(request.selector, request.field_selector, metadata_only=True)
                 async for page in session.client.list_pages(target.type, namespace, selection=selection):
                     found += [
-                        Victim(target.type, one["metadata"].get("namespace", ""), one["metadata"]["name"])
-                        for one in page["items"]
+                        Victim(target.type, item["metadata"].get("namespace", ""), item["metadata"]["name"])
+                        for item in page["items"]
                     ]
         return found
 

@@ -132,7 +132,7 @@ async def _deployment(session: Session, lines: Lines, deployment: JSONObject) ->
     metadata = deployment["metadata"]
     selection = Selection(labels=str(selector_from_label_selector(deployment["spec"]["selector"])))
     listed = await session.client.list(REPLICASETS, metadata["namespace"], selection=selection)
-    owned = [one for one in listed["items"] if (controller_of(one) or {}).get("uid") == metadata["uid"]]
+    owned = [item for item in listed["items"] if (controller_of(item) or {}).get("uid") == metadata["uid"]]
     describe_deployment(lines, deployment, owned)
 
 

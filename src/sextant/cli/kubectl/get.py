@@ -110,12 +110,12 @@ class Getter:
         found: list[JSONObject] = []
         for target in targets:
             async for page in self._answers(session, target, JSON, errors):
-                found += [self._clean(target, one) for one in items_of(page)]
+                found += [self._clean(target, obj) for obj in items_of(page)]
         if self._options.sort_by:
             found.sort(key=sort_key(self._options.sort_by))
         asked = sum(len(target.names) for target in targets)
         if asked == 1 and len(targets) == 1:
-            text = "".join(printer(one) for one in found)
+            text = "".join(printer(obj) for obj in found)
         else:
             text = printer({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": ""}, "items": found})
         click.echo(text, nl=False)
@@ -188,8 +188,8 @@ class Getter:
             if table.get("rows"):
                 self._show_event("ADDED", target, table, writer)
             return
-        for one in items_of(page):
-            self._show_event("ADDED", target, one, writer)
+        for obj in items_of(page):
+            self._show_event("ADDED", target, obj, writer)
 
     async def _follow(self, session: Session, target: Target, namespace: str, query: Query, writer: TableWriter) -> str:
         """Print until the server ends the watch; the version to go on from."""

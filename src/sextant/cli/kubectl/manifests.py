@@ -69,7 +69,7 @@ def _sources(name: str, *, recursive: bool) -> list[str]:
     if not path.is_dir():
         raise ManifestError(f'the path "{name}" does not exist')
     every = path.rglob("*") if recursive else path.iterdir()
-    return [str(one) for one in sorted(every) if one.suffix in SUFFIXES and one.is_file()]
+    return [str(path) for path in sorted(every) if path.suffix in SUFFIXES and path.is_file()]
 
 
 def _read(name: str, *, recursive: bool) -> Iterator[Manifest]:

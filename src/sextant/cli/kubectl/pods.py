@@ -49,7 +49,9 @@ def _selector_of(owner: JSONObject, word: str) -> str:
 
 def _readiness(pod: JSONObject) -> tuple[bool, bool, str]:
     status = pod.get("status") or {}
-    ready = any(one["type"] == "Ready" and one["status"] == "True" for one in status.get("conditions") or ())
+    ready = any(
+        condition["type"] == "Ready" and condition["status"] == "True" for condition in status.get("conditions") or ()
+    )
     return (status.get("phase") != "Running", not ready, pod["metadata"].get("creationTimestamp", ""))
 
 

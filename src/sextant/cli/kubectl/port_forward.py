@@ -50,8 +50,8 @@ async def forward_ports(session: Session, target: str, ports: Sequence[str]) -> 
     forwards = [_forward(text, pod, service) for text in ports]
     path = PODS.path(pod["metadata"]["namespace"], pod["metadata"]["name"], "portforward")
     async with AsyncExitStack() as stack:
-        for one in forwards:
-            server = await _listen(session, path, one)
+        for forward in forwards:
+            server = await _listen(session, path, forward)
             stack.callback(server.close)
         await asyncio.Event().wait()
     return exit_codes.OK

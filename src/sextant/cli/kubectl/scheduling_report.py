@@ -58,16 +58,16 @@ async def _ask_scheduler(session: Session, pod: JSONObject) -> Explanation | Non
 
 
 def _verdict_table(verdicts: Sequence[NodeVerdict], node: str) -> str:
-    plugins = list(dict.fromkeys(name for one in verdicts for name, score in one.scores.items() if score))
+    plugins = list(dict.fromkeys(name for verdict in verdicts for name, score in verdict.scores.items() if score))
     rows = [
         [
-            f"{one.node}{' *' if one.node == node else ''}",
-            "no" if one.refused_by else "yes",
-            "" if one.refused_by else str(one.total),
-            *(str(one.scores.get(name, "")) for name in plugins),
-            f"{one.refused_by}: {one.reason}" if one.refused_by else "",
+            f"{verdict.node}{' *' if verdict.node == node else ''}",
+            "no" if verdict.refused_by else "yes",
+            "" if verdict.refused_by else str(verdict.total),
+            *(str(verdict.scores.get(name, "")) for name in plugins),
+            f"{verdict.refused_by}: {verdict.reason}" if verdict.refused_by else "",
         ]
-        for one in verdicts
+        for verdict in verdicts
     ]
     return format_table(["NODE", "FITS", "SCORE", *plugins, "WHY NOT"], rows)
 
@@ -94,8 +94,8 @@ def _tell(moves: Sequence[Move], nothing: str) -> int:
     if not moves:
         click.echo(nothing)
         return exit_codes.OK
-    rows = [[one.pod.key, one.source or "-", one.target or "nowhere", one.reason] for one in moves]
+    rows = [[move.pod.key, move.source or "-", move.target or "nowhere", move.reason] for move in moves]
     click.echo(format_table(["POD", "FROM", "TO", "WHY"], rows))
-    lost = sum(not one.target for one in moves)
+    lost = sum(not move.target for move in moves)
     click.echo(f"{len(moves) - lost} of {len(moves)} pods find a place", err=True)
     return exit_codes.FAILURE if lost else exit_codes.OK

@@ -33,13 +33,13 @@ async def resolve(session: Session, words: Sequence[str]) -> list[Target]:
     types = [word for word in words[0].split(",") if word]
     found: list[Target] = []
     for text in types:
-        found += [Target(one, tuple(words[1:])) for one in await _find(session, text)]
+        found += [Target(resource, tuple(words[1:])) for resource in await _find(session, text)]
     return found
 
 
 async def _find(session: Session, text: str) -> list[APIResource]:
     mapper = await session.discovery.mapper()
-    if members := [one for one in mapper.in_category(text) if "list" in one.verbs]:
+    if members := [resource for resource in mapper.in_category(text) if "list" in resource.verbs]:
         return members
     return [await session.discovery.resource_for(text)]
 

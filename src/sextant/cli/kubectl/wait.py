@@ -64,11 +64,11 @@ def _path_wish(path: str, value: str | None) -> Wish:
 def _condition(obj: JSONObject | None, name: str) -> str:
     """The status of a condition that speaks of the object's present generation; empty if there is none."""
     status = (obj or {}).get("status") or {}
-    for one in status.get("conditions") or ():
-        if str(one["type"]).lower() == name.lower():
+    for condition in status.get("conditions") or ():
+        if str(condition["type"]).lower() == name.lower():
             generation = (obj or {}).get("metadata", {}).get("generation", 0)
-            observed = one.get("observedGeneration") or status.get("observedGeneration") or generation
-            return str(one["status"]) if observed >= generation else ""
+            observed = condition.get("observedGeneration") or status.get("observedGeneration") or generation
+            return str(condition["status"]) if observed >= generation else ""
     return ""
 
 
@@ -86,7 +86,7 @@ class WaitRequest:
 
 async def wait_for(session: Session, words: tuple[str, ...], request: WaitRequest) -> int:
     deadline = session.clock.monotonic() + request.timeout
-    found = [one for target in await resolve(session, words) for one in await _named(session, target, request)]
+    found = [obj for target in await resolve(session, words) for obj in await _named(session, target, request)]
     if not found and request.wish is not _is_gone:
         raise click.ClickException("no matching resources found")
     for target, namespace, name in found:
@@ -108,7 +108,7 @@ async def _named(session: Session, target: Target, request: WaitRequest) -> list
     selection = Selection(request.selector, request.field_selector, metadata_only=True)
     pages = session.client.list_pages(target.type, namespace, selection=selection)
     metadata = [obj["metadata"] async for page in pages for obj in page["items"]]
-    return [(target, one.get("namespace", ""), one["name"]) for one in metadata]
+    return [(target, meta.get("namespace", ""), meta["name"]) for meta in metadata]
 
 
 async def _look(session: Session, target: Target, namespace: str, name: str, request: WaitRequest) -> JSONObject | None:

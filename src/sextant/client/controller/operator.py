@@ -161,7 +161,10 @@ class Operator:
         informers = InformerFactory(client)
         recorder = EventRecorder(client, self.name)
         surroundings = Surroundings(self.name, client, informers, Discovery(client), recorder)
-        self.runners = {one.definition.resource.kind: self._runner(one, surroundings) for one in self._registered}
+        self.runners = {
+            registered.definition.resource.kind: self._runner(registered, surroundings)
+            for registered in self._registered
+        }
         async with asyncio.TaskGroup() as group:
             group.create_task(informers.run(), name=f"{self.name}.informers")
             group.create_task(recorder.run(), name=f"{self.name}.events")

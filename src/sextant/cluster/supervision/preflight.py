@@ -66,8 +66,8 @@ def can_run_rootless() -> bool:
     from sextant.cluster.rootless.support import missing, why_isolated
 
     if lacking := missing():
-        for one in lacking:
-            click.echo(f"no node: missing {one.what} (as root: {one.remedy})", err=True)
+        for requirement in lacking:
+            click.echo(f"no node: missing {requirement.what} (as root: {requirement.remedy})", err=True)
         click.echo("the control plane runs without a node", err=True)
         return False
     doctor = to_type("doctor")

@@ -68,7 +68,7 @@ async def check_node(layout: Layout, name: str, since: float = 0.0) -> None:
         await client.close()
     if parse_rfc3339((lease.get("spec") or {}).get("renewTime") or "1970-01-01T00:00:00Z") < since:
         raise NotReadyError(f"node {name} has not reported since it was started")
-    conditions = {one["type"]: one for one in (node.get("status") or {}).get("conditions") or ()}
+    conditions = {condition["type"]: condition for condition in (node.get("status") or {}).get("conditions") or ()}
     ready = conditions.get("Ready")
     if ready is None or ready["status"] != "True":
         reason = ready.get("message", "") if ready else "it has not reported yet"

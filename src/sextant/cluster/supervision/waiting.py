@@ -88,7 +88,10 @@ class _Watch:
         try:
             await check_cluster(self._layout, self._settings, since)
         except BrokenServerError as error:
-            now, restarts = self._clock.monotonic(), sum(one.restarts for one in load_states(self._layout.parts_file))
+            now, restarts = (
+                self._clock.monotonic(),
+                sum(state.restarts for state in load_states(self._layout.parts_file)),
+            )
             if now - self._broken_since.setdefault(restarts, now) > BROKEN_SECONDS:
                 raise NeverReadyError(str(error)) from error
             raise

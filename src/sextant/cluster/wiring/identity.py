@@ -42,8 +42,8 @@ def renew_kubeconfig(path: Path, server: str, ca_file: Path, pair: PairFiles, us
     changed = dict(document)
     for section, entry in (("clusters", "cluster"), ("users", "user"), ("contexts", "context")):
         ours = fresh[section][0]
-        entries = [dict(one) for one in document.get(section) or ()]
-        same = next((one for one in entries if one.get("name") == ours["name"]), None)
+        entries = [dict(entry) for entry in document.get(section) or ()]
+        same = next((entry for entry in entries if entry.get("name") == ours["name"]), None)
         if same is None:
             entries.append(ours)
         else:

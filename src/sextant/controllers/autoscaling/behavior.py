@@ -74,4 +74,4 @@ def _rules(spec: JSONMapping, direction: str) -> JSONMapping:
 
 
 def _within(entries: Iterable[tuple[float, int]], seconds: float, now: float) -> list[tuple[float, int]]:
-    return [one for one in entries if one[0] > now - seconds]
+    return [entry for entry in entries if entry[0] > now - seconds]

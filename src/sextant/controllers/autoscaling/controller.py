@@ -61,7 +61,7 @@ class _Round:
         if old and old["status"] == new["status"]:
             new["lastTransitionTime"] = old.get("lastTransitionTime")
         self.status["conditions"] = list(
-            {one["type"]: one for one in (*self.status.get("conditions", ()), new)}.values()
+            {condition["type"]: condition for condition in (*self.status.get("conditions", ()), new)}.values()
         )
 
 

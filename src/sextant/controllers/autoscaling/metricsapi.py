@@ -79,7 +79,11 @@ class UsageCollector:
             if age < FRESH_SECONDS:
                 return
             listed = (await self._client.list(NODES))["items"]
-            nodes = {key_of(one): one for one in listed if conditions.is_true(one["status"].get("conditions"), "Ready")}
+            nodes = {
+                key_of(metric): metric
+                for metric in listed
+                if conditions.is_true(metric["status"].get("conditions"), "Ready")
+            }
             before = self._counters
             if nodes and (age > LONGEST_WINDOW_SECONDS or not before):
                 before = await self._read_all(nodes)
@@ -96,7 +100,9 @@ class UsageCollector:
                 for name, node in nodes.items()
                 if (own := usage[name].get(Subject()))
             ]
-            self._pods = [one async for page in self._client.list_pages(PODS) for one in _of_pods(page["items"], usage)]
+            self._pods = [
+                sample async for page in self._client.list_pages(PODS) for sample in _of_pods(page["items"], usage)
+            ]
             self._counters, self._read_at = after, self._clock.monotonic()
 
     async def _read_all(self, nodes: Collection[str]) -> dict[str, dict[Subject, Counters]]:
@@ -122,11 +128,11 @@ def _of_pods(pods: Iterable[JSONObject], usage: Mapping[str, Mapping[Subject, Us
         spec, meta = pod["spec"], pod["metadata"]
         there = usage.get(spec.get("nodeName"), {})
         subjects = (
-            Subject(meta["namespace"], meta["name"], one["name"])
-            for one in (*spec.get("initContainers", ()), *spec["containers"])
+            Subject(meta["namespace"], meta["name"], container["name"])
+            for container in (*spec.get("initContainers", ()), *spec["containers"])
         )
-        reported = [one for one in subjects if one in there]
-        measured = {one.container: used for one in reported if (used := there[one])}
+        reported = [subject for subject in subjects if subject in there]
+        measured = {sample.container: used for sample in reported if (used := there[sample])}
         if measured and len(measured) == len(reported):
             containers = [ContainerMetrics(name, used.quantities) for name, used in measured.items()]
             yield PodMetrics(containers=containers, **_head(pod, max(measured.values(), key=lambda one: one.window)))

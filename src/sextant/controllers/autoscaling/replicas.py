@@ -149,14 +149,18 @@ def _request(pod: JSONObject, resource: str, container: str) -> int:
         if (total := pod_resources(spec, "requests").get(resource)) is None:
             raise MetricError(f"missing pod-level request for {resource} in Pod {name}")
         return total.milli_value()
-    sidecars = (one for one in spec.get("initContainers", ()) if one.get("restartPolicy") == "Always")
-    counted = [one for one in (*spec["containers"], *sidecars) if container in ("", one["name"])]
+    sidecars = (
+        init_container
+        for init_container in spec.get("initContainers", ())
+        if init_container.get("restartPolicy") == "Always"
+    )
+    counted = [declared for declared in (*spec["containers"], *sidecars) if container in ("", declared["name"])]
     if not counted:
         raise MetricError(f"container {container} not found in Pod {name}")
-    for one in counted:
-        if resource not in _requests(one):
-            raise MetricError(f"missing request for {resource} in container {one['name']} of Pod {name}")
-    return sum(milli(_requests(one)[resource]) for one in counted)
+    for counted_pod in counted:
+        if resource not in _requests(counted_pod):
+            raise MetricError(f"missing request for {resource} in container {counted_pod['name']} of Pod {name}")
+    return sum(milli(_requests(pod)[resource]) for pod in counted)
 
 
 def _requests(holder: JSONObject) -> JSONObject:

@@ -61,7 +61,7 @@ class MetricSources:
         name, selector = source["metric"]["name"], str(selector_from_label_selector(source["metric"].get("selector")))
         if kind == "Pods":
             items = await self._custom(("pods", "*", name), labelSelector=self._selector, metricLabelSelector=selector)
-            readings = {one["describedObject"]["name"]: Reading(milli(one["value"])) for one in items}
+            readings = {item["describedObject"]["name"]: Reading(milli(item["value"])) for item in items}
             return workload.by_average(readings, milli(target["averageValue"]))
         if kind == "Object":
             items = await self._custom(
@@ -69,7 +69,7 @@ class MetricSources:
             )
         else:
             items = await self._items("external.metrics.k8s.io/v1beta1", (name,), labelSelector=selector)
-        total = sum(milli(one["value"]) for one in items)
+        total = sum(milli(item["value"]) for item in items)
         if "value" not in target or target["type"] == "AverageValue":
             return workload.by_share(total, milli(target["averageValue"]))
         return workload.by_value(total, milli(target["value"]))
@@ -77,10 +77,10 @@ class MetricSources:
     async def _usage(self, resource: str, container: str) -> dict[str, Reading]:
         readings = {}
         for pod in await self._items("metrics.k8s.io/v1beta1", ("pods",), labelSelector=self._selector):
-            usages = [one["usage"] for one in pod["containers"] or () if container in ("", one["name"])]
-            if usages and all(resource in one for one in usages):
+            usages = [usage["usage"] for usage in pod["containers"] or () if container in ("", usage["name"])]
+            if usages and all(resource in usage for usage in usages):
                 since = parse_rfc3339(pod["timestamp"]) - parse_duration(pod["window"]).nanos / NANOS
-                readings[pod["metadata"]["name"]] = Reading(sum(milli(one[resource]) for one in usages), since)
+                readings[pod["metadata"]["name"]] = Reading(sum(milli(usage[resource]) for usage in usages), since)
         return readings
 
     async def _place_of(self, described: JSONObject) -> tuple[str, ...]:
@@ -112,9 +112,9 @@ async def resource_of(reference: JSONObject, discovery: Discovery) -> ResourceTy
     """The resource of a CrossVersionObjectReference, whose version does not count."""
     group, kind = reference.get("apiVersion", "").rpartition("/")[0], reference["kind"]
     for _ in range(2):
-        for one in (await discovery.mapper()).resources:
-            if (one.type.group, one.type.kind) == (group, kind):
-                return one.type
+        for resource in (await discovery.mapper()).resources:
+            if (resource.type.group, resource.type.kind) == (group, kind):
+                return resource.type
         discovery.invalidate()
     raise UnknownResourceError(f'no matches for kind "{kind}" in group "{group}"')
 

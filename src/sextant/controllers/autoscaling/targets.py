@@ -19,7 +19,11 @@ class TargetSelectors:
 
     def put(self, key: str, selector: Selector) -> None:
         namespace, name = split_key(key)
-        demanded = {one.key: one.values[0] for one in selector.requirements if one.operator in {"=", "=="}}
+        demanded = {
+            requirement.key: requirement.values[0]
+            for requirement in selector.requirements
+            if requirement.operator in {"=", "=="}
+        }
         spec = {"selector": {"matchLabels": demanded}}
         self._equalities.put({"kind": "Scale", "metadata": {"namespace": namespace, "name": name}, "spec": spec})
         self._selectors[key] = selector

@@ -106,7 +106,7 @@ def active_references(owned: Jobs) -> list[JSONObject]:
 
 def has_succeeded(job: JSONObject) -> bool:
     found = (job.get("status") or {}).get("conditions") or ()
-    return any(one["type"] == "Complete" and one["status"] == "True" for one in found)
+    return any(condition["type"] == "Complete" and condition["status"] == "True" for condition in found)
 
 
 def beyond_history(cron_job: JSONObject, owned: Jobs) -> Jobs:

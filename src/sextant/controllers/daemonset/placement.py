@@ -36,7 +36,9 @@ def placement(daemon_set: JSONObject, node: JSONObject) -> tuple[bool, bool]:
     if not taints:
         return True, True
     tolerations = daemon_tolerations(spec)
-    untolerated = {taint["effect"] for taint in taints if not any(tolerates(one, taint) for one in tolerations)}
+    untolerated = {
+        taint["effect"] for taint in taints if not any(tolerates(toleration, taint) for toleration in tolerations)
+    }
     return not untolerated & {"NoSchedule", "NoExecute"}, "NoExecute" not in untolerated
 
 
@@ -58,8 +60,8 @@ def _term_holds(term: JSONObject, found: dict[str, str], fields: dict[str, str])
     expressions, on_fields = term.get("matchExpressions") or (), term.get("matchFields") or ()
     if not expressions and not on_fields:
         return False
-    return all(_requirement(one).matches(found) for one in expressions) and all(
-        _requirement(one).matches(fields) for one in on_fields
+    return all(_requirement(expression).matches(found) for expression in expressions) and all(
+        _requirement(on_field).matches(fields) for on_field in on_fields
     )
 
 

@@ -41,7 +41,7 @@ class _Rollout:
         name = updated["metadata"]["name"]
         if self.new is not None and self.new["metadata"]["name"] == name:
             self.new = updated
-        self.old = [updated if one["metadata"]["name"] == name else one for one in self.old]
+        self.old = [updated if replica_set["metadata"]["name"] == name else replica_set for replica_set in self.old]
 
 
 class DeploymentController:
@@ -98,13 +98,13 @@ class DeploymentController:
         if only is not None:
             await self._scale(rollout, only, scaling.replicas_of(deployment))
         elif scaling.is_saturated(deployment, rollout.new):
-            for one in old:
-                await self._scale(rollout, one, 0)
+            for replica_set in old:
+                await self._scale(rollout, replica_set, 0)
         elif scaling.is_rolling(deployment):
             sizes = scaling.proportional_sizes(deployment, rollout.sets)
-            for one in rollout.sets:
-                if one["metadata"]["name"] in sizes:
-                    await self._scale(rollout, one, sizes[one["metadata"]["name"]])
+            for other in rollout.sets:
+                if other["metadata"]["name"] in sizes:
+                    await self._scale(rollout, other, sizes[other["metadata"]["name"]])
         if deployment["spec"].get("paused"):
             await self._clean_up(rollout)
         return await self._write_counts(rollout)
@@ -115,9 +115,9 @@ class DeploymentController:
         assert new is not None
         if not await self._scale(rollout, new, scaling.new_size(rollout.deployment, rollout.sets, new)):
             sizes = scaling.old_sizes(rollout.deployment, rollout.sets, rollout.old, new)
-            for one in list(rollout.old):
-                if one["metadata"]["name"] in sizes:
-                    await self._scale(rollout, one, sizes[one["metadata"]["name"]])
+            for replica_set in list(rollout.old):
+                if replica_set["metadata"]["name"] in sizes:
+                    await self._scale(rollout, replica_set, sizes[replica_set["metadata"]["name"]])
             if not sizes:
                 await self._clean_up_if_complete(rollout)
         return await self._write_rollout_status(rollout)
@@ -125,7 +125,11 @@ class DeploymentController:
     async def _recreate(self, rollout: _Rollout) -> Result | None:
         """Start nothing new before everything old is gone."""
         await self._sync_revision(rollout, create=False)
-        is_scaled = [await self._scale(rollout, one, 0) for one in list(rollout.old) if scaling.replicas_of(one)]
+        is_scaled = [
+            await self._scale(rollout, replica_set, 0)
+            for replica_set in list(rollout.old)
+            if scaling.replicas_of(replica_set)
+        ]
         if not any(is_scaled) and not self._has_old_pods(rollout):
             await self._sync_revision(rollout, create=True)
             assert rollout.new is not None
@@ -136,8 +140,8 @@ class DeploymentController:
     def _has_old_pods(self, rollout: _Rollout) -> bool:
         return any(
             not pods.is_finished(pod)
-            for one in rollout.old
-            for pod in self._pods.by_index(CONTROLLER_INDEX, one["metadata"]["uid"])
+            for replica_set in rollout.old
+            for pod in self._pods.by_index(CONTROLLER_INDEX, replica_set["metadata"]["uid"])
         )
 
     async def _sync_revision(self, rollout: _Rollout, *, create: bool) -> None:
@@ -249,8 +253,8 @@ class DeploymentController:
             await self._clean_up(rollout)
 
     async def _clean_up(self, rollout: _Rollout) -> None:
-        for one in revisions.to_clean_up(rollout.deployment, rollout.old):
-            metadata = one["metadata"]
+        for replica_set in revisions.to_clean_up(rollout.deployment, rollout.old):
+            metadata = replica_set["metadata"]
             options = DeleteOptions(uid=metadata["uid"], resource_version=metadata["resourceVersion"])
             try:
                 await self._client.delete(REPLICASETS, metadata["name"], metadata["namespace"], options=options)

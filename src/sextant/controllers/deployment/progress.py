@@ -30,7 +30,7 @@ def has_deadline(deployment: JSONObject) -> bool:
 def counts(deployment: JSONObject, sets: ReplicaSets, new: JSONObject | None) -> JSONObject:
     """Return the status without its conditions."""
     old = deployment.get("status") or {}
-    available, total = total_status(sets, "availableReplicas"), sum(replicas_of(one) for one in sets)
+    available, total = total_status(sets, "availableReplicas"), sum(replicas_of(replica_set) for replica_set in sets)
     numbers = {
         "replicas": total_status(sets, "replicas"),
         "updatedReplicas": status_count(new, "replicas") if new else 0,
@@ -183,7 +183,7 @@ def paused_conditions(deployment: JSONObject, now: float) -> list[JSONObject] | 
 
 def _replica_failure(sets: ReplicaSets, new: JSONObject | None) -> JSONObject | None:
     """Return the failure of the newest set if it has one, else of any."""
-    for one in ([new] if new else []) + sets:
-        if failure := conditions.find((one.get("status") or {}).get("conditions"), REPLICA_FAILURE):
+    for condition in ([new] if new else []) + sets:
+        if failure := conditions.find((condition.get("status") or {}).get("conditions"), REPLICA_FAILURE):
             return failure
     return None

@@ -45,11 +45,15 @@ def same_template(left: JSONObject, right: JSONObject) -> bool:
 def new_replica_set(deployment: JSONObject, sets: ReplicaSets) -> JSONObject | None:
     """Find the set of the present template; the oldest if there are several, so that all agree."""
     template = deployment["spec"]["template"]
-    return next((one for one in by_age(sets) if same_template(one["spec"]["template"], template)), None)
+    return next(
+        (replica_set for replica_set in by_age(sets) if same_template(replica_set["spec"]["template"], template)), None
+    )
 
 
 def old_replica_sets(sets: ReplicaSets, new: JSONObject | None) -> ReplicaSets:
-    return [one for one in sets if new is None or one["metadata"]["uid"] != new["metadata"]["uid"]]
+    return [
+        replica_set for replica_set in sets if new is None or replica_set["metadata"]["uid"] != new["metadata"]["uid"]
+    ]
 
 
 def by_age(sets: ReplicaSets) -> ReplicaSets:
@@ -63,7 +67,7 @@ def revision_of(obj: JSONObject) -> int:
 
 
 def next_revision(old_sets: ReplicaSets) -> int:
-    return max((revision_of(one) for one in old_sets), default=0) + 1
+    return max((revision_of(old_set) for old_set in old_sets), default=0) + 1
 
 
 def make_replica_set(deployment: JSONObject, replicas: int, revision: int, maximum: int) -> JSONObject:
@@ -119,12 +123,12 @@ def to_clean_up(deployment: JSONObject, old_sets: ReplicaSets) -> ReplicaSets:
     limit = deployment["spec"].get("revisionHistoryLimit")
     if limit is None:
         return []
-    alive = [one for one in old_sets if not one["metadata"].get("deletionTimestamp")]
+    alive = [old_set for old_set in old_sets if not old_set["metadata"].get("deletionTimestamp")]
     excess = len(alive) - limit
     if excess <= 0:
         return []
     ordered = sorted(alive, key=lambda one: (revision_of(one), one["metadata"]["creationTimestamp"]))
-    return [one for one in ordered[:excess] if _is_settled_empty(one)]
+    return [replica_set for replica_set in ordered[:excess] if _is_settled_empty(replica_set)]
 
 
 def _is_settled_empty(replica_set: JSONObject) -> bool:

@@ -23,11 +23,11 @@ def status_count(obj: JSONObject, field: str) -> int:
 
 
 def total_replicas(sets: ReplicaSets) -> int:
-    return sum(replicas_of(one) for one in sets)
+    return sum(replicas_of(replica_set) for replica_set in sets)
 
 
 def total_status(sets: ReplicaSets, field: str) -> int:
-    return sum(status_count(one, field) for one in sets)
+    return sum(status_count(replica_set, field) for replica_set in sets)
 
 
 def is_rolling(deployment: JSONObject) -> bool:
@@ -88,9 +88,9 @@ def old_sizes(deployment: JSONObject, sets: ReplicaSets, old: ReplicaSets, new: 
         return {}
     sizes = _without_unhealthy(old, room)
     to_go = total_status(sets, "availableReplicas") - minimum
-    for one in by_age(old):
-        name = one["metadata"]["name"]
-        size = sizes.get(name, replicas_of(one))
+    for replica_set in by_age(old):
+        name = replica_set["metadata"]["name"]
+        size = sizes.get(name, replicas_of(replica_set))
         if to_go <= 0:
             break
         step = min(size, to_go)
@@ -102,20 +102,20 @@ def old_sizes(deployment: JSONObject, sets: ReplicaSets, old: ReplicaSets, new: 
 
 def _without_unhealthy(old: ReplicaSets, room: int) -> Sizes:
     sizes: Sizes = {}
-    for one in by_age(old):
+    for replica_set in by_age(old):
         if room <= 0:
             break
-        size, available = replicas_of(one), status_count(one, "availableReplicas")
+        size, available = replicas_of(replica_set), status_count(replica_set, "availableReplicas")
         step = min(room, size - available)
         if size and step > 0:
-            sizes[one["metadata"]["name"]] = size - step
+            sizes[replica_set["metadata"]["name"]] = size - step
             room -= step
     return sizes
 
 
 def active_or_latest(new: JSONObject | None, old: ReplicaSets) -> JSONObject | None:
     """Return the only set with replicas, the newest if none has any, None if several have."""
-    active = [one for one in ([new] if new else []) + old if replicas_of(one) > 0]
+    active = [replica_set for replica_set in ([new] if new else []) + old if replicas_of(replica_set) > 0]
     if len(active) == 1:
         return active[0]
     if active:
@@ -138,7 +138,7 @@ def is_saturated(deployment: JSONObject, new: JSONObject | None) -> bool:
 def needs_scaling(deployment: JSONObject, sets: ReplicaSets) -> bool:
     """Whether the desired size has changed since a set with replicas was last sized."""
     desired = str(replicas_of(deployment))
-    noted = (annotations(one).get(DESIRED_REPLICAS) for one in sets if replicas_of(one) > 0)
+    noted = (annotations(replica_set).get(DESIRED_REPLICAS) for replica_set in sets if replicas_of(replica_set) > 0)
     return any(value is not None and value != desired for value in noted)
 
 
@@ -147,7 +147,7 @@ def proportional_sizes(deployment: JSONObject, sets: ReplicaSets) -> Sizes:
 
     What rounding leaves goes to the largest, of equals the newest when growing and the oldest when shrinking.
     """
-    active = [one for one in sets if replicas_of(one) > 0]
+    active = [replica_set for replica_set in sets if replicas_of(replica_set) > 0]
     total = total_replicas(active)
     desired = replicas_of(deployment)
     allowed = desired + max_surge(deployment) if desired > 0 else 0
@@ -158,9 +158,9 @@ def proportional_sizes(deployment: JSONObject, sets: ReplicaSets) -> Sizes:
     ordered.sort(key=replicas_of, reverse=True)
     sizes: Sizes = {}
     added = 0
-    for one in ordered:
-        part = _share(deployment, one, allowed, total, change, added) if change else 0
-        sizes[one["metadata"]["name"]] = replicas_of(one) + part
+    for replica_set in ordered:
+        part = _share(deployment, replica_set, allowed, total, change, added) if change else 0
+        sizes[replica_set["metadata"]["name"]] = replicas_of(replica_set) + part
         added += part
     if ordered and change:
         first = ordered[0]["metadata"]["name"]

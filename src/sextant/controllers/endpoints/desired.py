@@ -120,7 +120,11 @@ def target_port(port: JSONObject, pod: JSONObject) -> int | None:
     if isinstance(target, int):
         return target
     spec = pod["spec"]
-    sidecars = [one for one in spec.get("initContainers") or () if one.get("restartPolicy") == "Always"]
+    sidecars = [
+        init_container
+        for init_container in spec.get("initContainers") or ()
+        if init_container.get("restartPolicy") == "Always"
+    ]
     for container in [*spec.get("containers", ()), *sidecars]:
         for offered in container.get("ports") or ():
             if offered.get("name") == target and offered.get("protocol", "TCP") == port.get("protocol", "TCP"):

@@ -56,7 +56,9 @@ class EndpointSliceMirroringController:
         if self._writes.is_behind(key):
             return Result(after=RETRY_SECONDS)
         endpoints, service = self._endpoints.get(key), self._services.get(key)
-        existing = [one for one in self._slices.by_index(SERVICE_INDEX, key) if _is_ours(one)]
+        existing = [
+            endpoint_slice for endpoint_slice in self._slices.by_index(SERVICE_INDEX, key) if _is_ours(endpoint_slice)
+        ]
         wanted: dict[SliceKey, JSONObject] = {}
         if endpoints is not None and service is not None and is_mirrored(endpoints, service):
             wanted, skipped = make_slices(endpoints)
@@ -66,8 +68,8 @@ class EndpointSliceMirroringController:
                     f"{skipped} addresses were skipped"
                 )
                 self._recorder.warning(endpoints, "TooManyAddressesToMirror", text)
-        for one in existing:
-            await self._settle(key, one, wanted.pop(key_of_slice(one), None))
+        for endpoint_slice in existing:
+            await self._settle(key, endpoint_slice, wanted.pop(key_of_slice(endpoint_slice), None))
         for one in wanted.values():
             await self._create(key, one)
         return None
@@ -115,7 +117,7 @@ def make_slices(endpoints: JSONObject) -> tuple[dict[SliceKey, JSONObject], int]
     skipped = 0
     for subset in endpoints.get("subsets") or ():
         unready = [(address, False) for address in subset.get("notReadyAddresses") or ()]
-        for address, is_ready in [*((one, True) for one in subset.get("addresses") or ()), *unready]:
+        for address, is_ready in [*((address, True) for address in subset.get("addresses") or ()), *unready]:
             found = ip_address(address["ip"])
             family = f"IPv{found.version}"
             key = (family, ports_key(subset.get("ports")))

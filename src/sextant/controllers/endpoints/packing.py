@@ -48,8 +48,8 @@ def plan_slices(
     if not groups:
         groups = {ports_key([]): EndpointGroup([])}
     by_ports: dict[bytes, Objects] = {}
-    for one in existing:
-        by_ports.setdefault(ports_key(one.get("ports")), []).append(one)
+    for endpoint_slice in existing:
+        by_ports.setdefault(ports_key(endpoint_slice.get("ports")), []).append(endpoint_slice)
     for key in by_ports.keys() - groups.keys():
         plan.delete += by_ports[key]
     for key, group in groups.items():
@@ -74,7 +74,7 @@ def _plan_group(
     make: Callable[[Objects], JSONObject],
 ) -> None:
     missing = dict(group.endpoints)
-    drafts = [_draft(one, missing, wanted_labels) for one in existing]
+    drafts = [_draft(endpoint_slice, missing, wanted_labels) for endpoint_slice in existing]
     rest = list(missing.values())
     # Fullest first: it leaves the others free to become empty.
     for draft in sorted(drafts, key=lambda draft: (not draft.is_changed, -len(draft.endpoints))):

@@ -66,20 +66,22 @@ class EndpointSliceController:
     async def sync(self, key: str) -> Result | None:
         if self._writes.is_behind(key):
             return Result(after=RETRY_SECONDS)
-        existing = [one for one in self._slices.by_index(SERVICE_INDEX, key) if _is_ours(one)]
+        existing = [
+            endpoint_slice for endpoint_slice in self._slices.by_index(SERVICE_INDEX, key) if _is_ours(endpoint_slice)
+        ]
         service = self._services.get(key)
         if service is None or not has_pods(service):
-            for one in existing:
-                await self._delete(one)
+            for obsolete in existing:
+                await self._delete(obsolete)
             return None
         selector = selector_from_set(service["spec"]["selector"])
         wanted = address_types(service)
         for family in wanted:
-            mine = [one for one in existing if one["addressType"] == family]
+            mine = [endpoint_slice for endpoint_slice in existing if endpoint_slice["addressType"] == family]
             await self._write_family(key, service, selector, family, mine)
-        for one in existing:
-            if one["addressType"] not in wanted:
-                await self._delete(one)
+        for endpoint_slice in existing:
+            if endpoint_slice["addressType"] not in wanted:
+                await self._delete(endpoint_slice)
         return None
 
     async def _write_family(
@@ -102,12 +104,12 @@ class EndpointSliceController:
         plan = plan_slices(groups, existing, wanted_labels, make)
         if service["metadata"].get("deletionTimestamp"):
             plan.create.clear()
-        for one in plan.create:
-            await self._create(key, one)
-        for one in plan.update:
-            self._writes.record(key, await self._client.update(ENDPOINTSLICES, one))
-        for one in plan.delete:
-            await self._delete(one)
+        for endpoint_slice in plan.create:
+            await self._create(key, endpoint_slice)
+        for changed in plan.update:
+            self._writes.record(key, await self._client.update(ENDPOINTSLICES, changed))
+        for obsolete in plan.delete:
+            await self._delete(obsolete)
 
     async def _create(self, key: str, one: JSONObject) -> None:
         try:

@@ -132,7 +132,7 @@ class GarbageCollector:
             await self._remove_finalizer(resource, live, FOREGROUND)
             return None
         self._deleting.pace(node.uid, len(node.dependents))
-        self._deleting.enqueue_all(one.uid for one in blocking if not one.is_deleting_dependents)
+        self._deleting.enqueue_all(dependent.uid for dependent in blocking if not dependent.is_deleting_dependents)
         return None
 
     async def _judge(self, node: Node, resource: ResourceType, live: JSONObject) -> Result | None:
@@ -178,7 +178,9 @@ class GarbageCollector:
 
     async def _delete(self, node: Node, resource: ResourceType, live: JSONObject, propagation: str) -> None:
         metadata = live["metadata"]
-        if propagation == "Foreground" and any(one.is_deleting_dependents for one in self._graph.dependents(node)):
+        if propagation == "Foreground" and any(
+            dependent.is_deleting_dependents for dependent in self._graph.dependents(node)
+        ):
             # Owners in a ring would wait for each other for ever.
             kept = [{**reference, "blockOwnerDeletion": False} for reference in owner_references(live)]
             live = await self._write_references(resource, live, kept)

@@ -74,7 +74,7 @@ class Graph:
         if node is None or node.is_virtual:
             node = self._realise(node, obj)
             # Who refers to it from another namespace means another object, one that is not there.
-            attention.delete += [one.uid for one in self.dependents(node) if is_foreign(node, one)]
+            attention.delete += [dependent.uid for dependent in self.dependents(node) if is_foreign(node, dependent)]
         old_owners, node.owners = node.owners, list(metadata.get("ownerReferences") or ())
         self._link(node, old_owners, attention)
         self._transitions(node, metadata, attention)

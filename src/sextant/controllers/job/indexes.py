@@ -33,7 +33,7 @@ def render(indexes: Iterable[int]) -> str:
             if len(run) > 2:
                 parts.append(f"{run[0]}-{run[-1]}")
             else:
-                parts += [str(one) for one in run]
+                parts += [str(index) for index in run]
             run = []
         if index is not None:
             run.append(index)

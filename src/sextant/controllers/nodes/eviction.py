@@ -70,7 +70,7 @@ class TaintEvictionController:
 
     def _forget_taints(self, node: JSONObject, kept: list[JSONObject]) -> None:
         seen = self._first_seen.pop(node["metadata"]["uid"], {})
-        if left := {one: seen[one] for one in map(_identity, kept) if one in seen}:
+        if left := {identity: seen[identity] for identity in map(_identity, kept) if identity in seen}:
             self._first_seen[node["metadata"]["uid"]] = left
 
     async def _evict(self, pod: JSONObject) -> None:
@@ -103,10 +103,14 @@ def eviction_time(pod: JSONObject, taints: list[JSONObject], since: Callable[[JS
     """
     due = FOREVER
     for taint in taints:
-        tolerating = [one for one in pod["spec"].get("tolerations") or () if tolerates(one, taint)]
+        tolerating = [toleration for toleration in pod["spec"].get("tolerations") or () if tolerates(toleration, taint)]
         if not tolerating:
             return 0.0
-        seconds = [one["tolerationSeconds"] for one in tolerating if one.get("tolerationSeconds") is not None]
+        seconds = [
+            toleration["tolerationSeconds"]
+            for toleration in tolerating
+            if toleration.get("tolerationSeconds") is not None
+        ]
         if seconds:
             due = min(due, since(taint) + max(min(seconds), 0))
     return due

@@ -45,7 +45,11 @@ class RangeAllocator:
         waiting = {meta.uid(node): node for node in self._nodes.by_index(_RANGE_INDEX, _WAITING)}
         self._offered = {uid: one for uid, one in self._offered.items() if uid in waiting and self._is_free(one)}
         for uid, node in waiting.items():
-            free = (one for one in RANGES if self._is_free(one) and one not in self._offered.values())
+            free = (
+                pod_range
+                for pod_range in RANGES
+                if self._is_free(pod_range) and pod_range not in self._offered.values()
+            )
             if (chosen := self._offered.get(uid) or next(free, None)) is None:
                 self._recorder.warning(node, "CIDRNotAvailable", f"all {len(RANGES)} pod ranges are in use")
                 return Result(after=_RETRY_SECONDS)
@@ -94,7 +98,7 @@ class GatewayApprover:
 
 def is_own_gateway(spec: JSONObject, nodes: list[JSONObject]) -> bool:
     user, wanted = spec.get("username", ""), read_request(spec["request"])
-    subject = [one.value for one in wanted.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+    subject = [attribute.value for attribute in wanted.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     if subject != [user] or check_kubelet_serving(wanted, set(spec.get("usages") or ())):
         return False
     ranges = {f"system:node:{meta.name(node)}": _range(node) for node in nodes}

@@ -33,12 +33,20 @@ def corrected(claim: JSONObject, stateful_set: JSONObject, pod: JSONObject, *, i
     present = owner_references(claim)
     if is_stale(claim, stateful_set, STATEFULSETS) or is_stale(claim, pod, PODS):
         return None
-    others = [one for one in present if not _names(one, stateful_set, STATEFULSETS) and not _names(one, pod, PODS)]
-    wanted = [] if any(one.get("controller") for one in others) else owners(stateful_set, pod, is_wanted=is_wanted)
-    ours = [one for one in present if one not in others]
-    if {one["uid"] for one in ours if one.get("controller")} == {one["uid"] for one in wanted} and len(ours) == len(
-        wanted
-    ):
+    others = [
+        reference
+        for reference in present
+        if not _names(reference, stateful_set, STATEFULSETS) and not _names(reference, pod, PODS)
+    ]
+    wanted = (
+        []
+        if any(reference.get("controller") for reference in others)
+        else owners(stateful_set, pod, is_wanted=is_wanted)
+    )
+    ours = [reference for reference in present if reference not in others]
+    if {reference["uid"] for reference in ours if reference.get("controller")} == {
+        reference["uid"] for reference in wanted
+    } and len(ours) == len(wanted):
         return None
     return [*others, *wanted]
 
@@ -46,7 +54,8 @@ def corrected(claim: JSONObject, stateful_set: JSONObject, pod: JSONObject, *, i
 def is_stale(claim: JSONObject, owner: JSONObject, resource: ResourceType) -> bool:
     """Whether the claim belongs to an earlier object of the owner's name, and so will go."""
     return any(
-        _names(one, owner, resource) and one["uid"] != owner["metadata"].get("uid") for one in owner_references(claim)
+        _names(reference, owner, resource) and reference["uid"] != owner["metadata"].get("uid")
+        for reference in owner_references(claim)
     )
 
 

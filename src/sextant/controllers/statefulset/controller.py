@@ -93,7 +93,7 @@ class StatefulSetController:
     def _current_revision(self, stateful_set: JSONObject, update: JSONObject) -> JSONObject:
         name = (stateful_set.get("status") or {}).get("currentRevision")
         known = self._history.of(stateful_set)
-        return next((one for one in known if one["metadata"]["name"] == name), update)
+        return next((revision for revision in known if revision["metadata"]["name"] == name), update)
 
     async def _assign_claims(self, at: Situation) -> None:
         """Let the claims of all pods belong to whom they are to go with."""
@@ -114,7 +114,10 @@ class StatefulSetController:
 
     def _claims_of(self, at: Situation, number: int) -> list[JSONObject]:
         namespace = at.stateful_set["metadata"]["namespace"]
-        names = [claims.claim_name(at.stateful_set, one, number) for one in at.spec.get("volumeClaimTemplates") or ()]
+        names = [
+            claims.claim_name(at.stateful_set, volume_claim_template, number)
+            for volume_claim_template in at.spec.get("volumeClaimTemplates") or ()
+        ]
         return [found for name in names if (found := self._claims.get(f"{namespace}/{name}")) is not None]
 
     async def _take(self, key: str, at: Situation, step: Step) -> None:
@@ -127,7 +130,9 @@ class StatefulSetController:
         """A claim that was still going when its pod came back is made anew."""
         for number, pod in at.by_ordinal().items():
             if number in at.wanted and pods.phase(pod) == "Pending" and not pods.is_terminating(pod):
-                await self._create_claims([one for one in make_claims(at, number) if key_of(one) not in self._claims])
+                await self._create_claims(
+                    [claim for claim in make_claims(at, number) if key_of(claim) not in self._claims]
+                )
 
     async def _create_claims(self, missing: list[JSONObject]) -> None:
         for claim in missing:

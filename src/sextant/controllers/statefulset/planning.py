@@ -151,7 +151,7 @@ def make_pod(at: Situation, number: int) -> JSONObject:
     if at.spec.get("serviceName"):
         pod["spec"]["subdomain"] = at.spec["serviceName"]
     claims = {claim["metadata"]["name"]: f"{claim['metadata']['name']}-{name}" for claim in _claim_templates(at)}
-    volumes = [one for one in pod["spec"].get("volumes") or () if one["name"] not in claims]
+    volumes = [volume for volume in pod["spec"].get("volumes") or () if volume["name"] not in claims]
     volumes += [{"name": key, "persistentVolumeClaim": {"claimName": value}} for key, value in claims.items()]
     if volumes:
         pod["spec"]["volumes"] = volumes

@@ -23,7 +23,9 @@ class VolumeAttacher:
         self._client = context.client
         kinds = (PODS, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, CSIDRIVERS, VOLUMEATTACHMENTS)
         pods, claims, volumes, drivers, attachments = informers = [context.informers.informer(kind) for kind in kinds]
-        self._pods, self._claims, self._volumes, self._drivers, self._attachments = (one.store for one in informers)
+        self._pods, self._claims, self._volumes, self._drivers, self._attachments = (
+            informer.store for informer in informers
+        )
         self._pods.add_index("claim", claims_of_pod)
         self._claims.add_index("volume", _volume_of_claim)
         self._volumes.add_index("driver", _driver_of_volume)
@@ -51,11 +53,11 @@ class VolumeAttacher:
             return None
         wanted = {_name(volume, node): node for node in self._nodes_needing(volume)}
         is_attached = False
-        for one in self._attachments.by_index("volume", key):
-            if (name := meta.name(one)) != _name(volume, one["spec"]["nodeName"]):
+        for attachment in self._attachments.by_index("volume", key):
+            if (name := meta.name(attachment)) != _name(volume, attachment["spec"]["nodeName"]):
                 continue
             is_attached = True
-            if wanted.pop(name, None) is None and "deletionTimestamp" not in one["metadata"]:
+            if wanted.pop(name, None) is None and "deletionTimestamp" not in attachment["metadata"]:
                 await self._client.delete(VOLUMEATTACHMENTS, name)
         for name, node in wanted.items():
             if not is_attached or _MANY_NODES & set(volume["spec"]["accessModes"]):

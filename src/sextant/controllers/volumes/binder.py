@@ -107,7 +107,7 @@ class VolumeBinder:
         node = self._node_of(claim)
         is_waiting = node is None and self._waits_for_pod(claim)
         offers = [key_of(claim)] if is_waiting else [key_of(claim), *_by_awaited(claim)]
-        offered = (one for offer in offers for one in self._volumes.by_index("offer", offer))
+        offered = (volume for offer in offers for volume in self._volumes.by_index("offer", offer))
         if volume := best_volume(claim, offered, node):
             await self._bind(claim, volume)
         elif is_waiting:

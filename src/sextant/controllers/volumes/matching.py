@@ -21,8 +21,8 @@ def is_reserved_for(volume: JSONObject, claim: JSONObject) -> bool:
 def best_volume(claim: JSONObject, volumes: Iterable[JSONObject], node: JSONObject | None) -> JSONObject | None:
     """Return the volume set aside for the claim, else the smallest free one that fits, on ``node`` if one is given."""
     found = list(volumes)
-    reserved = next((one for one in found if is_reserved_for(one, claim)), None)
-    free = (one for one in found if not one["spec"].get("claimRef") and fits(one, claim, node))
+    reserved = next((volume for volume in found if is_reserved_for(volume, claim)), None)
+    free = (volume for volume in found if not volume["spec"].get("claimRef") and fits(volume, claim, node))
     return reserved or min(
         free, key=lambda one: (_size(one["spec"]["capacity"]), one["metadata"]["name"]), default=None
     )

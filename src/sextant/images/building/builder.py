@@ -73,9 +73,9 @@ class _Draft:
         check_config(checked.os, checked.architecture, checked.variant, host_platform())
         self._config, self._process = load_object(data, "image config"), checked.process
         self._config["history"] = self._config.get("history") or [{} for _ in manifest.layers]
-        self._env |= dict(one.partition("=")[::2] for one in self._process.get("Env") or ())
+        self._env |= dict(variable.partition("=")[::2] for variable in self._process.get("Env") or ())
         self._layers = [
-            replace(one, media_type=_OCI_TYPES.get(one.media_type, one.media_type)) for one in manifest.layers
+            replace(layer, media_type=_OCI_TYPES.get(layer.media_type, layer.media_type)) for layer in manifest.layers
         ]
         self.annotations["org.opencontainers.image.base.digest"] = base.top.digest
 
@@ -94,7 +94,7 @@ class _Draft:
             for name, first in (("PYTHONPATH", PACKAGES), ("PATH", f"{PACKAGES}/bin")):
                 self._env[name] = ":".join(dict.fromkeys([first, *filter(None, self._env.get(name, "").split(":"))]))
         if recipe.files:
-            trees = (tree_of(directory / one.source, one.to, one.exclude, one.owner) for one in recipe.files)
+            trees = (tree_of(directory / file.source, file.to, file.exclude, file.owner) for file in recipe.files)
             self._add({path: entry for tree in trees for path, entry in tree.items()}, "files")
         if not self._layers:
             raise InvalidArgumentError("the image would be empty: give base, host, project or files")

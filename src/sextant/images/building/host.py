@@ -59,7 +59,7 @@ def host_layer(wanted: FromHost) -> tuple[Tree, dict[str, str]]:
 
 
 def shared_libraries(tree: Tree) -> Tree:
-    files = [(one.content, one.mode) for one in tree.values() if isinstance(one.content, Path)]
+    files = [(entry.content, entry.mode) for entry in tree.values() if isinstance(entry.content, Path)]
     binaries = {file.resolve() for file, mode in files if (mode & 0o100 or ".so" in file.name) and _is_elf(file)}
     # ldd fails for static programs, and still tells of the others
     needed = set(_NEEDED.findall(_output("ldd", *map(str, binaries)))) if binaries else set()

@@ -46,7 +46,7 @@ def tree_of(source: Path, target: str, exclude: Collection[str] = (), owner: int
     if not source.is_dir():
         return {target + source.name if target.endswith("/") else target: Entry.of(source, owner)}
     tree = {target: Entry(owner=owner)}
-    patterns, pending = [one.rstrip("/") for one in (*_NEVER, *exclude)], [source]
+    patterns, pending = [pattern.rstrip("/") for pattern in (*_NEVER, *exclude)], [source]
     while pending:
         for path in pending.pop().iterdir():
             relative = str(path.relative_to(source))

@@ -72,7 +72,7 @@ def _closure(requirements: Iterable[str]) -> list[metadata.Distribution]:
             if (present.name, extra) not in found:
                 found[present.name, extra] = present
                 needs = map(Requirement, present.requires or ())
-                pending += [one for one in needs if one.marker is None or one.marker.evaluate({"extra": extra})]
+                pending += [need for need in needs if need.marker is None or need.marker.evaluate({"extra": extra})]
     return [one for (_, extra), one in found.items() if not extra]
 
 
@@ -81,17 +81,19 @@ def _editable_packages(pth: Path) -> Tree:
     packages = [marker.parent for root in roots for marker in root.glob("*/__init__.py")]
     if not packages:
         raise InvalidArgumentError(f"{pth} leads to no package: install its distribution without --editable")
-    return {path: entry for one in packages for path, entry in tree_of(one, f"{PACKAGES}/{one.name}").items()}
+    return {
+        path: entry for package in packages for path, entry in tree_of(package, f"{PACKAGES}/{package.name}").items()
+    }
 
 
 def _scripts(distributions: Iterable[metadata.Distribution], interpreter: str) -> Tree:
     return {
-        f"{PACKAGES}/bin/{one.name}": Entry(
-            f"#!{interpreter}\nimport sys\nfrom {one.module} import {one.attr.partition('.')[0]}\n"
-            f"if __name__ == '__main__':\n    sys.exit({one.attr}())\n".encode()
+        f"{PACKAGES}/bin/{entry_point.name}": Entry(
+            f"#!{interpreter}\nimport sys\nfrom {entry_point.module} import {entry_point.attr.partition('.')[0]}\n"
+            f"if __name__ == '__main__':\n    sys.exit({entry_point.attr}())\n".encode()
         )
         for distribution in distributions
-        for one in distribution.entry_points.select(group="console_scripts")
+        for entry_point in distribution.entry_points.select(group="console_scripts")
     }
 
 

@@ -47,7 +47,7 @@ class Recipe(msgspec.Struct, forbid_unknown_fields=True):
 def load_recipe(place: Path) -> tuple[Recipe, Path]:
     """Return the recipe in a file or a directory, and the directory that its paths start from."""
     candidates = [place / "image.yaml", place / "pyproject.toml"] if place.is_dir() else [place]
-    file = next((one for one in candidates if one.exists()), None)
+    file = next((candidate for candidate in candidates if candidate.exists()), None)
     if file is None:
         raise InvalidArgumentError(f"{place} has neither image.yaml nor pyproject.toml")
     try:

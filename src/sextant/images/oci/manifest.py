@@ -129,7 +129,9 @@ def write_manifest(config: Descriptor, layers: Iterable[Descriptor], **fields: A
 
 
 def write_index(manifests: Iterable[Descriptor]) -> bytes:
-    return orjson.dumps({"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": [one.to_json() for one in manifests]})
+    return orjson.dumps(
+        {"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": [manifest.to_json() for manifest in manifests]}
+    )
 
 
 def parse_manifest(data: bytes, content_type: str = "") -> Index | Manifest:

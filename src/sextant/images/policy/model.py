@@ -95,7 +95,7 @@ class Identity(_Part, frozen=True):
             return value == exact if exact else Regex(pattern).search(value)
 
         return fits(signer.issuer, self.issuer, self.issuer_reg_exp) and any(
-            fits(one, self.subject, self.subject_reg_exp) for one in signer.subjects
+            fits(subject, self.subject, self.subject_reg_exp) for subject in signer.subjects
         )
 
 
@@ -153,7 +153,7 @@ class Authority(_Part, frozen=True):
             self.keyless and (self.keyless.trusted_root or self.ctlog.url.rstrip("/") == _PUBLIC_REKOR)
         ):
             raise ValueError("ctlog is supported only with keyless, for the logs of its trusted root")
-        if wrong := [one for one in self.digests if not is_digest(one)]:
+        if wrong := [digest for digest in self.digests if not is_digest(digest)]:
             raise ValueError(f"{wrong[0]!r} is not sha256:<64 hex digits>")
 
 
@@ -175,16 +175,16 @@ class Policy:
         return cls(name, Spec((Pattern("**"),), (authority,)))
 
     def covers(self, image: Reference) -> bool:
-        return any(one.matches(image) for one in self.spec.images) and not any(
-            one.matches(image) for one in self.spec.exclude
+        return any(pattern.matches(image) for pattern in self.spec.images) and not any(
+            pattern.matches(image) for pattern in self.spec.exclude
         )
 
     def needs_digest(self, image: Reference) -> bool:
         """Whether the verdict can depend on what a tag points at."""
         patterns = (*self.spec.images, *self.spec.exclude)
-        if any(one.names_digest and one.matches_repository(image) for one in patterns):
+        if any(pattern.names_digest and pattern.matches_repository(image) for pattern in patterns):
             return True
-        return self.covers(image) and not all(one.static for one in self.spec.authorities)
+        return self.covers(image) and not all(authority.static for authority in self.spec.authorities)
 
 
 def parse_policy(document: Any) -> Policy:
@@ -201,11 +201,12 @@ def parse_policy(document: Any) -> Policy:
 def load_policies(file: Path) -> list[Policy]:
     """Read a YAML or JSON file of policies, or of lists of them as ``kubectl get`` prints."""
     try:
-        documents = [one for one in yamlio.load_all(as_utf8(file.read_bytes())) if one is not None]
+        documents = [obj for obj in yamlio.load_all(as_utf8(file.read_bytes())) if obj is not None]
         if not documents:
             raise InvalidArgumentError("the file is empty; to have no policy, write `items: []`")  # noqa: TRY301
         lists = (
-            one["items"] if isinstance(one, dict) and isinstance(one.get("items"), list) else [one] for one in documents
+            document["items"] if isinstance(document, dict) and isinstance(document.get("items"), list) else [document]
+            for document in documents
         )
         return [parse_policy(item) for items in lists for item in items]
     except (OSError, yamlio.YAMLError, InvalidArgumentError) as problem:

@@ -34,7 +34,9 @@ async def verify_image(
         VerificationError: a policy refuses it, or cannot be checked.
 
     """
-    covering = [one for one in policies if one.covers(image) or (not image.digest and one.needs_digest(image))]
+    covering = [
+        policy for policy in policies if policy.covers(image) or (not image.digest and policy.needs_digest(image))
+    ]
     if must_be_covered and not covering:
         raise VerificationError(f"image {image}: no matching policies")
     case, verdict = _Case(image, fetcher), Verdict()
@@ -91,7 +93,11 @@ def _weigh(authority: Authority, digest: str, attached: list[Evidence], unreadab
     accepted = []
     for wanted in authority.attestations or (Attestation(SIGNATURE),):
         kind = predicate_uri(wanted.predicate_type)
-        judged = [(one, _objection(wanted, one.predicate)) for one in trusted if one.predicate_type == kind]
+        judged = [
+            (attestation, _objection(wanted, attestation.predicate))
+            for attestation in trusted
+            if attestation.predicate_type == kind
+        ]
         if all(objection for _, objection in judged):
             reasons = list(dict.fromkeys([objection for _, objection in judged] or problems))[:_REASONS_TOLD]
             what = "signatures" if kind == SIGNATURE else f"attestations of type {kind}"
@@ -132,7 +138,7 @@ def _difference(wanted: Any, found: Any, place: str) -> str:
         differences = (_difference(value, found.get(key), f"{place}.{key}") for key, value in wanted.items())
         return next(filter(None, differences), "")
     if isinstance(wanted, list) and isinstance(found, list):
-        missing = [item for item in wanted if all(_difference(item, one, place) for one in found)]
+        missing = [item for item in wanted if all(_difference(item, statement, place) for statement in found)]
         return f"{place} has no item like {missing[0]!r}" if missing else ""
     is_same = wanted == found and isinstance(wanted, bool) == isinstance(found, bool)
     return "" if is_same else f"{place} is {found!r:.200}, expected {wanted!r}"

@@ -190,7 +190,9 @@ class DistributionAPI:
         wanted = _parameter(call.request, "artifactType").replace(" ", "+")
         found = await asyncio.to_thread(call.repository.referrers, call.target)
         headers = [("content-type", OCI_INDEX)] + ([("oci-filters-applied", "artifactType")] if wanted else [])
-        return Response(200, headers, write_index(one for one in found if wanted in ("", one.artifact_type)))
+        return Response(
+            200, headers, write_index(descriptor for descriptor in found if wanted in ("", descriptor.artifact_type))
+        )
 
     async def _list_tags(self, call: _Call) -> Response:
         return _page(call.request, "tags", self._source(call).tags(), name=call.repository.name)

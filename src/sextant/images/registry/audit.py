@@ -72,7 +72,7 @@ def verify_log(path: Path, known_head: str = GENESIS) -> tuple[int, str]:
     """
     count, head, is_met = 0, GENESIS, known_head == GENESIS
     with path.open("rb") as lines:
-        for count, line in enumerate((one[:-1] for one in lines if one.endswith(b"\n")), 1):
+        for count, line in enumerate((line[:-1] for line in lines if line.endswith(b"\n")), 1):
             try:
                 previous = msgspec.json.decode(line, type=_Link).previous
             except (msgspec.DecodeError, UnicodeError) as problem:

@@ -34,8 +34,8 @@ class NodeRepository:
         return Descriptor.of(parse_manifest(data).media_type, data), data
 
     def blob(self, digest: str) -> Path:
-        for one in set(self._manifests.values()):
-            manifest = parse_manifest(self.read_manifest(one)[1])
+        for manifest_digest in set(self._manifests.values()):
+            manifest = parse_manifest(self.read_manifest(manifest_digest)[1])
             parts = (manifest.config, *manifest.layers) if isinstance(manifest, Manifest) else ()
             if any(part.digest == digest for part in parts) and self._path(digest).exists():
                 return self._path(digest)
@@ -66,6 +66,6 @@ class NodeImages:
         for file in self._root.glob("images/*.json"):
             with contextlib.suppress(FileNotFoundError):  # removed meanwhile
                 image = orjson.loads(file.read_bytes())
-                for one in map(parse_reference, (*image["tags"], *image["digests"])):
-                    name = PREFIX + one.repository.lower().replace(":", "_")
-                    yield name, "" if one.digest else one.tag, image["manifest"]
+                for reference in map(parse_reference, (*image["tags"], *image["digests"])):
+                    name = PREFIX + reference.repository.lower().replace(":", "_")
+                    yield name, "" if reference.digest else reference.tag, image["manifest"]

@@ -54,7 +54,7 @@ class Storage:
     def collect_garbage(self, *, dry_run: bool = False) -> tuple[int, int]:
         """Remove the blobs that no manifest names; return their number and bytes."""
         repositories = [self.repository(name) for name in self.names()]
-        garbage = set(self.content.digests()).difference(*(one.used_digests() for one in repositories))
+        garbage = set(self.content.digests()).difference(*(repository.used_digests() for repository in repositories))
         size = sum(self.content.path(digest).stat().st_size for digest in garbage)
         for digest in () if dry_run else garbage:
             for repository in repositories:
@@ -106,7 +106,7 @@ class StoredRepository:
 
     def referrers(self, digest: str) -> list[Descriptor]:
         found = (f"sha256:{name}" for name in sorted(_names(self._entry("referrers", digest))))
-        return [self.manifest(one) for one in found if is_digest(one)]
+        return [self.manifest(manifest_digest) for manifest_digest in found if is_digest(manifest_digest)]
 
     def check_complete(self, manifest: Index | Manifest) -> None:
         """Refuse a manifest that names what this repository lacks; layers that may not be distributed live elsewhere."""
@@ -143,7 +143,7 @@ class StoredRepository:
     def used_digests(self) -> set[str]:
         manifests = set(filter(is_digest, (f"sha256:{name}" for name in _names(self._directory / "manifests"))))
         return manifests | {
-            part.digest for one in manifests for part in _parts(parse_manifest(self._content.read(one)))
+            part.digest for manifest in manifests for part in _parts(parse_manifest(self._content.read(manifest)))
         }
 
     def _entry(self, kind: str, digest: str) -> Path:
@@ -157,7 +157,7 @@ def _parts(manifest: Index | Manifest) -> tuple[Descriptor, ...]:
 
 
 def _names(directory: Path) -> list[str]:
-    return [one.name for one in directory.iterdir()] if directory.exists() else []
+    return [path.name for path in directory.iterdir()] if directory.exists() else []
 
 
 def _write(path: Path, data: bytes) -> None:

@@ -66,9 +66,9 @@ class Uploads:
 
     def begin(self, repository: str) -> Upload:
         now = self._clock.monotonic()
-        for one in list(self._open.values()):
-            if one.idle_since is not None and now - one.idle_since > IDLE_SECONDS:
-                self.end(one)
+        for open_upload in list(self._open.values()):
+            if open_upload.idle_since is not None and now - open_upload.idle_since > IDLE_SECONDS:
+                self.end(open_upload)
         if len(self._open) >= MAX_UPLOADS:
             raise ProtocolError(429, "TOOMANYREQUESTS", f"{MAX_UPLOADS} uploads are under way")
         upload = Upload(repository, self._content, self._max_bytes, now)

@@ -35,7 +35,11 @@ class Access:
         """Yield the repository of ``reference``. Credentials go to the registry itself, never to its mirrors."""
         host = reference.host
         plain = is_loopback(host) or host in self.insecure
-        servers = hosts_of(host, [one for one in self.hosts_directories if os.access(one, os.X_OK)], plain_http=plain)
+        servers = hosts_of(
+            host,
+            [hosts_directory for hosts_directory in self.hosts_directories if os.access(hosts_directory, os.X_OK)],
+            plain_http=plain,
+        )
         fitting = [place for place in self.credentials if f"{reference.repository}/".startswith(f"{place}/")]
         async with AsyncExitStack() as stack:
             registries = []

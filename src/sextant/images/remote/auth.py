@@ -105,16 +105,16 @@ class Authorizer:
                 return  # another request of this pull has just had the same answer
             self._known.pop(scope, None)
             challenges = parse_challenges(fields)
-            for one in challenges:
-                if one.scheme == BEARER:
-                    self._known[scope] = await self._fetch(one.parameters, scope)
+            for challenge in challenges:
+                if challenge.scheme == BEARER:
+                    self._known[scope] = await self._fetch(challenge.parameters, scope)
                     return
-                if one.scheme == BASIC:
+                if challenge.scheme == BASIC:
                     if not self._credentials.basic:
                         raise PermissionDeniedError("authorization failed: no basic auth credentials")
                     self._known[scope] = (float("inf"), self._credentials.basic)
                     return
-        offered = ", ".join(one.scheme for one in challenges) or "nothing"
+        offered = ", ".join(challenge.scheme for challenge in challenges) or "nothing"
         raise PermissionDeniedError(f"authorization failed: the registry asks for {offered} (known: bearer, basic)")
 
     async def _fetch(self, parameters: dict[str, str], scope: str) -> tuple[float, str]:
@@ -130,7 +130,7 @@ class Authorizer:
             if status != 200 and not (status in _OTHER_WAY and self._credentials.basic):
                 raise _refused(realm.netloc, status)
         if not document:
-            query = [*parse_qsl(realm.query, keep_blank_values=True), *(("scope", one) for one in scopes)]
+            query = [*parse_qsl(realm.query, keep_blank_values=True), *(("scope", scope) for scope in scopes)]
             query += [("service", parameters["service"])] if parameters.get("service") else []
             status, document = await self._ask("GET", realm._replace(query=urlencode(query)).geturl(), b"")
             if status != 200:

@@ -102,22 +102,26 @@ def _host(url: str, table: Mapping[str, Any], directory: Path, own: RegistryHost
             path += "/v2"
         found = RegistryHost(parts.netloc, parts.scheme, path)
         given = table.get("capabilities") or _CAPABILITIES
-        if unknown := {str(one).lower() for one in given} - _CAPABILITIES:
+        if unknown := {str(value).lower() for value in given} - _CAPABILITIES:
             raise InvalidArgumentError(f"unknown capability {min(unknown)} (valid values: {sorted(_CAPABILITIES)})")
-        found = replace(found, capabilities=frozenset(str(one).lower() for one in given))
+        found = replace(found, capabilities=frozenset(str(value).lower() for value in given))
     return replace(
         found,
-        ca_files=tuple(directory / one for one in _texts(table.get("ca"), "ca")),
+        ca_files=tuple(directory / path for path in _texts(table.get("ca"), "ca")),
         client_pairs=tuple(_pairs(table.get("client"), directory)),
         skip_verify=bool(table.get("skip_verify")),
-        header=tuple((name, one) for name, value in (table.get("header") or {}).items() for one in _texts(value, name)),
+        header=tuple(
+            (name, listed_value)
+            for name, value in (table.get("header") or {}).items()
+            for listed_value in _texts(value, name)
+        ),
         dial_seconds=_seconds(str(table.get("dial_timeout") or "30s")),
     )
 
 
 def _texts(value: Any, place: str) -> list[str]:
     values = [] if value is None else value if isinstance(value, list) else [value]
-    if not all(isinstance(one, str) for one in values):
+    if not all(isinstance(value, str) for value in values):
         raise InvalidArgumentError(f"{place}: want a text or a list of texts")
     return list(values)
 
@@ -125,8 +129,8 @@ def _texts(value: Any, place: str) -> list[str]:
 def _pairs(value: Any, directory: Path) -> list[tuple[Path, Path]]:
     """Client certificates: files that hold the key too, or pairs of files."""
     pairs = []
-    for one in value if isinstance(value, list) else [value] if value else []:
-        files = _texts(one, "client")
+    for element in value if isinstance(value, list) else [value] if value else []:
+        files = _texts(element, "client")
         if not 1 <= len(files) <= 2:
             raise InvalidArgumentError("client: want a file, or pairs of a certificate and its key")
         pairs.append((directory / files[0], directory / (files[-1] or files[0])))
@@ -143,6 +147,6 @@ def _seconds(text: str) -> float:
 def _with_certificates(directory: Path, own: RegistryHost) -> RegistryHost:
     """Docker's form: ``*.crt`` are authorities, ``*.cert`` client certificates with a ``.key`` of the same name."""
     certificates = sorted(directory.glob("*.cert"))
-    keys = (one.with_suffix(".key") for one in certificates)
+    keys = (certificate.with_suffix(".key") for certificate in certificates)
     pairs = tuple((one, key if key.exists() else one) for one, key in zip(certificates, keys, strict=True))
     return replace(own, ca_files=tuple(sorted(directory.glob("*.crt"))), client_pairs=pairs)

@@ -122,7 +122,9 @@ class Repository:
         path, kind = f"/manifests/{tag or entry.digest}", ("content-type", media_type)
         headers, _ = await self._first(PUSH, lambda one: self._ask(one, "PUT", path, kind, payload=data))
         if subject and not headers.get("oci-subject"):
-            others = [one for one in await self._tagged_referrers(subject) if one.digest != entry.digest]
+            others = [
+                descriptor for descriptor in await self._tagged_referrers(subject) if descriptor.digest != entry.digest
+            ]
             await self.put_manifest(OCI_INDEX, write_index([*others, entry]), attachment_tag(subject))
         return Descriptor.of(media_type, data)
 
@@ -163,7 +165,7 @@ class Repository:
 
     async def _first(self, capability: str, ask: Callable[[Registry], Awaitable[T]]) -> T:
         """Return the first answer, else fail as the last server did. Only the last, the source, is written to."""
-        able = [one for one in self._registries if capability in one.server.capabilities]
+        able = [registry for registry in self._registries if capability in registry.server.capabilities]
         if not able:
             raise UnavailableError(f"no host of {self.reference.host} has the capability {capability!r}")
         for mirror in able[:-1] if capability != PUSH else ():

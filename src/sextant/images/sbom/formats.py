@@ -43,7 +43,7 @@ class Bill:
                 "tools": {"components": [{"type": "application", "name": "sextant", "version": __version__}]},
                 "component": {"bom-ref": "subject", "name": self.name, **subject},
             },
-            "components": [_component(one) for one in self.packages],
+            "components": [_component(package) for package in self.packages],
         }
 
     def spdx(self) -> JSONObject:
@@ -52,7 +52,7 @@ class Bill:
         packages = [_spdx_package(number, one) for number, one in enumerate(self.packages, 1)]
         relations = [
             ("SPDXRef-DOCUMENT", "DESCRIBES", subject),
-            *((subject["SPDXID"], "CONTAINS", one) for one in packages),
+            *((subject["SPDXID"], "CONTAINS", package) for package in packages),
         ]
         return {
             "spdxVersion": "SPDX-2.3",

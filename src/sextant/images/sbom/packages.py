@@ -52,8 +52,8 @@ def _requirements(text: str) -> Iterator[Package]:
 
 def _toml_lock(kind: str, text: str) -> Iterator[Package]:
     document = tomllib.loads(text)
-    for one in document.get("package") or document.get("packages") or ():
-        yield Package(kind, str(one["name"]), str(one.get("version", "")))
+    for package in document.get("package") or document.get("packages") or ():
+        yield Package(kind, str(package["name"]), str(package.get("version", "")))
 
 
 def _npm_lock(text: str) -> Iterator[Package]:
@@ -88,16 +88,16 @@ def _paragraphs(text: str) -> Iterator[dict[str, str]]:
 
 
 def _dpkg(text: str) -> Iterator[Package]:
-    for one in _paragraphs(text):
-        if "Package" in one and one.get("Status", " installed").endswith(" installed"):
-            yield Package("deb", one["Package"], one.get("Version", ""), namespace="debian")
+    for paragraph in _paragraphs(text):
+        if "Package" in paragraph and paragraph.get("Status", " installed").endswith(" installed"):
+            yield Package("deb", paragraph["Package"], paragraph.get("Version", ""), namespace="debian")
 
 
 def _apk(text: str) -> Iterator[Package]:
     return (
-        Package("apk", one["P"], one.get("V", ""), one.get("L", ""), "alpine")
-        for one in _paragraphs(text)
-        if "P" in one
+        Package("apk", paragraph["P"], paragraph.get("V", ""), paragraph.get("L", ""), "alpine")
+        for paragraph in _paragraphs(text)
+        if "P" in paragraph
     )
 
 
@@ -137,11 +137,14 @@ def find_packages(files: Mapping[str, bytes]) -> list[Package]:
             listed = list(read(texts[path])) if read else []
         except (ValueError, KeyError, TypeError, AttributeError) as problem:
             raise ImageError(f"{path} is not what its name says: {problem}") from problem
-        for one in listed:
-            name = canonicalize_name(one.name) if one.type == "pypi" else one.name
+        for package in listed:
+            name = canonicalize_name(package.name) if package.type == "pypi" else package.name
             found.add(
                 replace(
-                    one, name=name, namespace=system[1] if system and one.namespace else one.namespace, location=path
+                    package,
+                    name=name,
+                    namespace=system[1] if system and package.namespace else package.namespace,
+                    location=path,
                 )
             )
     return sorted(found)

@@ -84,8 +84,8 @@ async def append_layer(repository: Repository, tag: str, layer: Descriptor, data
     else:
         if not isinstance(present, Manifest):
             raise ImageError(f"the tag {tag} holds an index, not signatures")
-        layers = [*(one for one in present.layers if one != layer), layer]
-    rootfs = {"type": "layers", "diff_ids": [one.digest for one in layers]}
+        layers = [*(descriptor for descriptor in present.layers if descriptor != layer), layer]
+    rootfs = {"type": "layers", "diff_ids": [layer.digest for layer in layers]}
     config = msgspec.json.encode({"architecture": "", "os": "", "config": {}, "rootfs": rootfs})
     await repository.put_blob(layer, data)
     await repository.put_blob(Descriptor.of(OCI_CONFIG, config), config)

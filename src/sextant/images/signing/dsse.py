@@ -73,7 +73,7 @@ class Statement(msgspec.Struct, rename="camel", kw_only=True):
 
     @property
     def digests(self) -> list[str]:
-        return [f"{algorithm}:{value}" for one in self.subject for algorithm, value in one.digest.items()]
+        return [f"{algorithm}:{value}" for subject in self.subject for algorithm, value in subject.digest.items()]
 
     def signed(self, key: PrivateKey) -> Envelope:
         payload = msgspec.json.encode(self)

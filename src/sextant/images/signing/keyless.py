@@ -75,7 +75,7 @@ class _Promise(msgspec.Struct, rename="pascal"):
 
 def _bundle_of_annotations(evidence: Evidence) -> bytes:
     certificate, promised = (
-        evidence.annotations.get(f"dev.sigstore.cosign/{one}") for one in ("certificate", "bundle")
+        evidence.annotations.get(f"dev.sigstore.cosign/{option}") for option in ("certificate", "bundle")
     )
     if not certificate or not promised:
         raise VerificationError("it has no certificate, or no entry in a transparency log")
@@ -104,7 +104,7 @@ def _bundle_of_annotations(evidence: Evidence) -> bytes:
     if evidence.payload_type is None:
         bundle["messageSignature"] = {"signature": evidence.signatures[0]}
     else:
-        signatures = [{"sig": one} for one in evidence.signatures]
+        signatures = [{"sig": signature} for signature in evidence.signatures]
         bundle["dsseEnvelope"] = {
             "payload": evidence.payload,
             "payloadType": evidence.payload_type,
@@ -128,7 +128,9 @@ def _signer(certificate: x509.Certificate) -> Signer:
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     subjects = (*names.get_values_for_type(x509.RFC822Name), *names.get_values_for_type(x509.UniformResourceIdentifier))
     values = {
-        one.oid: one.value.value for one in certificate.extensions if isinstance(one.value, x509.UnrecognizedExtension)
+        extension.oid: extension.value.value
+        for extension in certificate.extensions
+        if isinstance(extension.value, x509.UnrecognizedExtension)
     }
     issuer = _der_content(values[_ISSUER]) if _ISSUER in values else values.get(_PLAIN_ISSUER, b"")
     return Signer(issuer.decode(), subjects)

@@ -16,7 +16,7 @@ from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.documents import as_utf8, decode, from_base64, to_base64
 
 HASHES: dict[str, hashes.HashAlgorithm] = {
-    one.name: one for one in (hashes.SHA224(), hashes.SHA256(), hashes.SHA384(), hashes.SHA512())
+    algorithm.name: algorithm for algorithm in (hashes.SHA224(), hashes.SHA256(), hashes.SHA384(), hashes.SHA512())
 }
 _CURVE_HASHES = {"secp384r1": "sha384", "secp521r1": "sha512"}
 _ENCRYPTED = re.compile(rb"-----BEGIN ENCRYPTED (?:SIGSTORE|COSIGN) PRIVATE KEY-----([^-]*)-----END")

@@ -70,7 +70,9 @@ class _Bundle(msgspec.Struct, rename="camel"):
 async def collect_evidence(fetcher: Fetcher, digest: str) -> tuple[list[Evidence], list[str]]:
     """Return what is attached to ``digest`` in either form, and what is wrong with the attachments that cannot be read."""
     referrers = [
-        one for one in await fetcher.referrers(digest) if (one.artifact_type or OCI_EMPTY).startswith(_REFERRER_TYPES)
+        descriptor
+        for descriptor in await fetcher.referrers(digest)
+        if (descriptor.artifact_type or OCI_EMPTY).startswith(_REFERRER_TYPES)
     ]
     problems: list[str] = []
     layers: list[Descriptor] = []
@@ -100,7 +102,7 @@ def _newest(attached: list[Descriptor], problems: list[str]) -> list[Descriptor]
         by_type[one.annotations.get(PREDICATE_TYPE) or one.annotations.get("predicateType")].append(one)
     if len(attached) > MAX_ATTACHMENTS:
         problems.append(f"only the newest {MAX_ATTACHMENTS} of {len(attached)} attachments are read")
-    in_turns = (one for turn in zip_longest(*by_type.values()) for one in turn if one)
+    in_turns = (descriptor for turn in zip_longest(*by_type.values()) for descriptor in turn if descriptor)
     return list(islice(in_turns, MAX_ATTACHMENTS))
 
 
@@ -123,5 +125,5 @@ def read_evidence(layer: Descriptor, data: bytes) -> Evidence:
         return Evidence(data, None, (signature,), annotations=layer.annotations)
     is_bundle = layer.media_type != ENVELOPE
     envelope = decode(data, _Bundle, "bundle").dsse_envelope if is_bundle else decode(data, Envelope, "envelope")
-    signatures = tuple(from_base64(one.sig, "envelope.signatures") for one in envelope.signatures)
+    signatures = tuple(from_base64(signature.sig, "envelope.signatures") for signature in envelope.signatures)
     return Evidence(envelope.body, envelope.payload_type, signatures, data if is_bundle else b"", layer.annotations)

@@ -62,12 +62,13 @@ class Authority:
         ):
             raise AuthorityError("ca-key.pem is not the RSA or ECDSA key of ca-cert.pem")
         if not any(
-            isinstance(one.value, x509.BasicConstraints) and one.value.ca for one in self._certificate.extensions
+            isinstance(extension.value, x509.BasicConstraints) and extension.value.ca
+            for extension in self._certificate.extensions
         ):
             raise AuthorityError("ca-cert.pem is not authorized to sign other certificates")
         self.is_plugged_in = is_plugged_in
         self._key = key
-        self._intermediates = [_pem(one) for one in _path_to_root(self._certificate, chain, roots)]
+        self._intermediates = [_pem(certificate) for certificate in _path_to_root(self._certificate, chain, roots)]
         self.roots = "".join(map(_pem, roots))
 
     @classmethod
@@ -121,10 +122,10 @@ class Authority:
             .add_extension(x509.SubjectAlternativeName(map(_general_name, names)), critical=True)
             .add_extension(uses, critical=False)
         )
-        for one in self._certificate.extensions:
-            if isinstance(one.value, x509.SubjectKeyIdentifier):
+        for extension in self._certificate.extensions:
+            if isinstance(extension.value, x509.SubjectKeyIdentifier):
                 builder = builder.add_extension(
-                    x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(one.value), critical=False
+                    x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(extension.value), critical=False
                 )
         return [_pem(builder.sign(self._key, hashes.SHA256())), *self._intermediates]
 
@@ -135,7 +136,14 @@ def _path_to_root(
     """Return the certificates that a peer needs between a leaf and one of the roots."""
     path = [signer]
     while path[-1] not in roots:
-        issuer = next((one for one in (*roots, *chain) if one not in path and _has_issued(one, path[-1])), None)
+        issuer = next(
+            (
+                certificate
+                for certificate in (*roots, *chain)
+                if certificate not in path and _has_issued(certificate, path[-1])
+            ),
+            None,
+        )
         if issuer is None:
             raise AuthorityError("cert-chain.pem does not lead from ca-cert.pem to a certificate of root-cert.pem")
         path.append(issuer)

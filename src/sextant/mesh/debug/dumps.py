@@ -34,7 +34,7 @@ def sync_status(client: Client, group: Quarantine, failure: str) -> JSONObject:
         subscription = client.exchange.subscriptions.get(type_url)
         if subscription is None or not subscription.last:
             return "NOT SENT"
-        if any(one.type_url == type_url for one in group.reasons):
+        if any(reason.type_url == type_url for reason in group.reasons):
             return "ERROR"
         return "STALE" if subscription.waiting or failure else "SYNCED"
 
@@ -56,7 +56,7 @@ def _cluster_rows(cluster: JSONMapping) -> Rows:
 def _destination(config: JSONMapping) -> str:
     if "http_filters" in config:
         return f"Route: {config.get('rds', {}).get('route_config_name') or config['route_config'].get('name')}"
-    names = [one["name"] for one in config.get("weighted_clusters", {}).get("clusters", ())]
+    names = [cluster["name"] for cluster in config.get("weighted_clusters", {}).get("clusters", ())]
     return f"Cluster: {config.get('cluster', ', '.join(names))}"
 
 
@@ -75,7 +75,10 @@ def _listener_rows(listener: JSONMapping) -> Rows:
             for key, word in words.items()
             if key in match
         ]
-        parts += [f"Addr: {one['address_prefix']}/{one.get('prefix_len', 0)}" for one in match.get("prefix_ranges", ())]
+        parts += [
+            f"Addr: {prefix_range['address_prefix']}/{prefix_range.get('prefix_len', 0)}"
+            for prefix_range in match.get("prefix_ranges", ())
+        ]
         destination = _destination(chain["filters"][-1].get("typed_config", {})) if chain.get("filters") else ""
         yield socket["address"], socket.get("port_value"), "; ".join(parts) or "ALL", destination
 
@@ -89,7 +92,9 @@ def _route_rows(table: JSONMapping) -> Rows:
                 or match.get("safe_regex", {}).get("regex")
                 or f"{match.get('prefix') or match.get('path_separated_prefix')}*"
             )
-            conditions = [one["name"] for one in (*match.get("headers", ()), *match.get("query_parameters", ()))]
+            conditions = [
+                matcher["name"] for matcher in (*match.get("headers", ()), *match.get("query_parameters", ()))
+            ]
             yield (
                 table["name"],
                 host["name"],
@@ -101,11 +106,11 @@ def _route_rows(table: JSONMapping) -> Rows:
 
 def _endpoint_rows(assignment: JSONMapping) -> Rows:
     for group in assignment.get("endpoints", ()):
-        for one in group.get("lb_endpoints", ()):
-            (address,) = one["endpoint"]["address"].values()
+        for lb_endpoint in group.get("lb_endpoints", ()):
+            (address,) = lb_endpoint["endpoint"]["address"].values()
             yield (
                 ":".join(map(str, address.values())),
-                one.get("health_status"),
+                lb_endpoint.get("health_status"),
                 "/".join(group.get("locality", {}).values()),
                 assignment["cluster_name"],
             )

@@ -107,8 +107,8 @@ def _probe(world: World, source: Workload, question: Question) -> Probe:
         ":method": question.method,
         ":scheme": url.scheme,
     }
-    named = (one for one in services_in(world, "") if host in service_domains(world, source.namespace, one))
-    address = next((address for one in named for address in one.addresses if "/" not in address), host)
+    named = (service for service in services_in(world, "") if host in service_domains(world, source.namespace, service))
+    address = next((address for service in named for address in service.addresses if "/" not in address), host)
     probe = Probe(
         headers,
         port,
@@ -222,7 +222,7 @@ class _Journey:
             {"name": action.get("cluster", ""), "weight": 1}
         ]
         for target in targets:
-            name, share = target["name"], 100 * target["weight"] / sum(one["weight"] for one in targets)
+            name, share = target["name"], 100 * target["weight"] / sum(target["weight"] for target in targets)
             self.found.clusters[name] = self.found.clusters.get(name, 0) + share
             if cluster := self._first(self._source, CLUSTER, name):
                 self._note("cluster", f"{share:.4g}% {name}", origin_of(cluster))
@@ -240,10 +240,10 @@ class _Journey:
             return
         assignment = cluster.get("load_assignment") or self._first(self._source, ENDPOINTS, cluster["name"])
         endpoints = [
-            one
+            lb_endpoint
             for group in assignment.get("endpoints", ())
             if not group.get("priority")
-            for one in group.get("lb_endpoints", ())
+            for lb_endpoint in group.get("lb_endpoints", ())
         ]
         if not endpoints and "|" in cluster["name"] and not self._world.all("EndpointSlice"):
             self._note("endpoints", "not known without a cluster")
@@ -258,10 +258,10 @@ class _Journey:
         )
         context = matched.get("transport_socket", {}).get("typed_config", {})
         alpn = context.get("common_tls_context", {}).get("alpn_protocols", ())
-        sockets = [one["endpoint"]["address"].get("socket_address", {}) for one in endpoints]
-        listed = ", ".join(f"{one.get('address', 'unix')}:{one.get('port_value', '')}" for one in sockets[:3]) + (
-            f" and {len(sockets) - 3} more" if sockets[3:] else ""
-        )
+        sockets = [endpoint["endpoint"]["address"].get("socket_address", {}) for endpoint in endpoints]
+        listed = ", ".join(
+            f"{socket.get('address', 'unix')}:{socket.get('port_value', '')}" for socket in sockets[:3]
+        ) + (f" and {len(sockets) - 3} more" if sockets[3:] else "")
         self._note(
             "endpoints", f"{listed} by {'mutual TLS' if 'istio' in alpn else 'TLS' if context else 'plain text'}"
         )
@@ -280,7 +280,7 @@ class _Journey:
                 principal=principal,
             )
         for pod in [
-            one for one in self._world.all("Pod") if one.spec["address"] == probe.address and one.spec["hasProxy"]
+            pod for pod in self._world.all("Pod") if pod.spec["address"] == probe.address and pod.spec["hasProxy"]
         ][:1]:
             self._receive(pod, probe)
 
@@ -291,7 +291,8 @@ class _Journey:
             return
         chain = filter_chain(self._first(server, LISTENER, f"{ANY_ADDRESS}_{probe.port}", "virtualInbound"), probe)
         origin = next(
-            ((one.origin, "spec") for one in reversed(hierarchy(self._world, "PeerAuthentication", server))), ("", "")
+            ((policy.origin, "spec") for policy in reversed(hierarchy(self._world, "PeerAuthentication", server))),
+            ("", ""),
         )
         self._note(
             "server", f"{pod.name} {'takes' if chain else 'refuses'} the connection", origin, 0 if chain else 503
@@ -301,9 +302,9 @@ class _Journey:
 
     def _is_authorized(self, proxy: Workload, chain: JSONMapping, probe: Probe) -> bool:
         seen = replace(probe, claims={})
-        for one in (*chain["filters"], *chain["filters"][-1]["typed_config"].get("http_filters", ())):
-            config = one.get("typed_config", {})
-            if one["name"].endswith(".jwt_authn") and probe.claims:
+        for http_filter in (*chain["filters"], *chain["filters"][-1]["typed_config"].get("http_filters", ())):
+            config = http_filter.get("typed_config", {})
+            if http_filter["name"].endswith(".jwt_authn") and probe.claims:
                 is_known = any(
                     provider.get("issuer") in (None, probe.claims.get("iss"))
                     for provider in config["providers"].values()
@@ -314,7 +315,7 @@ class _Journey:
                 if not is_known:
                     return False
                 seen = probe
-            elif one["name"].endswith(".rbac") and not self._passes(proxy, config, seen):
+            elif http_filter["name"].endswith(".rbac") and not self._passes(proxy, config, seen):
                 return False
         return True
 
@@ -334,9 +335,9 @@ class _Journey:
             )
         elif action == "ALLOW":
             asked = (
-                one.origin
-                for one in applying_to(self._world, "AuthorizationPolicy", proxy)
-                if one.spec.get("action", action) == action
+                policy.origin
+                for policy in applying_to(self._world, "AuthorizationPolicy", proxy)
+                if policy.spec.get("action", action) == action
             )
             self._note("policy", "no rule allows it", (", ".join(asked), "spec.rules"), 403)
         return bool(action != ("DENY" if rule else "ALLOW"))
@@ -353,9 +354,9 @@ def _matching_rule(rules: JSONMapping, probe: Probe) -> tuple[str, str] | None:
 def _rewritten(route: JSONMapping, probe: Probe) -> dict[str, str]:
     action, removed = route["route"], [name.lower() for name in route.get("request_headers_to_remove", ())]
     headers = {name: value for name, value in probe.headers.items() if name not in removed}
-    for one in route.get("request_headers_to_add", ()):
-        name, value = one["header"]["key"].lower(), one["header"].get("value", "")
-        headers[name] = f"{headers[name]},{value}" if name in headers and "append_action" not in one else value
+    for header in route.get("request_headers_to_add", ()):
+        name, value = header["header"]["key"].lower(), header["header"].get("value", "")
+        headers[name] = f"{headers[name]},{value}" if name in headers and "append_action" not in header else value
     if "prefix_rewrite" in action:
         headers[":path"] = action["prefix_rewrite"] + headers[":path"][len(route["match"].get("prefix", probe.path)) :]
     if rewrite := action.get("regex_rewrite"):

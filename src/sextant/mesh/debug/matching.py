@@ -59,9 +59,9 @@ def _is_named(matcher: JSONMapping, value: str | None) -> bool:
 
 def _is_value(matcher: JSONMapping, value: object) -> bool:
     if "or_match" in matcher:
-        return any(_is_value(one, value) for one in matcher["or_match"]["value_matchers"])
+        return any(_is_value(value_matcher, value) for value_matcher in matcher["or_match"]["value_matchers"])
     if "list_match" in matcher:
-        return isinstance(value, list) and any(_is_value(matcher["list_match"]["one_of"], one) for one in value)
+        return isinstance(value, list) and any(_is_value(matcher["list_match"]["one_of"], element) for element in value)
     return _is_text(matcher.get("string_match", {}), value)
 
 
@@ -92,16 +92,20 @@ def mismatch(match: JSONMapping, probe: Probe) -> str:
     failed = [
         *([] if is_path else ["the path"]),
         *(
-            f"header {one['name']}"
-            for one in match.get("headers", ())
-            if not _is_named(one, probe.headers.get(one["name"].lower()))
+            f"header {header['name']}"
+            for header in match.get("headers", ())
+            if not _is_named(header, probe.headers.get(header["name"].lower()))
         ),
         *(
-            f"parameter {one['name']}"
-            for one in match.get("query_parameters", ())
-            if not _is_named(one, query.get(one["name"]))
+            f"parameter {query_parameter['name']}"
+            for query_parameter in match.get("query_parameters", ())
+            if not _is_named(query_parameter, query.get(query_parameter["name"]))
         ),
-        *(f"claim {one['path'][-1]['key']}" for one in match.get("dynamic_metadata", ()) if not _is_claim(one, probe)),
+        *(
+            f"claim {matcher['path'][-1]['key']}"
+            for matcher in match.get("dynamic_metadata", ())
+            if not _is_claim(matcher, probe)
+        ),
     ]
     return next(iter(failed), "")
 
@@ -123,7 +127,7 @@ def filter_chain(listener: JSONMapping, probe: Probe) -> JSONMapping | None:
     """Narrow the chains down criterion by criterion, and never go back."""
     chains: list[JSONMapping] = listener.get("filter_chains", [])
     for key in ("destination_port", "prefix_ranges", "server_names", "transport_protocol", "application_protocols"):
-        ranks = [_fit(key, one.get("filter_chain_match", {}).get(key), probe) for one in chains]
+        ranks = [_fit(key, chain.get("filter_chain_match", {}).get(key), probe) for chain in chains]
         chains = [one for one, rank in zip(chains, ranks, strict=True) if rank == max(0, *ranks)]
     return chains[0] if chains else listener.get("default_filter_chain")
 
@@ -134,9 +138,9 @@ def _fit(key: str, wanted: Any, probe: Probe) -> int:
         return 0
     match key:
         case "prefix_ranges":
-            fits = [1 + one.get("prefix_len", 0) for one in wanted if _is_within(one, probe.address)]
+            fits = [1 + allowed.get("prefix_len", 0) for allowed in wanted if _is_within(allowed, probe.address)]
         case "server_names":
-            fits = [len(one.lstrip("*")) for one in wanted if covers(one, probe.server_name)]
+            fits = [len(allowed.lstrip("*")) for allowed in wanted if covers(allowed, probe.server_name)]
         case "application_protocols":
             fits = [rank for rank, one in enumerate(reversed(probe.protocols), 1) if one in wanted]
         case _:
@@ -157,7 +161,7 @@ def holds(term: JSONMapping, probe: Probe) -> bool:
             return True
         case "and_ids" | "and_rules" | "or_ids" | "or_rules":
             operator, _, items = kind.partition("_")
-            return (all if operator == "and" else any)(holds(one, probe) for one in value[items])
+            return (all if operator == "and" else any)(holds(matcher, probe) for matcher in value[items])
         case "not_id" | "not_rule":
             return not holds(value, probe)
         case "authenticated":

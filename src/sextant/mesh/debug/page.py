@@ -28,16 +28,18 @@ def _table(columns: Sequence[str], rows: Sequence[Iterable[object]], empty: str)
 
 def _places(edges: Sequence[JSONMapping]) -> dict[str, tuple[int, int]]:
     """Callers stand left of what they call, and a circle is cut where it is used least."""
-    left = {name for one in edges for name in (one["source"], one["destination"])}
+    left = {name for edge in edges for name in (edge["source"], edge["destination"])}
     places: dict[str, tuple[int, int]] = {}
     column = 0
     while left:
         inner = [
-            one for one in edges if one["source"] != one["destination"] and {one["source"], one["destination"]} <= left
+            edge
+            for edge in edges
+            if edge["source"] != edge["destination"] and {edge["source"], edge["destination"]} <= left
         ]
-        callers = {one["source"] for one in inner}
-        circling = sorted((one["requests"], one["destination"]) for one in inner if one["destination"] in callers)
-        uncalled = left - {one["destination"] for one in inner} or {circling[0][1]}
+        callers = {edge["source"] for edge in inner}
+        circling = sorted((edge["requests"], edge["destination"]) for edge in inner if edge["destination"] in callers)
+        uncalled = left - {edge["destination"] for edge in inner} or {circling[0][1]}
         places |= {name: (2 + column * _COLUMN, 24 + row * _ROW) for row, name in enumerate(sorted(uncalled))}
         left, column = left - uncalled, column + 1
     return places
@@ -55,9 +57,9 @@ def _graph(edges: Sequence[JSONMapping]) -> str:
     if not edges:
         return "<p>No proxy has reported a request yet.</p>"
     places, parts = _places(edges), []
-    for one in edges:
-        curve = _arrow(*places[one["source"]], *places[one["destination"]])
-        parts.append(f'<path class="{"bad" if one["errors"] else "good"}" d="{curve}"/>')
+    for edge in edges:
+        curve = _arrow(*places[edge["source"]], *places[edge["destination"]])
+        parts.append(f'<path class="{"bad" if edge["errors"] else "good"}" d="{curve}"/>')
     for name, (x, y) in places.items():
         label = escape(name) if len(name) <= 22 else f"<title>{escape(name)}</title>{escape(name[:21])}…"
         parts.append(
@@ -92,23 +94,24 @@ def render(
 ) -> str:
     of_services = [
         (
-            one["hostname"],
-            ", ".join(f"{port['port']} {port['protocol']}" for port in one["ports"]),
-            one["endpoints"],
-            one["sidecars"],
+            service["hostname"],
+            ", ".join(f"{port['port']} {port['protocol']}" for port in service["ports"]),
+            service["endpoints"],
+            service["sidecars"],
         )
-        for one in services
+        for service in services
     ]
     of_proxies = [
-        (one["proxy"], one["proxy_type"], *one["states"].values(), "; ".join(one["errors"])) for one in proxies
+        (proxy["proxy"], proxy["proxy_type"], *proxy["states"].values(), "; ".join(proxy["errors"]))
+        for proxy in proxies
     ]
     sections = {
         "Traffic": _graph(edges[:MAX_EDGES])
-        + _table(("From", "To", "Requests", "Errors"), [one.values() for one in edges], ""),
+        + _table(("From", "To", "Requests", "Errors"), [edge.values() for edge in edges], ""),
         "Explain": _form(asked)
         + _table(
             ("Step", "Decision", "Because of"),
-            [(one.stage, one.decision, f"{one.origin} {one.field}") for one in steps],
+            [(step.stage, step.decision, f"{step.origin} {step.field}") for step in steps],
             "",
         ),
         "Findings": _table(("Level", "Code", "Object", "Message"), findings, "No validation issues found."),

@@ -66,7 +66,7 @@ def plan(
 
 
 def _change(old: Resource | None, new: Resource | None, proxies: list[str]) -> Change:
-    before, after = (yamlio.dump(public_document(one)).splitlines() if one else [] for one in (old, new))
+    before, after = (yamlio.dump(public_document(version)).splitlines() if version else [] for version in (old, new))
     either = old or new
     assert either is not None, "they differ"
     lines = list(difflib.unified_diff(before, after, lineterm=""))[2:]

@@ -49,7 +49,7 @@ def attachments(world: World, route: Config) -> Sequence[Attachment]:
             missing = None if parent else Problem("NoMatchingParent", f"{kind} {key[1]}/{key[2]} not found")
             found.append(Attachment(route, ref, key, (), missing))
         elif parent and (gateway := gateway_above(world, parent)):
-            own = [one for one in listeners_of(world, gateway) if one.owner.key == key]
+            own = [listener for listener in listeners_of(world, gateway) if listener.owner.key == key]
             found.append(Attachment(route, ref, key, *_select(world, route, ref, own)))
     return found
 
@@ -57,18 +57,18 @@ def attachments(world: World, route: Config) -> Sequence[Attachment]:
 def _select(
     world: World, route: Config, ref: JSONMapping, listeners: Sequence[Listener]
 ) -> tuple[list[str], Problem | None]:
-    named = [one for one in listeners if _names(ref, one.name, one.port)]
+    named = [listener for listener in listeners if _names(ref, listener.name, listener.port)]
     if not named:
         return [], Problem("NoMatchingParent", "no listener has this section name and port")
     allowing = [
-        one
-        for one in named
-        if route.kind in one.kinds
-        and admits(world, one.spec.get("allowedRoutes", {}), one.owner.namespace, route.namespace, "Same")
+        attachment
+        for attachment in named
+        if route.kind in attachment.kinds
+        and admits(world, attachment.spec.get("allowedRoutes", {}), attachment.owner.namespace, route.namespace, "Same")
     ]
     if not allowing:
         return [], Problem("NotAllowedByListeners", f"no listener allows a {route.kind} of namespace {route.namespace}")
-    names = [one.name for one in allowing if hostnames(route, one)]
+    names = [listener.name for listener in allowing if hostnames(route, listener)]
     return names, None if names else Problem(
         "NoMatchingListenerHostname", "no listener has one of the route's hostnames"
     )
@@ -83,8 +83,8 @@ def _by_parent(world: World) -> Mapping[Key, Sequence[Attachment]]:
     found: dict[Key, list[Attachment]] = {}
     for kind in ROUTE_KINDS:
         for route in world.all(kind):
-            for one in attachments(world, route):
-                found.setdefault(one.parent, []).append(one)
+            for attachment in attachments(world, route):
+                found.setdefault(attachment.parent, []).append(attachment)
     return found
 
 
@@ -95,7 +95,11 @@ def _attached_to(world: World, parent: Key) -> Sequence[Attachment]:
 
 def listener_routes(world: World, listener: Listener) -> list[Config]:
     return list(
-        dict.fromkeys(one.route for one in _attached_to(world, listener.owner.key) if listener.name in one.listeners)
+        dict.fromkeys(
+            attachment.route
+            for attachment in _attached_to(world, listener.owner.key)
+            if listener.name in attachment.listeners
+        )
     )
 
 
@@ -103,8 +107,10 @@ def service_routes(world: World, namespace: str, service: Service, port: Port, k
     """Return the routes for a service's port: those of the client's namespace, else those of the service's."""
     attached = _attached_to(world, service.source.key)
     routes = dict.fromkeys(
-        one.route for one in attached if one.route.kind in kinds and _names(one.ref, port.name, port.number)
+        attachment.route
+        for attachment in attached
+        if attachment.route.kind in kinds and _names(attachment.ref, port.name, port.number)
     )
-    return [one for one in routes if one.namespace == namespace] or [
-        one for one in routes if one.namespace == service.namespace
+    return [route for route in routes if route.namespace == namespace] or [
+        route for route in routes if route.namespace == service.namespace
     ]

@@ -72,7 +72,10 @@ def refusal(gateway: Config) -> Problem | None:
     """Return why a gateway is not accepted at all."""
     if "parametersRef" in gateway.spec.get("infrastructure", {}):
         return Problem("InvalidParameters", "infrastructure.parametersRef is not supported")
-    if any(one.get("type", "IPAddress") not in ("IPAddress", "Hostname") for one in gateway.spec.get("addresses", ())):
+    if any(
+        address.get("type", "IPAddress") not in ("IPAddress", "Hostname")
+        for address in gateway.spec.get("addresses", ())
+    ):
         return Problem("UnsupportedAddress", "an address must be an IPAddress or a Hostname")
     return None
 
@@ -86,12 +89,16 @@ def deployment_name(gateway: Config) -> str:
 def manual_hosts(gateway: Config) -> list[str]:
     """Return the services of a gateway that the user deploys: its addresses of the type Hostname."""
     return [
-        one["value"] for one in gateway.spec.get("addresses", ()) if one.get("type") == "Hostname" and "value" in one
+        address["value"]
+        for address in gateway.spec.get("addresses", ())
+        if address.get("type") == "Hostname" and "value" in address
     ]
 
 
 def services_of(world: World, gateway: Config) -> list[Service]:
-    hosts = (world.hostname(one, gateway.namespace) for one in manual_hosts(gateway) or [deployment_name(gateway)])
+    hosts = (
+        world.hostname(address, gateway.namespace) for address in manual_hosts(gateway) or [deployment_name(gateway)]
+    )
     return [service for host in hosts for service in services_named(world, host, gateway.namespace)]
 
 
@@ -103,7 +110,7 @@ def gateways_of(world: World, workload: Workload) -> Sequence[Config]:
         for gateway in world.all(KUBERNETES_GATEWAY, workload.namespace)
         if is_ours(world, gateway) and not refusal(gateway)
         if workload.labels.get(GATEWAY_NAME) == gateway.name
-        or any(one.selects(workload.labels) for one in services_of(world, gateway))
+        or any(service.selects(workload.labels) for service in services_of(world, gateway))
     ]
 
 
@@ -129,10 +136,10 @@ def gateway_above(world: World, owner: Config) -> Config | None:
 def listeners_of(world: World, gateway: Config) -> Sequence[Listener]:
     """Return a gateway's listeners in the order of precedence: of two that conflict the later is not served."""
     sets = [
-        one
-        for one in world.all("ListenerSet")
-        if gateway_above(world, one) == gateway
-        and admits(world, gateway.spec.get("allowedListeners", {}), gateway.namespace, one.namespace, "None")
+        listener_set
+        for listener_set in world.all("ListenerSet")
+        if gateway_above(world, listener_set) == gateway
+        and admits(world, gateway.spec.get("allowedListeners", {}), gateway.namespace, listener_set.namespace, "None")
     ]
     found: list[Listener] = []
     for owner in (gateway, *sets):
@@ -161,7 +168,9 @@ def _resolve_kinds(listener: Listener) -> None:
         _fail(listener, "Accepted", Problem("UnsupportedProtocol", f"the protocol must be one of {', '.join(_KINDS)}"))
     if asked := listener.spec.get("allowedRoutes", {}).get("kinds"):
         listener.kinds = [
-            one["kind"] for one in asked if one["kind"] in possible and one.get("group", GATEWAY_API) == GATEWAY_API
+            entry["kind"]
+            for entry in asked
+            if entry["kind"] in possible and entry.get("group", GATEWAY_API) == GATEWAY_API
         ]
         if len(listener.kinds) < len(asked):
             listener.problems["ResolvedRefs"] = Problem(
@@ -171,16 +180,16 @@ def _resolve_kinds(listener: Listener) -> None:
 
 def _resolve_certificates(world: World, listener: Listener) -> None:
     found = [certificate(world, listener.owner, ref) for ref in listener.spec.get("tls", {}).get("certificateRefs", ())]
-    for one in found or [Problem("InvalidCertificateRef", "terminating TLS needs certificateRefs")]:
-        if isinstance(one, Problem):
-            _fail(listener, "ResolvedRefs", one)
+    for problem in found or [Problem("InvalidCertificateRef", "terminating TLS needs certificateRefs")]:
+        if isinstance(problem, Problem):
+            _fail(listener, "ResolvedRefs", problem)
         else:
-            listener.certificates.append(one)
+            listener.certificates.append(problem)
 
 
 def _resolve_client_validation(world: World, gateway: Config, listener: Listener) -> None:
     frontend = gateway.spec.get("tls", {}).get("frontend", {})
-    by_port = {one["port"]: one["tls"] for one in frontend.get("perPort", ())}
+    by_port = {entry["port"]: entry["tls"] for entry in frontend.get("perPort", ())}
     if validation := by_port.get(listener.port, frontend.get("default", {})).get("validation"):
         found = authorities(world, gateway, validation["caCertificateRefs"])
         if isinstance(found, Problem):

@@ -37,7 +37,7 @@ def backend(world: World, route: Config, ref: JSONMapping) -> Service | Problem:
     if kind not in (("", "Service"), (NETWORKING, "Hostname")):
         return Problem("InvalidKind", f"backend {ref['name']} is a {kind[1]}, not a Service or a Hostname")
     hostname = world.hostname(ref["name"], ref.get("namespace", route.namespace))
-    parents = {one.get("kind") for one in route.spec.get("parentRefs", ())}
+    parents = {parent_ref.get("kind") for parent_ref in route.spec.get("parentRefs", ())}
     if parents - {"Service", "ServiceEntry"} and (denial := _denial(world, route, "Service", ref)):
         return denial
     for service in services_named(world, hostname, route.namespace):
@@ -49,9 +49,13 @@ def backend(world: World, route: Config, ref: JSONMapping) -> Service | Problem:
 
 def unresolved(world: World, route: Config) -> Iterator[Problem]:
     for rule in route.spec.get("rules", ()):
-        mirrors = [one["requestMirror"]["backendRef"] for one in rule.get("filters", ()) if "requestMirror" in one]
+        mirrors = [
+            route_filter["requestMirror"]["backendRef"]
+            for route_filter in rule.get("filters", ())
+            if "requestMirror" in route_filter
+        ]
         found = (backend(world, route, ref) for ref in (*rule.get("backendRefs", ()), *mirrors))
-        yield from (one for one in found if isinstance(one, Problem))
+        yield from (problem for problem in found if isinstance(problem, Problem))
         yield from (
             Problem("InvalidKind", f"filter {name} is not supported here") for name in unsupported_filters(rule)
         )
@@ -61,8 +65,10 @@ def unsupported_filters(rule: JSONMapping) -> list[str]:
     """Return the filters that cannot be applied. Requests that would pass one fail: none may be skipped."""
     headers = ("RequestHeaderModifier", "ResponseHeaderModifier")
     known = (*headers, "RequestMirror", "RequestRedirect", "URLRewrite", "CORS")
-    of_backends = [one["type"] for ref in rule.get("backendRefs", ()) for one in ref.get("filters", ())]
-    own = [one["type"] for one in rule.get("filters", ())]
+    of_backends = [
+        route_filter["type"] for ref in rule.get("backendRefs", ()) for route_filter in ref.get("filters", ())
+    ]
+    own = [route_filter["type"] for route_filter in rule.get("filters", ())]
     return [name for name in own if name not in known] + [name for name in of_backends if name not in headers]
 
 
@@ -104,7 +110,7 @@ def backend_tls_policy(world: World, service: Config, port_name: str) -> Config 
     policies = world.all("BackendTLSPolicy", service.namespace)
     for section in (port_name, ""):
         for policy in policies:
-            targets = ((one["kind"], one["name"], one.get("sectionName", "")) for one in policy.targets)
+            targets = ((target["kind"], target["name"], target.get("sectionName", "")) for target in policy.targets)
             if (service.kind, service.name, section) in targets:
                 return policy
     return None

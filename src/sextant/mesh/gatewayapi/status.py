@@ -70,17 +70,17 @@ def status_of(world: World, config: Config, fault: str) -> JSONObject | None:
                     condition(config, name, Problem("Invalid", fault)) for name in ("Accepted", "Programmed")
                 ]
             }
-        own = [one for one in listeners_of(world, gateway) if one.owner.key == config.key]
+        own = [listener for listener in listeners_of(world, gateway) if listener.owner.key == config.key]
         status = _listener_set(config, own) if config.kind == "ListenerSet" else _gateway(world, config, own)
-        return status | {"listeners": [_listener(world, one) for one in own]}
+        return status | {"listeners": [_listener(world, listener) for listener in own]}
     return None
 
 
 def _parents(world: World, route: Config, fault: str) -> Iterator[JSONObject]:
     resolved = condition(route, "ResolvedRefs", next(unresolved(world, route), None))
-    for one in attachments(world, route):
-        accepted = condition(route, "Accepted", Problem("UnsupportedValue", fault) if fault else one.problem)
-        yield {"parentRef": one.ref, "controllerName": CONTROLLER, "conditions": [accepted, resolved]}
+    for attachment in attachments(world, route):
+        accepted = condition(route, "Accepted", Problem("UnsupportedValue", fault) if fault else attachment.problem)
+        yield {"parentRef": attachment.ref, "controllerName": CONTROLLER, "conditions": [accepted, resolved]}
 
 
 def _listener(world: World, listener: Listener) -> JSONObject:
@@ -96,26 +96,28 @@ def _listener(world: World, listener: Listener) -> JSONObject:
 
 
 def _listener_set(config: Config, listeners: Sequence[Listener]) -> JSONObject:
-    problem = None if any(one.is_served for one in listeners) else _INVALID_LISTENERS
+    problem = None if any(listener.is_served for listener in listeners) else _INVALID_LISTENERS
     if not listeners:
         problem = Problem("NotAllowed", "the gateway's allowedListeners do not admit this namespace")
     return {"conditions": [condition(config, name, problem) for name in ("Accepted", "Programmed")]}
 
 
 def _gateway(world: World, gateway: Config, listeners: Sequence[Listener]) -> JSONObject:
-    invalid = ["Accepted" in one.problems for one in listeners]
+    invalid = ["Accepted" in listener.problems for listener in listeners]
     refused = refusal(gateway) or (_INVALID_LISTENERS if all(invalid) else None)
     accepted = condition(gateway, "Accepted", refused or (_INVALID_LISTENERS if any(invalid) else None))
     addresses = [address for service in services_of(world, gateway) for address in _addresses(service)]
     asked = {
-        one["value"] for one in gateway.spec.get("addresses", ()) if one.get("type") != "Hostname" and one.get("value")
+        address["value"]
+        for address in gateway.spec.get("addresses", ())
+        if address.get("type") != "Hostname" and address.get("value")
     }
     pending = None
     if refused:
         pending = Problem("Invalid", refused.message)
     elif not addresses:
         pending = Problem("AddressNotAssigned", "the gateway's Service has no address yet")
-    elif missing := asked - {one["value"] for one in addresses}:
+    elif missing := asked - {address["value"] for address in addresses}:
         pending = Problem("AddressNotUsable", f"no load balancer has assigned {', '.join(sorted(missing))}")
     presented = client_certificate(world, gateway)
     conditions = [
@@ -123,16 +125,19 @@ def _gateway(world: World, gateway: Config, listeners: Sequence[Listener]) -> JS
         condition(gateway, "Programmed", pending),
         condition(gateway, "ResolvedRefs", presented if isinstance(presented, Problem) else None),
     ]
-    if any(one.admits_untrusted for one in listeners):
+    if any(listener.admits_untrusted for listener in listeners):
         conditions.append(condition(gateway, "InsecureFrontendValidationMode") | {"reason": "ConfigurationChanged"})
-    sets = {one.owner.key for one in listeners_of(world, gateway) if one.is_served} - {gateway.key}
+    sets = {listener.owner.key for listener in listeners_of(world, gateway) if listener.is_served} - {gateway.key}
     return {"addresses": addresses, "conditions": conditions, "attachedListenerSets": len(sets)}
 
 
 def _addresses(service: Service) -> list[JSONObject]:
     types = {"ip": "IPAddress", "hostname": "Hostname"}
     return [
-        {"type": kind, "value": one[key]} for one in entrances(service) for key, kind in types.items() if one.get(key)
+        {"type": kind, "value": address[key]}
+        for address in entrances(service)
+        for key, kind in types.items()
+        if address.get(key)
     ]
 
 
@@ -155,9 +160,13 @@ def _ancestors(world: World, policy: Config) -> list[JSONObject]:
 
 
 def _gateways_using(world: World, service: Config) -> Iterator[tuple[str, str]]:
-    for route in (one for kind in ROUTE_KINDS for one in world.all(kind)):
+    for route in (obj for kind in ROUTE_KINDS for obj in world.all(kind)):
         used = (
             backend(world, route, ref) for rule in route.spec.get("rules", ()) for ref in rule.get("backendRefs", ())
         )
-        if any(isinstance(one, Service) and one.source.key == service.key for one in used):
-            yield from (one.parent[1:] for one in attachments(world, route) if one.parent[0] == KUBERNETES_GATEWAY)
+        if any(isinstance(backend, Service) and backend.source.key == service.key for backend in used):
+            yield from (
+                attachment.parent[1:]
+                for attachment in attachments(world, route)
+                if attachment.parent[0] == KUBERNETES_GATEWAY
+            )

@@ -42,7 +42,9 @@ def claim_matcher(path: Sequence[str], wanted: JSONMapping) -> JSONObject:
 
 def jwt_filters(world: World, workload: Workload) -> list[JSONObject]:
     rules = [
-        rule for one in applying_to(world, "RequestAuthentication", workload) for rule in one.spec.get("jwtRules", ())
+        rule
+        for policy in applying_to(world, "RequestAuthentication", workload)
+        for rule in policy.spec.get("jwtRules", ())
     ]
     if not rules:
         return []
@@ -73,12 +75,14 @@ def _provider(world: World, rule: JSONMapping) -> JSONObject:
         "forward": rule.get("forwardOriginalToken"),
         "forward_payload_header": rule.get("outputPayloadToHeader"),
         "from_headers": [
-            {"name": one["name"], "value_prefix": one.get("prefix")} for one in rule.get("fromHeaders", ())
+            {"name": from_header["name"], "value_prefix": from_header.get("prefix")}
+            for from_header in rule.get("fromHeaders", ())
         ],
         "from_params": rule.get("fromParams"),
         "from_cookies": rule.get("fromCookies"),
         "claim_to_headers": [
-            {"header_name": one["header"], "claim_name": one["claim"]} for one in rule.get("outputClaimToHeaders", ())
+            {"header_name": output_claim_to_header["header"], "claim_name": output_claim_to_header["claim"]}
+            for output_claim_to_header in rule.get("outputClaimToHeaders", ())
         ],
         "payload_in_metadata": "payload",
         "normalize_payload_in_metadata": {

@@ -87,7 +87,9 @@ def _is_dry_run(config: Config) -> bool:
 
 def _with_action(world: World, workload: Workload, action: str) -> list[Config]:
     return [
-        one for one in applying_to(world, "AuthorizationPolicy", workload) if one.spec.get("action", "ALLOW") == action
+        policy
+        for policy in applying_to(world, "AuthorizationPolicy", workload)
+        if policy.spec.get("action", "ALLOW") == action
     ]
 
 
@@ -141,22 +143,25 @@ def policies(world: World, config: Config, *, is_http: bool) -> JSONObject:
     """
     found = {}
     for index, rule in enumerate(config.spec.get("rules", ())):
-        when = [_Condition(one["key"], one.get("values", ()), one.get("notValues", ())) for one in rule.get("when", ())]
-        of_target = [one for one in when if one.key.startswith(_OF_PERMISSIONS)]
-        of_source = [one for one in when if not one.key.startswith(_OF_PERMISSIONS)]
-        sources = [[*_conditions(one.get("source", {})), *of_source] for one in rule.get("from") or [{}]]
-        targets = [[*_conditions(one.get("operation", {})), *of_target] for one in rule.get("to") or [{}]]
+        when = [
+            _Condition(condition["key"], condition.get("values", ()), condition.get("notValues", ()))
+            for condition in rule.get("when", ())
+        ]
+        of_target = [condition for condition in when if condition.key.startswith(_OF_PERMISSIONS)]
+        of_source = [condition for condition in when if not condition.key.startswith(_OF_PERMISSIONS)]
+        sources = [[*_conditions(source.get("source", {})), *of_source] for source in rule.get("from") or [{}]]
+        targets = [[*_conditions(operation.get("operation", {})), *of_target] for operation in rule.get("to") or [{}]]
         if not is_http:
             kept = [
-                [[one for one in each if not one.key.startswith("request.")] for each in side]
+                [[one for one in alternative if not one.key.startswith("request.")] for alternative in side]
                 for side in (sources, targets)
             ]
             if kept != [sources, targets] and config.spec.get("action", "ALLOW") == "ALLOW":
                 continue
             sources, targets = kept
         found[f"ns[{config.namespace}]-policy[{config.name}]-rule[{index}]"] = {
-            "principals": [_all(world, config, each, "id") for each in sources],
-            "permissions": [_all(world, config, each, "rule") for each in targets],
+            "principals": [_all(world, config, source, "id") for source in sources],
+            "permissions": [_all(world, config, target, "rule") for target in targets],
         }
     return found
 
@@ -177,7 +182,7 @@ def _all(world: World, config: Config, conditions: Sequence[_Condition], word: s
         for is_negated, given in ((False, values), (True, not_values)):
             if given:
                 matchers = [
-                    _matcher(key, one, config.namespace) for value in given for one in _aliases(world, key, value)
+                    _matcher(key, alias, config.namespace) for value in given for alias in _aliases(world, key, value)
                 ]
                 either = {f"or_{word}s": {f"{word}s": matchers}}
                 terms.append({f"not_{word}": either} if is_negated else either)
@@ -189,9 +194,12 @@ def _aliases(world: World, key: str, value: str) -> list[str]:
     domains = world.settings.trust_domains
     domain, slash, rest = value.partition("/")
     if key == "source.principal" and domain != "*" and domain.startswith("*") and value.count("/") == 4:
-        return [value, *(f"{one}/{rest}" for one in domains if any(covers(domain, own) for own in domains))]
+        return [
+            value,
+            *(f"{trust_domain}/{rest}" for trust_domain in domains if any(covers(domain, own) for own in domains)),
+        ]
     is_ours = key in ("source.principal", "source.trustDomain") and domain in (*domains, "cluster.local")
-    return [one + slash + rest for one in domains] if is_ours else [value]
+    return [domain + slash + rest for domain in domains] if is_ours else [value]
 
 
 def _wildcard(value: str) -> JSONObject:
@@ -254,8 +262,8 @@ def _noted_value(value: str) -> JSONObject:
 def _path(value: str) -> JSONObject:
     if not re.search(r"[{}]", value):
         return _wildcard(value)
-    literals = (one for one in value.split("/") if one not in ("{*}", "{**}"))
-    if any(re.search(r"[{}*?]", one) for one in literals) or "{" in value.partition("{**}")[2]:
+    literals = (part for part in value.split("/") if part not in ("{*}", "{**}"))
+    if any(re.search(r"[{}*?]", literal) for literal in literals) or "{" in value.partition("{**}")[2]:
         raise ValueError(f"invalid path template {value!r}: the operators are whole segments, {{*}} and a last {{**}}")
     return regex(re.escape(value).replace(r"\{\*\*\}", ".*").replace(r"\{\*\}", "[^/]+"))
 

@@ -37,20 +37,23 @@ _DNS_TYPES: Final = {"DNS": "STRICT_DNS", "DNS_ROUND_ROBIN": "LOGICAL_DNS"}
 
 @derived
 def outbound_clusters(world: World, scope: Workload) -> Sequence[Resource]:
-    presented = (client_certificate(world, one) for one in (gateways_of(world, scope) if scope.type == ROUTER else ()))
-    certificate = next((one for one in presented if isinstance(one, str)), "")
-    own = [one for view in _views(world, scope) for one in _clusters(world, *view, certificate)]
+    presented = (
+        client_certificate(world, destination)
+        for destination in (gateways_of(world, scope) if scope.type == ROUTER else ())
+    )
+    certificate = next((certificate for certificate in presented if isinstance(certificate, str)), "")
+    own = [resource for view in _views(world, scope) for resource in _clusters(world, *view, certificate)]
     if scope.type == PROXYLESS:
         return own
     fixed = [{"name": BLACK_HOLE, "type": "STATIC"}]
     if scope.type == SIDECAR:
         fixed.append({"name": PASSTHROUGH, **ORIGINAL_DESTINATION, **connection_pool(world, {}, Protocol.AUTO)})
-    return [*own, *(resource("Cluster", one) for one in fixed)]
+    return [*own, *(resource("Cluster", cluster) for cluster in fixed)]
 
 
 @derived
 def outbound_endpoints(world: World, scope: Workload) -> Sequence[Resource]:
-    return [one for view in _views(world, scope) for one in _assignments(world, *view)]
+    return [resource for view in _views(world, scope) for resource in _assignments(world, *view)]
 
 
 @derived
@@ -168,7 +171,7 @@ def _security(
     if mode:
         return {"transport_socket": socket}
     if cluster["type"] == "ORIGINAL_DST":
-        takers = {takes_mtls(world, service, one, port) for one in endpoints_of(world, service)}
+        takers = {takes_mtls(world, service, endpoint, port) for endpoint in endpoints_of(world, service)}
         return {"transport_socket": socket} if takers == {True} else {}
     mutual = {"name": "tlsMode-istio", "match": {"tlsMode": "istio"}, "transport_socket": socket}
     return {"transport_socket_matches": [mutual, {"name": "tlsMode-disabled", "match": {}, "transport_socket": _PLAIN}]}

@@ -39,17 +39,19 @@ def load_assignment(
     labels = subsets_of(rule)[subset].get("labels", {}).items()
     setting = locality_setting(world, service, traffic_policy(rule, port.number, subset))
     groups: dict[tuple[tuple[int, int], Locality], dict[tuple[str, int], JSONObject]] = {}
-    for one in endpoints_of(world, service):
-        if port.name in one.ports and labels <= one.labels.items():
-            rank = (0, 0) if setting is None or "distribute" in setting else _rank(setting, client, one)
-            groups.setdefault((rank, one.locality), {})[one.address, one.ports[port.name]] = {
-                "endpoint": {"address": address(one.address, one.ports[port.name])},
+    for endpoint in endpoints_of(world, service):
+        if port.name in endpoint.ports and labels <= endpoint.labels.items():
+            rank = (0, 0) if setting is None or "distribute" in setting else _rank(setting, client, endpoint)
+            groups.setdefault((rank, endpoint.locality), {})[endpoint.address, endpoint.ports[port.name]] = {
+                "endpoint": {"address": address(endpoint.address, endpoint.ports[port.name])},
                 "health_status": "HEALTHY",
-                "load_balancing_weight": one.weight,
-                "metadata": _MUTUAL if takes_mtls(world, service, one, port) else None,
+                "load_balancing_weight": endpoint.weight,
+                "metadata": _MUTUAL if takes_mtls(world, service, endpoint, port) else None,
             }
     ranks = sorted({rank for rank, _ in groups})
-    weights = {key: sum(one["load_balancing_weight"] for one in members.values()) for key, members in groups.items()}
+    weights = {
+        key: sum(member["load_balancing_weight"] for member in members.values()) for key, members in groups.items()
+    }
     shares = _shares(setting or {}, client.locality, {locality: weight for (_, locality), weight in weights.items()})
     endpoints = [
         {
@@ -67,14 +69,16 @@ def load_assignment(
 def _rank(setting: JSONMapping, client: Workload, endpoint: Endpoint) -> tuple[int, int]:
     """How far an endpoint is: by the labels of ``failoverPriority``, then by locality."""
     ours, theirs = (
-        {**dict(zip(TOPOLOGY_LABELS, one.locality, strict=True)), **one.labels} for one in (client, endpoint)
+        {**dict(zip(TOPOLOGY_LABELS, side.locality, strict=True)), **side.labels} for side in (client, endpoint)
     )
     wanted = [text.partition("=") for text in setting.get("failoverPriority", ())]
     by_labels = _distance([theirs.get(key) == (value or ours.get(key)) for key, _, value in wanted])
     if wanted and "failover" not in setting:
         return by_labels, 0
     distance = _distance([near == far for near, far in zip(client.locality, endpoint.locality, strict=True)])
-    preferred = [one.get("to") for one in setting.get("failover", ()) if one.get("from") == client.locality.region]
+    preferred = [
+        entry.get("to") for entry in setting.get("failover", ()) if entry.get("from") == client.locality.region
+    ]
     is_last_resort = distance == 3 and bool(preferred) and endpoint.locality.region not in preferred
     return by_labels, distance + is_last_resort
 
@@ -89,7 +93,7 @@ def _is_in(pattern: str, locality: Locality) -> bool:
 
 def _shares(setting: JSONMapping, origin: Locality, weights: Mapping[Locality, int]) -> Mapping[Locality, int] | None:
     """Return the weights that ``distribute`` gives; localities under one pattern divide its share."""
-    rule = next((one for one in setting.get("distribute", ()) if _is_in(one.get("from", ""), origin)), None)
+    rule = next((entry for entry in setting.get("distribute", ()) if _is_in(entry.get("from", ""), origin)), None)
     if rule is None:
         return None
     shares = Counter[Locality]()

@@ -63,7 +63,7 @@ def patched(
                 documents, patch["applyTo"], _localized(patch.get("match", {}), original.name, own)
             )
             used.update(index for place in places if _apply(patch, *place))
-    return [resource(original.kind, one) for one in documents], frozenset(used)
+    return [resource(original.kind, document) for document in documents], frozenset(used)
 
 
 def _localized(match: JSONMapping, name: str, own: OwnPorts) -> JSONMapping:
@@ -156,7 +156,7 @@ def _in_listener(documents: list[JSONObject], level: str, match: JSONMapping) ->
         default = listener.pop("default_filter_chain", None)
         found = [*chains, *filter(None, [default])]
         yield found, lambda one: _is_chain(of_chain, one)
-        chains[:] = [one for one in found if one is not default]
+        chains[:] = [resource for resource in found if resource is not default]
         listener["default_filter_chain"] = default if len(chains) < len(found) else None
     else:
         for chain in filter(None, (*chains, listener.get("default_filter_chain"))):
@@ -181,7 +181,7 @@ def _is_chain(wanted: JSONMapping, chain: JSONMapping) -> bool:
 def _in_chain(filters: list[JSONObject], level: str, wanted: JSONMapping, match: JSONMapping) -> Iterator[_Place]:
     if level == "NETWORK_FILTER":
         yield filters, _named(wanted)
-    for manager in (one.get("typed_config", {}) for one in filter(_named(wanted), filters)):
+    for manager in (http_filter.get("typed_config", {}) for http_filter in filter(_named(wanted), filters)):
         if level == "HTTP_FILTER" and "http_filters" in manager:
             yield manager["http_filters"], _named(wanted.get("subFilter", {}))
         elif level in _OF_ROUTES and "route_config" in manager:
@@ -231,9 +231,9 @@ def _merge(target: JSONObject, patch: JSONMapping, *, extends: bool) -> None:
     for key, value in patch.items():
         if key == "transport_socket" and "transport_socket_matches" in target:
             # with automatic mutual TLS a cluster's own socket is never used
-            for one in target["transport_socket_matches"]:
-                if one.get(key, {}).get("name") == value.get("name"):
-                    _merge(one[key], value, extends=extends)
+            for transport_socket_match in target["transport_socket_matches"]:
+                if transport_socket_match.get(key, {}).get("name") == value.get("name"):
+                    _merge(transport_socket_match[key], value, extends=extends)
             continue
         old: Any = target.pop(key, None)
         if isinstance(old, dict) and isinstance(value, dict) and old.get("@type") == value.get("@type"):

@@ -116,7 +116,7 @@ def tcp_chain(world: World, proxy: Workload, forwarding: Forwarding, mode: str =
     return {
         "filter_chain_match": {
             "server_names": forwarding.server_names,
-            "prefix_ranges": [cidr(one) for one in forwarding.subnets],
+            "prefix_ranges": [cidr(subnet) for subnet in forwarding.subnets],
         },
         "filters": filters,
         "metadata": provenance(forwarding.source, forwarding.field) if forwarding.source else None,

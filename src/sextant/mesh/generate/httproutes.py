@@ -87,7 +87,7 @@ def _ingress_route(site: Site, config: Config, field: str, match: JSONMapping, t
 def forwarding(world: World, route: Config, server_names: Iterable[str] = ()) -> Forwarding:
     """Return where a TCPRoute, TLSRoute or UDPRoute leads."""
     targets = tuple(
-        (one["name"], one["weight"]) for rule in route.spec["rules"] for one in _targets(world, route, rule)
+        (target["name"], target["weight"]) for rule in route.spec["rules"] for target in _targets(world, route, rule)
     )
     return Forwarding(targets or ((UNKNOWN_SERVICE, 1),), tuple(server_names), (), route, "spec.rules")
 
@@ -101,9 +101,9 @@ def _precedence(match: JSONMapping) -> tuple[int, ...]:
 
 
 def _value_matches(matches: Iterable[JSONMapping]) -> Iterator[JSONObject]:
-    for one in matches:
-        wanted = regex(one["value"]) if one.get("type") == "RegularExpression" else {"exact": one["value"]}
-        yield {"name": one["name"], "string_match": wanted}
+    for match in matches:
+        wanted = regex(match["value"]) if match.get("type") == "RegularExpression" else {"exact": match["value"]}
+        yield {"name": match["name"], "string_match": wanted}
 
 
 def _match(match: JSONMapping) -> JSONObject:
@@ -129,7 +129,7 @@ def _grpc_path(match: JSONMapping) -> JSONObject:
 
 
 def _filters(holder: JSONMapping, name: str) -> list[JSONMapping]:
-    return [one[name] for one in holder.get("filters", ()) if name in one]
+    return [route_filter[name] for route_filter in holder.get("filters", ()) if name in route_filter]
 
 
 def _header_changes(holder: JSONMapping) -> JSONObject:
@@ -138,7 +138,7 @@ def _header_changes(holder: JSONMapping) -> JSONObject:
     for side in ("request", "response"):
         for changes in _filters(holder, f"{side}HeaderModifier"):
             replaced, added = (
-                [(one["name"], one["value"].replace("%", "%%")) for one in changes.get(key, ())]
+                [(entry["name"], entry["value"].replace("%", "%%")) for entry in changes.get(key, ())]
                 for key in ("set", "add")
             )
             fields[f"{side}_headers_to_add"] = header_values(replaced, append=False) + header_values(added, append=True)
@@ -221,6 +221,9 @@ def _action(site: Site, route: Config, rule: JSONMapping, match: JSONMapping) ->
         action.setdefault("request_mirror_policies", []).append(mirror)
     fields = {"route": action}
     for spec in _filters(rule, "cors"):
-        origins = [regex(glob(one)) if "*" in one else {"exact": one} for one in spec.get("allowOrigins", ())]
+        origins = [
+            regex(glob(allow_origin)) if "*" in allow_origin else {"exact": allow_origin}
+            for allow_origin in spec.get("allowOrigins", ())
+        ]
         fields["typed_per_filter_config"] = cors_policy(spec, origins, spec.get("maxAge", 5), forwards=False)
     return fields

@@ -77,8 +77,8 @@ def _inlets(world: World, workload: Workload) -> Sequence[_Inlet]:
                 found.setdefault(target, _Inlet(target, port.protocol, pool, is_grpc_web=port.is_grpc_web))
         special = (
             int(key)
-            for one in hierarchy(world, "PeerAuthentication", workload)
-            for key in one.spec.get("portLevelMtls", ())
+            for policy in hierarchy(world, "PeerAuthentication", workload)
+            for key in policy.spec.get("portLevelMtls", ())
         )
         for number in (0, *special):
             found.setdefault(number, _Inlet(number, Protocol.AUTO, shared))
@@ -88,11 +88,11 @@ def _inlets(world: World, workload: Workload) -> Sequence[_Inlet]:
 @derived
 def inbound_clusters(world: World, workload: Workload) -> Sequence[Resource]:
     found = []
-    for one in _inlets(world, workload):
-        pool = one.spec.get("connectionPool", {})
+    for inlet in _inlets(world, workload):
+        pool = inlet.spec.get("connectionPool", {})
         # an upgrade is between proxies; the application speaks what its port says
         pool = {**pool, "http": {**pool.get("http", {}), "h2UpgradePolicy": "DEFAULT"}}
-        found.append(resource("Cluster", _cluster(one) | connection_pool(world, pool, one.protocol)))
+        found.append(resource("Cluster", _cluster(inlet) | connection_pool(world, pool, inlet.protocol)))
     return found
 
 
@@ -115,24 +115,26 @@ def _cluster(inlet: _Inlet) -> JSONObject:
 def inbound_listeners(world: World, workload: Workload) -> Sequence[Resource]:
     inlets = _inlets(world, workload)
     listeners = [
-        _listener(world, workload, one.spec.get("bind", workload.bind), one.port, [one])
-        for one in inlets
-        if one.is_bound
+        _listener(world, workload, inlet.spec.get("bind", workload.bind), inlet.port, [inlet])
+        for inlet in inlets
+        if inlet.is_bound
     ]
     if workload.captures:
-        virtual = _listener(world, workload, workload.bind, INBOUND_PORT, [one for one in inlets if not one.is_bound])
+        virtual = _listener(
+            world, workload, workload.bind, INBOUND_PORT, [inlet for inlet in inlets if not inlet.is_bound]
+        )
         loop = tcp_chain(world, workload, Forwarding(((BLACK_HOLE, 1),)))
         virtual["filter_chains"].insert(
             0, loop | {"name": "virtualInbound-blackhole", "filter_chain_match": {"destination_port": INBOUND_PORT}}
         )
         virtual["listener_filters"].insert(0, extension("filters.listener.original_dst.v3.OriginalDst"))
         listeners.append(virtual | {"name": "virtualInbound"})
-    return [resource("Listener", one) for one in listeners]
+    return [resource("Listener", listener) for listener in listeners]
 
 
 def _listener(world: World, workload: Workload, host: str, port: int, inlets: Sequence[_Inlet]) -> JSONObject:
     """Inspectors wait for the client's first bytes, so they are off where nothing depends on them."""
-    declared = [one.port for one in inlets if one.protocol is not Protocol.AUTO]
+    declared = [inlet.port for inlet in inlets if inlet.protocol is not Protocol.AUTO]
     plain = [number for number in declared if mtls_mode(world, workload, number) == "DISABLE"]
     return {
         "name": f"{host}_{port}",
@@ -140,7 +142,7 @@ def _listener(world: World, workload: Workload, host: str, port: int, inlets: Se
         "traffic_direction": "INBOUND",
         "listener_filters": [_except_on(plain, TLS_INSPECTOR), _except_on(declared, HTTP_INSPECTOR)],
         "listener_filters_timeout": "0s",
-        "filter_chains": [chain for one in inlets for chain in _chains(world, workload, one)],
+        "filter_chains": [chain for inlet in inlets for chain in _chains(world, workload, inlet)],
     }
 
 

@@ -44,7 +44,9 @@ _Claim = tuple[_Socket, str | Forwarding]
 
 @derived
 def outbound_listeners(world: World, scope: Workload) -> Sequence[Resource]:
-    uses: dict[_Socket, dict[str | Forwarding, None]] = {one: {HTTP_PROXY: None} for one in _http_proxies(world, scope)}
+    uses: dict[_Socket, dict[str | Forwarding, None]] = {
+        proxy: {HTTP_PROXY: None} for proxy in _http_proxies(world, scope)
+    }
     for service in visible_services(world, scope):
         for socket, use in _claims(world, scope, service):
             uses.setdefault(socket, {})[use] = None
@@ -63,23 +65,23 @@ def outbound_routes(world: World, scope: Workload) -> Sequence[Resource]:
 def _http_proxies(world: World, scope: Workload) -> Iterator[_Socket]:
     if port := scope.http_proxy_port or world.settings.proxy_http_port:
         yield _Socket(LOOPBACK, port, is_bound=True)
-    for one in sidecar_spec(world, scope).get("egress", ()):
-        if one.get("port", {}).get("protocol", "").upper() == "HTTP_PROXY":
-            yield _Socket(one.get("bind", LOOPBACK), one["port"]["number"], is_bound=True)
+    for egress_listener in sidecar_spec(world, scope).get("egress", ()):
+        if egress_listener.get("port", {}).get("protocol", "").upper() == "HTTP_PROXY":
+            yield _Socket(egress_listener.get("bind", LOOPBACK), egress_listener["port"]["number"], is_bound=True)
 
 
 def _sockets(world: World, scope: Workload, service: Service, port: Port) -> list[_Socket]:
-    for one in sidecar_spec(world, scope).get("egress", ()):
-        is_bound = one.get("captureMode") == "NONE" or not scope.captures
-        if one.get("port", {}).get("number") == port.number and (is_bound or "bind" in one):
-            return [_Socket(one.get("bind", LOOPBACK), port.number, is_bound)]
+    for egress_listener in sidecar_spec(world, scope).get("egress", ()):
+        is_bound = egress_listener.get("captureMode") == "NONE" or not scope.captures
+        if egress_listener.get("port", {}).get("number") == port.number and (is_bound or "bind" in egress_listener):
+            return [_Socket(egress_listener.get("bind", LOOPBACK), port.number, is_bound)]
     if not scope.captures:
         return [] if scope.http_proxy_port else [_Socket(LOOPBACK, port.number, is_bound=True)]
     hosts: Sequence[str] = [ANY_ADDRESS]
     if port.protocol.may_be_tcp and service.is_headless:
-        hosts = [one.address for one in endpoints_of(world, service)]
+        hosts = [endpoint.address for endpoint in endpoints_of(world, service)]
     elif port.protocol.may_be_tcp and service.addresses:
-        hosts = [ANY_ADDRESS if "/" in one else one for one in service.addresses]
+        hosts = [ANY_ADDRESS if "/" in address else address for address in service.addresses]
     return [
         _Socket(host, port.number)
         for host in hosts
@@ -106,11 +108,15 @@ def _claims(world: World, scope: Workload, service: Service) -> Sequence[_Claim]
                 )
             # an alias has no address of its own, and must not take the port's connections to everybody else
             if port.protocol.may_be_tcp and (socket.is_bound or "externalName" not in service.source.spec):
-                subnets = tuple(one for one in service.addresses if "/" in one and socket.host == ANY_ADDRESS)
+                subnets = tuple(
+                    address for address in service.addresses if "/" in address and socket.host == ANY_ADDRESS
+                )
                 by_name = port.protocol is Protocol.TLS and is_shared and not service.addresses
-                for one in _forwardings(world, scope, service, port):
-                    names = one.server_names or ((service.hostname,) if by_name else ())
-                    found.append((socket, one._replace(subnets=one.subnets or subnets, server_names=names)))
+                for forwarding in _forwardings(world, scope, service, port):
+                    names = forwarding.server_names or ((service.hostname,) if by_name else ())
+                    found.append(
+                        (socket, forwarding._replace(subnets=forwarding.subnets or subnets, server_names=names))
+                    )
     return found
 
 
@@ -130,21 +136,21 @@ def _chain_to(world: World, scope: Workload, cluster: str, name: str) -> JSONObj
 @derived
 def _listener(world: World, scope: Workload, socket: _Socket, uses: tuple[str | Forwarding, ...]) -> Resource:
     name = f"{socket.host}_{socket.port}"
-    chains = list(distinct(tcp_chain(world, scope, one) for one in uses if isinstance(one, Forwarding)))
-    inspectors = [TLS_INSPECTOR] if any("server_names" in one["filter_chain_match"] for one in chains) else []
-    general = next((one for one in chains if not one["filter_chain_match"]), None)
+    chains = list(distinct(tcp_chain(world, scope, use) for use in uses if isinstance(use, Forwarding)))
+    inspectors = [TLS_INSPECTOR] if any("server_names" in chain["filter_chain_match"] for chain in chains) else []
+    general = next((chain for chain in chains if not chain["filter_chain_match"]), None)
     default = (
         None
         if socket.is_bound or general
         else _chain_to(world, scope, unknown_destination(world, scope), "PassthroughFilterChain")
     )
-    if routes := next((one for one in uses if isinstance(one, str)), None):
+    if routes := next((use for use in uses if isinstance(use, str)), None):
         http: JSONObject = {"filters": [http_manager(world, scope, f"outbound_{name}", routes)]}
         if chains or default:
             http["filter_chain_match"] = {"transport_protocol": "raw_buffer", "application_protocols": PLAIN_HTTP}
             inspectors.append(HTTP_INSPECTOR)
         # Envoy does not go back to a less specific chain when plain text turns out not to be HTTP
-        chains, default = [http, *(one for one in chains if one is not general)], general or default
+        chains, default = [http, *(chain for chain in chains if chain is not general)], general or default
     listener = {
         "name": name,
         "address": address(socket.host, socket.port),

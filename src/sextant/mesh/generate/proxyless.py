@@ -21,7 +21,7 @@ from sextant.mesh.xds.resources import Resource
 @derived
 def proxyless_resources(world: World, workload: Workload) -> Sequence[Resource]:
     scope = scope_of(world, workload)
-    targets = [one for service in visible_services(world, scope) for one in _targets(world, scope, service)]
+    targets = [target for service in visible_services(world, scope) for target in _targets(world, scope, service)]
     hosts = (ANY_ADDRESS, LOOPBACK, "[::]")
     return [
         *targets,
@@ -36,7 +36,7 @@ def _targets(world: World, scope: Workload, service: Service) -> Sequence[Resour
     for port in service.ports:
         name, domains = cluster_name(service.hostname, port.number), service_domains(world, scope.namespace, service)
         targets = [f"{domain}:{port.number}" for domain in domains]
-        routes = [_for_grpc(one) for one in routes_to(world, scope, service, port)]
+        routes = [_for_grpc(route) for route in routes_to(world, scope, service, port)]
         host = {"name": targets[0], "domains": [*domains, *targets], "routes": routes}
         found.append(resource("RouteConfiguration", {"name": name, "virtual_hosts": [host]}))
         manager = typed(

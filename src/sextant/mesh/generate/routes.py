@@ -63,7 +63,7 @@ class Site:
     def cluster(self, destination: JSONMapping, namespace: str) -> str:
         """A destination without a port means the service's only one, else the port that the request came to."""
         host = canonical_host(self.world, self.world.hostname(destination["host"], namespace), self.proxy.namespace)
-        ports = {port.number for one in services_for(self.world, self.proxy, host) for port in one.ports}
+        ports = {port.number for service in services_for(self.world, self.proxy, host) for port in service.ports}
         port = destination.get("port", {}).get("number") or (ports.pop() if len(ports) == 1 else self.port)
         return cluster_name(host, port, destination.get("subset", ""))
 
@@ -125,7 +125,7 @@ def _retry_policy(spec: JSONMapping, *, is_sticky: bool) -> JSONObject | None:
 def forwardings(site: Site, config: Config, section: str) -> Iterator[Forwarding]:
     """Yield what the ``tls`` or ``tcp`` rules say of connections here."""
     for index, rule in enumerate(config.spec.get(section, ())):
-        targets = tuple((one["name"], one["weight"]) for one in _targets(site, rule, config.namespace))
+        targets = tuple((target["name"], target["weight"]) for target in _targets(site, rule, config.namespace))
         for match in rule.get("match") or [{}]:
             if site.meets(match, config.namespace):
                 names, subnets = tuple(match.get("sniHosts", ())), tuple(match.get("destinationSubnets", ()))
@@ -168,8 +168,11 @@ def _rules(world: World, config: Config) -> Iterator[tuple[Config, int, JSONMapp
 
 def qualified(rule: JSONMapping, owner: Config) -> JSONObject:
     """Return a rule whose gateways mean the same in every namespace."""
-    matches = (one | {"gateways": gateway_names(one, owner.namespace)} for one in rule.get("match", ()))
-    return {**rule, "match": [{key: value for key, value in one.items() if value} for one in matches]}
+    matches = (
+        request_match | {"gateways": gateway_names(request_match, owner.namespace)}
+        for request_match in rule.get("match", ())
+    )
+    return {**rule, "match": [{key: value for key, value in match.items() if value} for match in matches]}
 
 
 def delegated_matches(root: JSONMapping, rule: JSONMapping) -> list[JSONObject]:
@@ -260,13 +263,13 @@ def _host_change(holder: JSONMapping) -> JSONObject:
 def _targets(site: Site, rule: JSONMapping, namespace: str) -> list[JSONObject]:
     return [
         {
-            "name": site.cluster(one["destination"], namespace),
-            "weight": one.get("weight") or 100,
-            **_header_changes(one),
-            **_host_change(one),
+            "name": site.cluster(destination["destination"], namespace),
+            "weight": destination.get("weight") or 100,
+            **_header_changes(destination),
+            **_host_change(destination),
         }
-        for one in rule["route"]
-        if one.get("weight") or len(rule["route"]) == 1
+        for destination in rule["route"]
+        if destination.get("weight") or len(rule["route"]) == 1
     ]
 
 
@@ -282,8 +285,8 @@ def _mirrors(rule: JSONMapping) -> Iterator[tuple[JSONMapping, float]]:
     if "mirror" in rule:
         whole = {"value": rule.get("mirrorPercent", rule.get("mirror_percent", 100))}
         yield rule["mirror"], rule.get("mirrorPercentage", whole).get("value", 0)
-    for one in rule.get("mirrors", ()):
-        yield one["destination"], one.get("percentage", {"value": 100}).get("value", 0)
+    for mirror in rule.get("mirrors", ()):
+        yield mirror["destination"], mirror.get("percentage", {"value": 100}).get("value", 0)
 
 
 def _action(site: Site, rule: JSONMapping, namespace: str) -> JSONObject:
@@ -336,9 +339,9 @@ def cors_policy(
 def _filters(rule: JSONMapping) -> JSONObject:
     found = {}
     if cors := rule.get("corsPolicy"):
-        origins = cors.get("allowOrigins") or [{"exact": one} for one in cors.get("allowOrigin", ())]
+        origins = cors.get("allowOrigins") or [{"exact": origin} for origin in cors.get("allowOrigin", ())]
         age = int(seconds(cors["maxAge"])) if "maxAge" in cors else None
-        matchers = [_string_match(one) or regex(".*") for one in origins]
+        matchers = [_string_match(origin) or regex(".*") for origin in origins]
         found = cors_policy(cors, matchers, age, forwards=cors.get("unmatchedPreflights") != "IGNORE")
     faults: JSONObject = {}
     for name, spec in rule.get("fault", {}).items():

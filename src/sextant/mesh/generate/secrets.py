@@ -39,15 +39,19 @@ def user_secrets(world: World, workload: Workload) -> Sequence[Resource]:
     """
     found: list[Resource] = []
     if workload.may_read_secrets:
-        gateways = [one for one in world.all("Gateway") if workload.type == ROUTER and one.selects(workload.labels)]
-        rules = [
-            one
-            for one in world.all("DestinationRule")
-            if world.is_visible(one, workload.namespace)
-            and (workload.type == ROUTER or (one.selector and one.namespace == workload.namespace))
+        gateways = [
+            gateway for gateway in world.all("Gateway") if workload.type == ROUTER and gateway.selects(workload.labels)
         ]
-        names = {name for one in (*gateways, *rules) for name in credential_names(one)}
-        for name in sorted(names.union(one["secretName"] for one in ingress_certificates(world, workload))):
+        rules = [
+            rule
+            for rule in world.all("DestinationRule")
+            if world.is_visible(rule, workload.namespace)
+            and (workload.type == ROUTER or (rule.selector and rule.namespace == workload.namespace))
+        ]
+        names = {name for config in (*gateways, *rules) for name in credential_names(config)}
+        for name in sorted(
+            names.union(certificate["secretName"] for certificate in ingress_certificates(world, workload))
+        ):
             found += _credential(world, workload.namespace, name)
     for gateway in gateways_of(world, workload) if workload.is_authenticated and workload.type == ROUTER else ():
         if workload.may_read_secrets or workload.service_account == deployment_name(gateway):

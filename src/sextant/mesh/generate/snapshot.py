@@ -37,8 +37,8 @@ _HOOKS: Final = {CLUSTER: "cluster", LISTENER: "listener", ROUTES: "route"}
 def snapshot_for(world: World, workload: Workload, patches: tuple[Patch, ...]) -> Snapshot:
     """Return a workload's configuration, without the certificate of its own identity."""
     snapshot = {
-        one: _collection(world, workload, one, patches)
-        for one in (CLUSTER, LISTENER, ROUTES, SECRET, EXTENSION, RUNTIME)
+        type_url: _collection(world, workload, type_url, patches)
+        for type_url in (CLUSTER, LISTENER, ROUTES, SECRET, EXTENSION, RUNTIME)
     }
     return snapshot | {
         ENDPOINTS: _collection(world, workload if patches else scope_of(world, workload), ENDPOINTS, patches)
@@ -58,7 +58,7 @@ def _generated(world: World, workload: Workload, type_url: str) -> Sequence[Reso
         return user_secrets(world, workload)
     if workload.type != SIDECAR:
         generate = gateway_resources if workload.type == ROUTER else proxyless_resources
-        return [one for one in generate(world, workload) if one.type_url == type_url]
+        return [resource for resource in generate(world, workload) if resource.type_url == type_url]
     if type_url == LISTENER:
         return [*inbound_listeners(world, workload), *outbound_listeners(world, scope)]
     return outbound_routes(world, scope) if type_url == ROUTES else ()
@@ -74,12 +74,12 @@ def filtered(world: World, workload: Workload, type_url: str) -> tuple[Sequence[
         own = tuple((service.hostname, port.number, target) for service, port, target in own_ports(world, workload))
         results = [
             envoyfilters.patched(
-                world, config, workload.type, one, own if one.name.startswith(("inbound|", "http.")) else ()
+                world, config, workload.type, resource, own if resource.name.startswith(("inbound|", "http.")) else ()
             )
-            for one in found
+            for resource in found
         ]
         found = [
-            *(one for left, _ in results for one in left),
+            *(resource for left, _ in results for resource in left),
             *envoyfilters.additions(world, config, workload.type, type_url),
         ]
         used.update((config, index) for _, indexes in results for index in indexes)
@@ -91,14 +91,14 @@ def _collection(world: World, workload: Workload, type_url: str, patches: tuple[
     found, _ = filtered(world, workload, type_url)
     for patch in patches:
         if (hook := _HOOKS.get(type_url)) and getattr(type(patch), hook) is not getattr(Patch, hook):
-            found = [_patched(world, workload, patch, one) for one in found]
-        found = [*(one for one in _added(world, workload, patch) if one.type_url == type_url), *found]
-    return Collection({one.name: one for one in reversed(found)})
+            found = [_patched(world, workload, patch, resource) for resource in found]
+        found = [*(resource for resource in _added(world, workload, patch) if resource.type_url == type_url), *found]
+    return Collection({resource.name: resource for resource in reversed(found)})
 
 
 @derived
 def _added(_world: World, workload: Workload, patch: Patch) -> Sequence[Resource]:
-    return [resource_from(one) for one in patch.resources(workload)]
+    return [resource_from(resource) for resource in patch.resources(workload)]
 
 
 @derived

@@ -81,7 +81,7 @@ def _is_for(entry: JSONMapping, mode: str) -> bool:
 def _entries(world: World, workload: Workload, section: str, mode: str) -> Iterator[JSONMapping]:
     """Yield what applies, the most specific last."""
     for config in hierarchy(world, "Telemetry", workload):
-        yield from (one for one in config.spec.get(section, ()) if _is_for(one, mode))
+        yield from (setting for setting in config.spec.get(section, ()) if _is_for(setting, mode))
 
 
 def access_logs(world: World, workload: Workload, mode: str, *, is_http: bool) -> list[JSONObject]:
@@ -89,11 +89,11 @@ def access_logs(world: World, workload: Workload, mode: str, *, is_http: bool) -
     names = settings.default_providers.get("accessLogging") or (["envoy"] if settings.access_log_file else [])
     chosen: dict[str, JSONMapping] = {name: {} for name in names}
     for config in hierarchy(world, "Telemetry", workload):
-        entries = [one for one in config.spec.get("accessLogging", ()) if _is_for(one, mode)]
+        entries = [setting for setting in config.spec.get("accessLogging", ()) if _is_for(setting, mode)]
         # providers that are named replace those of the level above
-        chosen = {one["name"]: {} for entry in entries for one in entry.get("providers", ())} or chosen
+        chosen = {provider["name"]: {} for entry in entries for provider in entry.get("providers", ())} or chosen
         for entry in entries:
-            for name in [one["name"] for one in entry.get("providers", ())] or list(chosen) or ["envoy"]:
+            for name in [provider["name"] for provider in entry.get("providers", ())] or list(chosen) or ["envoy"]:
                 chosen[name] = {"filter": chosen.get(name, {}).get("filter", {}), **entry}
     logs = list(_metrics(world, workload, mode, is_http=is_http)) if workload.reports_metrics else []
     for name, entry in chosen.items():
@@ -140,10 +140,10 @@ def _log(world: World, name: str) -> JSONObject | None:
 def _metrics(world: World, workload: Workload, mode: str, *, is_http: bool) -> Iterator[JSONObject]:
     """Upstream Envoy lacks Istio's stats filter; its stats logger counts the same."""
     overrides = [
-        one
+        override
         for entry in _entries(world, workload, "metrics", mode)
-        for one in entry.get("overrides", ())
-        if _is_for(one, mode)
+        for override in entry.get("overrides", ())
+        if _is_for(override, mode)
     ]
     common = ("upstream_cluster", "response_flags", *(["response_code"] if is_http else []))
     fields: JSONObject = {}
@@ -170,7 +170,9 @@ def _metrics(world: World, workload: Workload, mode: str, *, is_http: bool) -> I
 def _otlp_exporter(target: JSONMapping) -> JSONObject:
     is_http = target.get("http") is not None
     spec = target.get("http" if is_http else "grpc") or {}
-    headers = [(one["name"], one.get("value", "")) for one in spec.get("headers" if is_http else "initialMetadata", ())]
+    headers = [
+        (entry["name"], entry.get("value", "")) for entry in spec.get("headers" if is_http else "initialMetadata", ())
+    ]
     if not is_http:
         metadata = [{"key": key, "value": value} for key, value in headers]
         return {

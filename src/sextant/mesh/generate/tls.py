@@ -83,10 +83,10 @@ def _parameters(defaults: TLSSettings, own: JSONMapping) -> JSONObject:
 def mutual(world: World, proxy: Workload, peers: Sequence[str] = ()) -> JSONObject:
     """Return the context of the mesh's TLS, for these identities or else for any of the trust domain."""
     if proxy.type == PROXYLESS:
-        provider, names = {"instance_name": "default"}, [{"exact": one} for one in peers]
+        provider, names = {"instance_name": "default"}, [{"exact": peer} for peer in peers]
         validation = {"ca_certificate_provider_instance": provider, "match_subject_alt_names": names}
         return {"tls_certificate_provider_instance": provider, "validation_context": validation}
-    domains = (f"spiffe://{one}/" for one in world.settings.trust_domains)
+    domains = (f"spiffe://{trust_domain}/" for trust_domain in world.settings.trust_domains)
     checks = alternative_names(peers) if peers else alternative_names(domains, "prefix")
     source = _AGENT if proxy.has_agent else ADS
     versions = _parameters(world.settings.mesh_mtls, {})
@@ -103,8 +103,8 @@ def _certificates(tls: JSONMapping, field: str) -> JSONObject:
     pairs = tls.get("tlsCertificates") or [tls]
     return {
         "tls_certificates": [
-            {"certificate_chain": {"filename": one[field]}, "private_key": {"filename": one["privateKey"]}}
-            for one in pairs
+            {"certificate_chain": {"filename": pair[field]}, "private_key": {"filename": pair["privateKey"]}}
+            for pair in pairs
         ]
     }
 
@@ -141,7 +141,10 @@ def originating(world: World, tls: JSONMapping, hostname: str, alpn: Sequence[st
 def to_backend(world: World, policy: Config, certificate: str, alpn: Sequence[str]) -> JSONObject:
     """Return the socket for a BackendTLSPolicy. With a broken CA reference no connection succeeds."""
     validation = policy.spec["validation"]
-    names = [one.get("hostname") or one.get("uri", "") for one in validation.get("subjectAltNames", ())]
+    names = [
+        subject_alt_name.get("hostname") or subject_alt_name.get("uri", "")
+        for subject_alt_name in validation.get("subjectAltNames", ())
+    ]
     checks = alternative_names(names or [validation["hostname"]])
     roots = authorities(world, policy, validation.get("caCertificateRefs", ()))
     if isinstance(roots, Problem):

@@ -50,7 +50,7 @@ def service_domains(world: World, namespace: str, service: Service) -> list[str]
         names += [f"{service.hostname}.", short.removesuffix(f".{namespace}"), f"{short}.svc", short]
     if service.is_headless:
         names += [f"*.{name}" for name in names]
-    addresses = (f"[{one}]" if ":" in one else one for one in service.addresses if "/" not in one)
+    addresses = (f"[{address}]" if ":" in address else address for address in service.addresses if "/" not in address)
     return list(dict.fromkeys((*names, *addresses)))
 
 
@@ -66,7 +66,7 @@ def _host(
     hostname: str, port: int, domains: Sequence[str], routes: Sequence[JSONObject], *, with_port: bool
 ) -> VirtualHost:
     if with_port:
-        domains = [*(f"{one}:{port}" for one in domains), *(domains if port == 80 else ())]
+        domains = [*(f"{domain}:{port}" for domain in domains), *(domains if port == 80 else ())]
     document = {
         "name": f"{hostname}:{port}",
         "domains": domains,
@@ -81,7 +81,9 @@ def _service_hosts(world: World, scope: Workload, service: Service, with_port: b
     if service.source.external_name and canonical_host(world, service.hostname, scope.namespace) != service.hostname:
         return {}
     named = (service, *aliases_of(world, service, scope.namespace))
-    domains = list(dict.fromkeys(domain for one in named for domain in service_domains(world, scope.namespace, one)))
+    domains = list(
+        dict.fromkeys(domain for service in named for domain in service_domains(world, scope.namespace, service))
+    )
     return {
         port.number: _host(
             service.hostname, port.number, domains, routes_to(world, scope, service, port), with_port=with_port
@@ -101,10 +103,18 @@ def _serviceless_hosts(world: World, scope: Workload, with_port: bool) -> Sequen
     for config in virtual_services(world, scope, MESH_GATEWAY):
         services = {host: _covered(world, scope, host) for host in hosts_of(world, config)}
         ports = {
-            port.number for each in services.values() for one in each for port in one.ports if port.protocol.may_be_http
+            port.number
+            for service in services.values()
+            for candidate in service
+            for port in candidate.ports
+            if port.protocol.may_be_http
         }
         for port in sorted({80, *ports}):
-            hosts = [host for host, each in services.items() if not any(port != 80 or one.port(80) for one in each)]
+            hosts = [
+                host
+                for host, each in services.items()
+                if not any(port != 80 or candidate.port(80) for candidate in each)
+            ]
             if hosts and (routes := http_routes(Site(world, scope, port), config)):
                 found += [(port, _host(host, port, [host], routes, with_port=with_port)) for host in hosts]
     return found
@@ -112,7 +122,7 @@ def _serviceless_hosts(world: World, scope: Workload, with_port: bool) -> Sequen
 
 def _covered(world: World, scope: Workload, host: str) -> Sequence[Service]:
     if host.startswith("*"):
-        return [one for one in visible_services(world, scope) if covers(host, one.hostname)]
+        return [service for service in visible_services(world, scope) if covers(host, service.hostname)]
     return services_for(world, scope, host)
 
 
@@ -140,7 +150,7 @@ def _without_overlaps(hosts: Sequence[VirtualHost]) -> Iterator[Message | JSONOb
     for domains, host in hosts:
         if taken.isdisjoint(domains):
             yield host
-        elif left := [one for one in domains if one not in taken]:
+        elif left := [domain for domain in domains if domain not in taken]:
             yield document_of(host) | {"domains": left}
         taken.update(domains)
 
@@ -150,7 +160,9 @@ def sidecar_routes(world: World, scope: Workload, name: str) -> Resource:
     """Return ``PORT``, ``http_proxy``, or ``HOST:PORT`` for the listener of a single service."""
     hostname, _, number = name.rpartition(":")
     if hostname:
-        ports = ((one, port) for one in services_for(world, scope, hostname) if (port := one.port(int(number))))
+        ports = (
+            (service, port) for service in services_for(world, scope, hostname) if (port := service.port(int(number)))
+        )
         only = [{"name": name, "domains": ["*"], "routes": routes_to(world, scope, *pair)} for pair in ports][:1]
         return resource("RouteConfiguration", route_configuration(name, only))
     cluster = unknown_destination(world, scope)

@@ -79,15 +79,23 @@ def managed_gateway(world: World, gateway: Config, installation: Installation) -
         ],
     }
     names = {(STATUS_PORT, "TCP"): "status-port"}
-    for one in listeners_of(world, gateway):
-        if "Accepted" not in one.problems:
+    for listener in listeners_of(world, gateway):
+        if "Accepted" not in listener.problems:
             names.setdefault(
-                (one.port, "UDP" if one.protocol == "UDP" else "TCP"), f"{one.protocol.lower()}-{one.port}"
+                (listener.port, "UDP" if listener.protocol == "UDP" else "TCP"),
+                f"{listener.protocol.lower()}-{listener.port}",
             )
     service = {
         "type": {**gateway.annotations, **meta["annotations"]}.get("networking.istio.io/service-type", "LoadBalancer"),
         "ports": [{"name": name, "port": port, "protocol": protocol} for (port, protocol), name in names.items()],
-        **next(({"loadBalancerIP": one["value"]} for one in gateway.spec.get("addresses", ()) if "value" in one), {}),
+        **next(
+            (
+                {"loadBalancerIP": address["value"]}
+                for address in gateway.spec.get("addresses", ())
+                if "value" in address
+            ),
+            {},
+        ),
     }
     account, entrance, deployment = _manifests(meta, selector, service, deployment_name(gateway))
     template = deployment["spec"]["template"] = inject(

@@ -117,7 +117,11 @@ def inject(world: World, installation: Installation, original: JSONObject, names
     meta, spec = pod.get("metadata") or {}, pod["spec"]
     labels, annotations = meta.get("labels") or {}, meta.get("annotations") or {}
     own: JSONObject = next(
-        (one for one in (*spec["containers"], *(spec.get("initContainers") or ())) if one["name"] == PROXY_CONTAINER),
+        (
+            container
+            for container in (*spec["containers"], *(spec.get("initContainers") or ()))
+            if container["name"] == PROXY_CONTAINER
+        ),
         {},
     )
     if (
@@ -140,7 +144,7 @@ def inject(world: World, installation: Installation, original: JSONObject, names
     config = _proxy_config(world, workload, annotations)
     captures = workload.type == SIDECAR and config.interception_mode != "NONE"
     for key in ("containers", "initContainers"):
-        spec[key] = [one for one in spec.get(key) or () if one is not own]
+        spec[key] = [container for container in spec.get(key) or () if container is not own]
     probes = (
         _take_probes(spec) if captures and annotations.get("sidecar.istio.io/rewriteAppHTTPProbers") != "false" else {}
     )
@@ -160,7 +164,7 @@ def inject(world: World, installation: Installation, original: JSONObject, names
 
 def _annotated(annotations: Mapping[str, str], spec: JSONMapping) -> dict[str, str]:
     added = {
-        key: [one["name"] for one in spec[key] if one["name"].startswith("istio")]
+        key: [container["name"] for container in spec[key] if container["name"].startswith("istio")]
         for key in ("initContainers", "containers", "volumes")
     }
     found = dict(annotations)
@@ -188,7 +192,9 @@ def _named_items(annotations: Mapping[str, str], option: str) -> list[JSONObject
 def _proxy_config(world: World, workload: Workload, annotations: Mapping[str, str]) -> _ProxyConfig:
     """The annotation goes before the mesh's and the namespace's settings, and after the workload's. Variables add up."""
     found, fields, variables = hierarchy(world, "ProxyConfig", workload), dict[str, Any](), dict[str, str]()
-    general, specific = ([one.spec for one in found if bool(one.selector) == wanted] for wanted in (False, True))
+    general, specific = (
+        [policy.spec for policy in found if bool(policy.selector) == wanted] for wanted in (False, True)
+    )
     try:
         own = msgspec.convert(yamlio.load(annotations.get(PROXY_CONFIG, "")) or {}, dict[str, Any])
         for layer in (world.settings.default_config, *general, own, *specific):
@@ -221,7 +227,7 @@ def _take_probes(spec: JSONObject) -> dict[str, JSONObject]:
     """Point the probes at the proxy, as the kubelet has no certificate of the mesh, and return what they were."""
     found = {}
     for container in (*spec["initContainers"], *spec["containers"]):
-        ports = {one.get("name"): one["containerPort"] for one in container.get("ports") or ()}
+        ports = {port.get("name"): port["containerPort"] for port in container.get("ports") or ()}
         for field, word in _PROBES.items():
             probe, path = container.get(field) or {}, f"/app-health/{container['name']}/{word}"
             for kind in probe.keys() & {"httpGet", "tcpSocket", "grpc"}:
@@ -291,7 +297,9 @@ def _customized(proxy: JSONObject, own: JSONMapping) -> JSONObject:
     for key, value in own.items():
         if key in ("env", "ports", "volumeMounts"):
             proxy[key] = list(
-                {str(one.get("mountPath") or one.get("name") or one): one for one in (*proxy[key], *value)}.values()
+                {
+                    str(entry.get("mountPath") or entry.get("name") or entry): entry for entry in (*proxy[key], *value)
+                }.values()
             )
         elif key == "securityContext":
             proxy[key] |= value

@@ -32,7 +32,7 @@ async def define(client: RestClient) -> dict[str, ResourceType]:
             while not _is_established(current):
                 await client.clock.sleep(0 if current is stored else 0.05)
                 current = await client.get(CUSTOMRESOURCEDEFINITIONS, stored["metadata"]["name"])
-        if versions := [one["name"] for one in current["spec"]["versions"] if one["served"]]:
+        if versions := [version["name"] for version in current["spec"]["versions"] if version["served"]]:
             resource = CUSTOM_KINDS[kind]
             served[kind] = resource if resource.version in versions else replace(resource, version=versions[0])
     if "GatewayClass" in served:
@@ -46,4 +46,4 @@ async def define(client: RestClient) -> dict[str, ResourceType]:
 
 def _is_established(definition: JSONMapping) -> bool:
     conditions = (definition.get("status") or {}).get("conditions") or ()
-    return any((one["type"], one["status"]) == ("Established", "True") for one in conditions)
+    return any((condition["type"], condition["status"]) == ("Established", "True") for condition in conditions)

@@ -31,7 +31,7 @@ from sextant.mesh.sources.cluster import Stored
 
 RESYNC_SECONDS: Final = 60.0
 PAUSE_SECONDS: Final = 0.2
-_OWNED: Final = {one.kind: one for one in (SERVICEACCOUNTS, SERVICES, DEPLOYMENTS)}
+_OWNED: Final = {resource_type.kind: resource_type for resource_type in (SERVICEACCOUNTS, SERVICES, DEPLOYMENTS)}
 
 logger = logging.getLogger("sextant.mesh")
 
@@ -114,14 +114,16 @@ class Reconciler:
 
     def _gateways(self) -> list[Config]:
         return [
-            one
-            for one in self._world.all(KUBERNETES_GATEWAY)
-            if one.key in self._stored and is_ours(self._world, one) and not (manual_hosts(one) or refusal(one))
+            gateway
+            for gateway in self._world.all(KUBERNETES_GATEWAY)
+            if gateway.key in self._stored
+            and is_ours(self._world, gateway)
+            and not (manual_hosts(gateway) or refusal(gateway))
         ]
 
     async def _publish_all(self) -> None:
         pods = (pod for pod in self._world.all("Pod") if pod.spec["hasProxy"])
-        users = {one.namespace for one in (*self._gateways(), *pods)}
+        users = {config.namespace for config in (*self._gateways(), *pods)}
         for namespace in self._world.all("Namespace"):
             if not namespace.spec["isTerminating"] and (
                 self._trusts_everywhere or namespace.name in users or is_wanted({}, {}, namespace.labels)
@@ -163,12 +165,14 @@ class Reconciler:
         if applied == wanted and (not repairs or now - when < RESYNC_SECONDS):
             return
         self._deployed.pop(gateway.key, None)
-        for one in wanted:
-            found = await find(self._client, _OWNED[one["kind"]], one["metadata"]["name"], gateway.namespace)
-            labels = (found or one)["metadata"].get("labels") or {}
+        for resource in wanted:
+            found = await find(self._client, _OWNED[resource["kind"]], resource["metadata"]["name"], gateway.namespace)
+            labels = (found or resource)["metadata"].get("labels") or {}
             if MANAGED not in labels or labels.get(GATEWAY_NAME) != gateway.name:
-                raise DeploymentError(f"{one['kind']} {one['metadata']['name']} exists and is not this gateway's")
-            await self._client.apply(_OWNED[one["kind"]], one, field_manager=FIELD_MANAGER, force=True)
+                raise DeploymentError(
+                    f"{resource['kind']} {resource['metadata']['name']} exists and is not this gateway's"
+                )
+            await self._client.apply(_OWNED[resource["kind"]], resource, field_manager=FIELD_MANAGER, force=True)
         self._deployed[gateway.key] = wanted, now
 
     async def _write_status(self, stored: Stored, fault: str) -> None:

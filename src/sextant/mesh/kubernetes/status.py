@@ -27,9 +27,11 @@ def wanted_status(world: World, config: Config, old: JSONMapping, refusal: str, 
     found = [Finding("SchemaValidationError", invalid)] if invalid else findings(world, config)
     conditions = [condition(config, "Programmed", Problem("RefusedByProxy", refusal))] if refusal else []
     if found:
-        problem = Problem(found[0].name, "; ".join(one.message for one in found))
+        problem = Problem(found[0].name, "; ".join(finding.message for finding in found))
         conditions.append(condition(config, "Accepted" if invalid else "Analyzed", problem))
-    messages = [{"type": {"code": one.code, "name": one.name}, "level": one.level.upper()} for one in found]
+    messages = [
+        {"type": {"code": finding.code, "name": finding.name}, "level": finding.level.upper()} for finding in found
+    ]
     return _merged(old, {"conditions": conditions, "validationMessages": messages}, now)
 
 
@@ -47,17 +49,25 @@ def _merged(old: JSONMapping, ours: JSONMapping, now: str) -> JSONObject:
 
 
 def _conditions(old: Sequence[JSONMapping], ours: Sequence[JSONObject], now: str) -> list[JSONMapping]:
-    since = {(one.get("type"), one.get("status")): one.get("lastTransitionTime", now) for one in old}
-    fresh = {one["type"]: one | {"lastTransitionTime": since.get((one["type"], one["status"]), now)} for one in ours}
+    since = {
+        (condition.get("type"), condition.get("status")): condition.get("lastTransitionTime", now) for condition in old
+    }
+    fresh = {
+        condition["type"]: condition | {"lastTransitionTime": since.get((condition["type"], condition["status"]), now)}
+        for condition in ours
+    }
     kept = [
-        fresh.pop(one.get("type"), one)
-        for one in old
-        if one.get("type") in fresh or one.get("type") not in _OWN_CONDITIONS
+        fresh.pop(condition.get("type"), condition)
+        for condition in old
+        if condition.get("type") in fresh or condition.get("type") not in _OWN_CONDITIONS
     ]
     return [*kept, *fresh.values()]
 
 
 def _entries(old: Sequence[JSONObject], ours: Sequence[JSONObject], key: str, now: str) -> Sequence[JSONObject]:
-    own = [one for one in old if one.get("controllerName", CONTROLLER) == CONTROLLER]
-    fresh = [_merged(next((one for one in own if one.get(key) == entry[key]), {}), entry, now) for entry in ours]
-    return old if fresh == own else [*(one for one in old if one not in own), *fresh]
+    own = [condition for condition in old if condition.get("controllerName", CONTROLLER) == CONTROLLER]
+    fresh = [
+        _merged(next((condition for condition in own if condition.get(key) == entry[key]), {}), entry, now)
+        for entry in ours
+    ]
+    return old if fresh == own else [*(condition for condition in old if condition not in own), *fresh]

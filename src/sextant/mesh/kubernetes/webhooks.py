@@ -69,7 +69,7 @@ def _validation(asked: JSONMapping) -> JSONObject:
     found = (
         []
         if old and old.get("spec") == new.get("spec")
-        else [reason for one in configs_of([new]) for reason in problems(one)]
+        else [reason for problem in configs_of([new]) for reason in problems(problem)]
     )
     return _denial(f"configuration is invalid: {'; '.join(found[:20])}") if found else {"allowed": True}
 
@@ -122,6 +122,6 @@ def _injectors() -> list[JSONObject]:
 
 
 def _validator() -> JSONObject:
-    groups = sorted({one.group for one in ISTIO_KINDS.values()})
+    groups = sorted({istio_kind.group for istio_kind in ISTIO_KINDS.values()})
     rules = [{"apiGroups": groups, "apiVersions": ["*"], "operations": ["CREATE", "UPDATE"], "resources": ["*"]}]
     return {"name": "validation.istio.io", "rules": rules, "failurePolicy": "Ignore"}

@@ -86,15 +86,16 @@ def _content(kind: str, document: JSONMapping) -> JSONObject:
     match kind:
         case "Pod":
             containers = [*spec.get("containers", ()), *(spec.get("initContainers") or ())]
-            ports = [port for one in containers for port in one.get("ports") or ()]
+            ports = [port for container in containers for port in container.get("ports") or ()]
             return {
                 "serviceAccountName": spec.get("serviceAccountName") or "default",
                 "nodeName": spec.get("nodeName", ""),
                 "ports": {port["name"]: port["containerPort"] for port in ports if "name" in port},
-                "hasProxy": any(one["name"] == PROXY_CONTAINER for one in containers),
+                "hasProxy": any(container["name"] == PROXY_CONTAINER for container in containers),
                 "address": status.get("podIP", ""),
                 "isReady": any(
-                    (one["type"], one["status"]) == ("Ready", "True") for one in status.get("conditions") or ()
+                    (condition["type"], condition["status"]) == ("Ready", "True")
+                    for condition in status.get("conditions") or ()
                 ),
             }
         case "Service":

@@ -61,7 +61,7 @@ def _own_endpoints(world: World, service: Service) -> list[Endpoint]:
     if service.source.kind == "Service":
         found = list(_from_slices(world, service))
     else:
-        found = [_from_entry(service, one, {}) for one in spec.get("endpoints", ())]
+        found = [_from_entry(service, endpoint, {}) for endpoint in spec.get("endpoints", ())]
         for pod in world.all("Pod", service.namespace) if service.selector else ():
             if pod.spec["isReady"] and service.selects(pod.labels):
                 found.append(_from_pod(world, pod, pod.spec["address"], _target_ports(service, {})))
@@ -78,7 +78,7 @@ def _own_endpoints(world: World, service: Service) -> list[Endpoint]:
 @derived
 def identities_of(world: World, service: Service) -> Sequence[str]:
     """Return the SPIFFE IDs that a server may present for a service."""
-    accounts = sorted({one.account for one in endpoints_of(world, service) if one.account})
+    accounts = sorted({endpoint.account for endpoint in endpoints_of(world, service) if endpoint.account})
     domains = world.settings.trust_domains
     own = [f"spiffe://{domain}/ns/{service.namespace}/sa/{account}" for domain in domains for account in accounts]
     return [*own, *service.source.spec.get("subjectAltNames", ())]
@@ -96,12 +96,12 @@ def _is_usable(service: Service, address: str) -> bool:
 def _from_slices(world: World, service: Service) -> Iterator[Endpoint]:
     for piece in world.all("EndpointSlice", f"{service.namespace}/{service.source.name}"):
         ports = {port.get("name") or "": port["port"] for port in piece.spec["ports"] if port.get("port")}
-        for one in piece.spec["endpoints"]:
-            if (one.get("conditions") or {}).get("ready") is False:
+        for endpoint in piece.spec["endpoints"]:
+            if (endpoint.get("conditions") or {}).get("ready") is False:
                 continue
-            target, address = one.get("targetRef") or {}, one["addresses"][0]
+            target, address = endpoint.get("targetRef") or {}, endpoint["addresses"][0]
             if target.get("kind") != "Pod":
-                yield Endpoint(address, ports, {}, Locality(zone=one.get("zone") or ""))
+                yield Endpoint(address, ports, {}, Locality(zone=endpoint.get("zone") or ""))
             # until its pod is known, nobody can tell whether an endpoint needs mutual TLS
             elif pod := world.get("Pod", service.namespace, target.get("name", "")):
                 yield _from_pod(world, pod, address, ports)

@@ -44,8 +44,8 @@ def topology(world: World, gateway: Workload) -> Topology:
 
 def entrances(service: Service) -> list[JSONObject]:
     """Return the ``ip`` or ``hostname`` of each load balancer; until there is one, the cluster IP."""
-    found = service.source.spec.get("ingress") or [{"ip": one} for one in service.addresses]
-    return [{key: one[key] for key in ("ip", "hostname") if one.get(key)} for one in found]
+    found = service.source.spec.get("ingress") or [{"ip": address} for address in service.addresses]
+    return [{key: entry[key] for key in ("ip", "hostname") if entry.get(key)} for entry in found]
 
 
 def _is_ours(world: World, ingress: Config) -> bool:
@@ -63,17 +63,19 @@ def ingresses_of(world: World, proxy: Workload) -> Sequence[Config]:
         "ingressgateway",
     ):
         return ()
-    return [one for one in world.all("Ingress") if _is_ours(world, one)]
+    return [ingress for ingress in world.all("Ingress") if _is_ours(world, ingress)]
 
 
 def ingress_certificates(world: World, proxy: Workload) -> list[JSONMapping]:
     """Return the ``tls`` entries. As in Istio their Secrets are in the gateway's namespace."""
-    return [tls for one in ingresses_of(world, proxy) for tls in one.spec.get("tls") or () if tls.get("secretName")]
+    return [
+        tls for ingress in ingresses_of(world, proxy) for tls in ingress.spec.get("tls") or () if tls.get("secretName")
+    ]
 
 
 def ingress_status(world: World, ingress: Config) -> JSONObject:
     """Return our part of an Ingress's status."""
     home = world.settings.root_namespace
     services = services_named(world, world.hostname("istio-ingressgateway", home), home)
-    found = [one for service in services for one in entrances(service)]
+    found = [address for service in services for address in entrances(service)]
     return {"loadBalancer": {"ingress": found}} if found and _is_ours(world, ingress) else {}

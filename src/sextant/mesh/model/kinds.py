@@ -31,12 +31,22 @@ ROUTE_KINDS: Final = ("HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRout
 
 _INGRESS_CLASSES: Final = ResourceType(INGRESSES.group, "v1", "ingressclasses", "IngressClass", namespaced=False)
 CORE_KINDS: Final = {
-    one.kind: one
-    for one in (CONFIGMAPS, ENDPOINTSLICES, INGRESSES, _INGRESS_CLASSES, NAMESPACES, NODES, PODS, SECRETS, SERVICES)
+    resource_type.kind: resource_type
+    for resource_type in (
+        CONFIGMAPS,
+        ENDPOINTSLICES,
+        INGRESSES,
+        _INGRESS_CLASSES,
+        NAMESPACES,
+        NODES,
+        PODS,
+        SECRETS,
+        SERVICES,
+    )
 }
 ISTIO_KINDS: Final = {
-    one.kind: one
-    for one in (
+    resource_type.kind: resource_type
+    for resource_type in (
         ResourceType(NETWORKING, "v1", "virtualservices", "VirtualService"),
         ResourceType(NETWORKING, "v1", "destinationrules", "DestinationRule"),
         ResourceType(NETWORKING, "v1", "gateways", "Gateway"),

@@ -25,13 +25,18 @@ _PORT_LEVEL_FIELDS: Final = ("connectionPool", "loadBalancer", "outlierDetection
 def applying_to(world: World, kind: str, workload: Workload) -> Sequence[Config]:
     """Return the objects of the root namespace and of the workload's own that select it."""
     namespaces = dict.fromkeys((world.settings.root_namespace, workload.namespace))
-    return [one for namespace in namespaces for one in world.all(kind, namespace) if _applies(world, one, workload)]
+    return [
+        policy for namespace in namespaces for policy in world.all(kind, namespace) if _applies(world, policy, workload)
+    ]
 
 
 def _applies(world: World, config: Config, workload: Workload) -> bool:
     if not config.targets:
         return config.selects(workload.labels)
-    name, targets = workload.labels.get(GATEWAY_NAME, ""), {(one["kind"], one["name"]) for one in config.targets}
+    name, targets = (
+        workload.labels.get(GATEWAY_NAME, ""),
+        {(target["kind"], target["name"]) for target in config.targets},
+    )
     if ("Gateway", name) in targets and config.namespace == workload.namespace:
         return True
     gateway = world.get(KUBERNETES_GATEWAY, workload.namespace, name)
@@ -75,10 +80,12 @@ def mtls_mode(world: World, workload: Workload, port: int) -> str:
 @derived
 def _outbound_label_keys(world: World, namespace: str) -> frozenset[str]:
     """The labels by which the clusters and routes of a namespace's workloads may differ."""
-    selecting = (one for kind in ("Sidecar", "DestinationRule", "Telemetry") for one in world.all(kind, namespace))
+    selecting = (
+        policy for kind in ("Sidecar", "DestinationRule", "Telemetry") for policy in world.all(kind, namespace)
+    )
     keys = {key for config in selecting for key in config.selector}
     keys.update(world.settings.locality_lb_setting.get("failoverPriority", ()))
-    if any(one.keys() & {"opentelemetry"} for one in world.settings.extension_providers):
+    if any(extension_provider.keys() & {"opentelemetry"} for extension_provider in world.settings.extension_providers):
         keys.update(NAME_LABELS)
     configs = (*world.all("VirtualService"), *world.all("DestinationRule"))
     return frozenset(keys.union(*(_source_label_keys(world, config) for config in configs)))
@@ -134,8 +141,12 @@ def imports(
     if not egress:
         return True
     if port:
-        egress = [one for one in egress if one.get("port", {}).get("number") == port] or [
-            one for one in egress if "port" not in one or one["port"].get("protocol", "").upper() == "HTTP_PROXY"
+        egress = [
+            egress_listener for egress_listener in egress if egress_listener.get("port", {}).get("number") == port
+        ] or [
+            egress_listener
+            for egress_listener in egress
+            if "port" not in egress_listener or egress_listener["port"].get("protocol", "").upper() == "HTTP_PROXY"
         ]
     here = ("*", namespace, ".") if namespace == scope.namespace else ("*", namespace)
     for listener in egress:
@@ -154,9 +165,9 @@ def services_for(world: World, scope: Workload, hostname: str) -> Sequence[Servi
     if not usual or usual[0].source.kind == "Service":
         return usual
     found = [
-        one for one in claimants(world, hostname, scope.namespace) if imports(world, scope, one.namespace, hostname)
+        rule for rule in claimants(world, hostname, scope.namespace) if imports(world, scope, rule.namespace, hostname)
     ]
-    return [one for one in found if one.namespace == found[0].namespace] or usual
+    return [rule for rule in found if rule.namespace == found[0].namespace] or usual
 
 
 @derived
@@ -166,7 +177,7 @@ def visible_services(world: World, scope: Workload) -> Sequence[Service]:
         return _exported_services(world, scope.namespace)
     roots = virtual_services(world, scope, MESH_GATEWAY)
     delegates = (
-        delegate_of(world, one, rule) for one in roots for rule in one.spec.get("http", ()) if "delegate" in rule
+        delegate_of(world, root, rule) for root in roots for rule in root.spec.get("http", ()) if "delegate" in rule
     )
     needed = {
         canonical_host(world, world.hostname(str(value["host"]), config.namespace), scope.namespace)
@@ -177,16 +188,18 @@ def visible_services(world: World, scope: Workload) -> Sequence[Service]:
     providers = walk(list(world.settings.extension_providers))
     needed.update(str(value).rpartition("/")[2] for _, name, value in providers if name == "service")
     wanted = (
-        one
-        for one in services_in(world, "")
-        if one.hostname in needed or imports(world, scope, one.namespace, one.hostname)
+        service
+        for service in services_in(world, "")
+        if service.hostname in needed or imports(world, scope, service.namespace, service.hostname)
     )
-    return [one for one in wanted if one in services_for(world, scope, one.hostname)]
+    return [service for service in wanted if service in services_for(world, scope, service.hostname)]
 
 
 @derived
 def _exported_services(world: World, namespace: str) -> Sequence[Service]:
-    return [one for one in services_in(world, "") if one in services_named(world, one.hostname, namespace)]
+    return [
+        service for service in services_in(world, "") if service in services_named(world, service.hostname, namespace)
+    ]
 
 
 def gateway_names(holder: JSONMapping, namespace: str) -> list[str]:
@@ -229,7 +242,9 @@ def virtual_services_for(world: World, scope: Workload, hostname: str, section: 
                 yield config
     for pattern in generalizations(hostname):
         yield from (
-            one for one in virtual_services(world, scope, MESH_GATEWAY, f"host:{pattern}") if one.spec.get(section)
+            virtual_service
+            for virtual_service in virtual_services(world, scope, MESH_GATEWAY, f"host:{pattern}")
+            if virtual_service.spec.get(section)
         )
 
 
@@ -284,14 +299,18 @@ def destination_rule(world: World, scope: Workload, service: Service) -> Config 
     ):
         for candidates in by_host:
             here = [
-                one
-                for one in candidates
-                if one.namespace == namespace and world.is_visible(one, scope.namespace) and one.selects(scope.labels)
-                if not is_private or set(world.export_to(one)) <= {".", root}
+                candidate
+                for candidate in candidates
+                if candidate.namespace == namespace
+                and world.is_visible(candidate, scope.namespace)
+                and candidate.selects(scope.labels)
+                if not is_private or set(world.export_to(candidate)) <= {".", root}
             ]
-            if rules := [one for one in here if one.selector] or here:
-                subsets = {subset["name"]: subset for one in reversed(rules) for subset in one.spec.get("subsets", ())}
-                leading = next((one for one in rules if "trafficPolicy" in one.spec), rules[0])
+            if rules := [policy for policy in here if policy.selector] or here:
+                subsets = {
+                    subset["name"]: subset for rule in reversed(rules) for subset in rule.spec.get("subsets", ())
+                }
+                leading = next((rule for rule in rules if "trafficPolicy" in rule.spec), rules[0])
                 return replace(leading, spec={**leading.spec, "subsets": {"": {}, **subsets}})
     return None
 
@@ -307,8 +326,10 @@ def traffic_policy(rule: Config | None, port: int, subset: str) -> JSONObject:
     for holder in (rule.spec, subsets_of(rule).get(subset, {})) if rule else ():
         policy = holder.get("trafficPolicy", {})
         merged |= policy
-        for own in [one for one in policy.get("portLevelSettings", ()) if one.get("port", {}).get("number") == port][
-            :1
-        ]:
+        for own in [
+            port_level_setting
+            for port_level_setting in policy.get("portLevelSettings", ())
+            if port_level_setting.get("port", {}).get("number") == port
+        ][:1]:
             merged = {key: value for key, value in merged.items() if key not in _PORT_LEVEL_FIELDS} | own
     return merged

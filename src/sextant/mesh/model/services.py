@@ -137,7 +137,11 @@ def declared_by(world: World, config: Config) -> Sequence[Service]:
         source=config,
         # of two ports with one number, the one that is not UDP gets the cluster
         ports=sorted(map(_kubernetes_port, spec.get("ports") or ()), key=lambda port: port.protocol is Protocol.UDP),
-        addresses=[one for one in spec.get("clusterIPs") or [spec.get("clusterIP")] if one and one != "None"],
+        addresses=[
+            cluster_ip
+            for cluster_ip in spec.get("clusterIPs") or [spec.get("clusterIP")]
+            if cluster_ip and cluster_ip != "None"
+        ],
         export_to=config.annotations.get(EXPORT_TO, "").replace(",", " ").split() or default_export,
         resolution="DNS" if is_alias else "STATIC",
         selector=spec.get("selector") or {},
@@ -158,13 +162,15 @@ def services_in(world: World, index: str) -> Sequence[Service]:
 def services_named(world: World, hostname: str, namespace: str) -> Sequence[Service]:
     """Return what a host name means to a namespace. Several ServiceEntries of one namespace may each add ports."""
     found = claimants(world, hostname, namespace)
-    return [one for one in found if one.namespace == found[0].namespace]
+    return [service for service in found if service.namespace == found[0].namespace]
 
 
 def claimants(world: World, hostname: str, namespace: str) -> list[Service]:
     """Return all services of a name that a namespace sees: those of Kubernetes first, then its own, then by age."""
     found = (
-        one for one in services_in(world, f"host:{hostname}") if one.hostname == hostname and one.is_visible(namespace)
+        service
+        for service in services_in(world, f"host:{hostname}")
+        if service.hostname == hostname and service.is_visible(namespace)
     )
     return sorted(found, key=lambda one: (one.source.kind != "Service", one.namespace != namespace))
 
@@ -186,9 +192,9 @@ def aliases_of(world: World, service: Service, namespace: str) -> list[Service]:
     while pending:
         for config in world.all("Service", f"alias:{pending.pop().hostname}"):
             new = [
-                one
-                for one in declared_by(world, config)
-                if one.is_visible(namespace) and one.hostname != service.hostname
+                declared
+                for declared in declared_by(world, config)
+                if declared.is_visible(namespace) and declared.hostname != service.hostname
             ]
             found += new
             pending += new

@@ -100,7 +100,14 @@ class MeshSettings(msgspec.Struct, frozen=True, rename="camel"):
 
     def provider(self, name: str) -> JSONMapping:
         """Return an extension provider; nothing if there is none of this name."""
-        return next((one for one in (*self.extension_providers, *_BUILT_IN_PROVIDERS) if one.get("name") == name), {})
+        return next(
+            (
+                provider
+                for provider in (*self.extension_providers, *_BUILT_IN_PROVIDERS)
+                if provider.get("name") == name
+            ),
+            {},
+        )
 
     def spiffe_id(self, namespace: str, account: str) -> str:
         return f"spiffe://{self.trust_domain}/ns/{namespace}/sa/{account}"
@@ -156,7 +163,7 @@ def _check(name: str, value: Any) -> None:
 def _idle(given: JSONMapping) -> Iterator[str]:
     for key in ("meshMTLS", "tlsDefaults"):
         suites = (given.get(key) or {}).get("cipherSuites", ())
-        yield from (f"{key}.cipherSuites[{one}]" for one in suites if not CIPHER_SUITE.fullmatch(one))
+        yield from (f"{key}.cipherSuites[{suite}]" for suite in suites if not CIPHER_SUITE.fullmatch(suite))
     defaults = given.get("defaultConfig") or {}
     yield from (f"defaultConfig.{key}" for key in defaults if key not in _OF_DEFAULT_CONFIG)
     yield from (f"defaultConfig.tracing.{key}" for key in defaults.get("tracing") or () if key != "sampling")

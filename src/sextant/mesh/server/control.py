@@ -89,7 +89,7 @@ class Control:
         for group, state in self.discovery.groups.items():
             for bad, reason in state.reasons.items():
                 origins = origins_of_change(state.served[bad.type_url].resources.get(bad.name), bad)
-                filters = (one.origin for one in applying_to(self.world, "EnvoyFilter", self.workloads[group]))
+                filters = (config.origin for config in applying_to(self.world, "EnvoyFilter", self.workloads[group]))
                 yield from (
                     (origin, f"a proxy refused {bad.kind} {bad.name}: {reason[-1000:]}")
                     for origin in origins or filters

@@ -44,6 +44,6 @@ class Traffic:
                 if cluster.cluster_name.startswith("outbound|") and (
                     edge in self.requests or len(self.requests) < MAX_EDGES
                 ):
-                    for one in cluster.upstream_locality_stats:
-                        self.requests[edge] += one.total_issued_requests
-                        self.errors[edge] += one.total_error_requests
+                    for upstream_locality_stat in cluster.upstream_locality_stats:
+                        self.requests[edge] += upstream_locality_stat.total_issued_requests
+                        self.errors[edge] += upstream_locality_stat.total_error_requests

@@ -61,7 +61,8 @@ class Monitoring:
             "syncz": lambda _: self._proxies(),
             "registryz": lambda _: self._services(),
             "endpointz": lambda _: {
-                one.hostname: [each._asdict() for each in endpoints_of(world, one)] for one in services_in(world, "")
+                service.hostname: [endpoints._asdict() for endpoints in endpoints_of(world, service)]
+                for service in services_in(world, "")
             },
             "configz": lambda _: self._configs(),
             "mesh": lambda _: world.settings,
@@ -115,9 +116,9 @@ class Monitoring:
     def _proxies(self) -> list[JSONObject]:
         discovery, failures = self._control.discovery, self._control.failures
         found = (
-            sync_status(one, discovery.groups[group], failures.get(group, ""))
+            sync_status(client, discovery.groups[group], failures.get(group, ""))
             for group, clients in discovery.members.items()
-            for one in clients
+            for client in clients
         )
         return sorted(found, key=lambda one: one["proxy"])
 
@@ -128,7 +129,7 @@ class Monitoring:
                 "addresses": one.addresses,
                 "ports": [{"name": port.name, "port": port.number, "protocol": port.protocol} for port in one.ports],
                 "endpoints": len(endpoints_of(self._world, one)),
-                "sidecars": sum(each.has_proxy for each in endpoints_of(self._world, one)),
+                "sidecars": sum(endpoint.has_proxy for endpoint in endpoints_of(self._world, one)),
             }
             for one in sorted(services_in(self._world, ""), key=lambda one: one.hostname)
         ]
@@ -138,11 +139,11 @@ class Monitoring:
             {
                 "apiVersion": resource.api_version,
                 "kind": resource.kind,
-                "metadata": {"name": one.name, "namespace": one.namespace},
-                "spec": one.spec,
+                "metadata": {"name": config.name, "namespace": config.namespace},
+                "spec": config.spec,
             }
             for kind, resource in CUSTOM_KINDS.items()
-            for one in self._world.all(kind)
+            for config in self._world.all(kind)
         ]
 
     def _edges(self) -> list[JSONObject]:
@@ -167,8 +168,8 @@ class Monitoring:
         name, namespace = str(asked.get("proxyID", "")).rpartition("/")[2], asked.get("namespace", "default")
         for group, clients in self._control.discovery.members.items():
             workload = self._control.workloads[group]
-            pods = [proxy_name(one.node).rpartition(".")[0] for one in clients]
-            names = {f"{one}.{workload.namespace}" for one in (*pods, workload.name, pods[0].rsplit("-", 2)[0])}
+            pods = [proxy_name(client.node).rpartition(".")[0] for client in clients]
+            names = {f"{alias}.{workload.namespace}" for alias in (*pods, workload.name, pods[0].rsplit("-", 2)[0])}
             if names & {name, f"{name}.{namespace}"}:
                 served = self._control.discovery.groups[group].served
                 return {
@@ -180,7 +181,7 @@ class Monitoring:
     def _plan(self, asked: _Manifests) -> Plan:
         members = self._control.discovery.members
         proxies = {
-            self._control.workloads[group]: [proxy_name(one.node) for one in clients]
+            self._control.workloads[group]: [proxy_name(client.node) for client in clients]
             for group, clients in members.items()
         }
         configs = list(configs_of(asked.documents, asked.namespace))
@@ -188,7 +189,9 @@ class Monitoring:
         return plan(self._world, proxies or imagined, self._control.patches, configs, delete=asked.delete)
 
     def _inject(self, asked: _Manifests) -> list[JSONObject]:
-        return [inject_manifest(self._world, self._installation, one, asked.namespace) for one in asked.documents]
+        return [
+            inject_manifest(self._world, self._installation, document, asked.namespace) for document in asked.documents
+        ]
 
     def _page(self, asked: Mapping[str, str]) -> Response:
         name, _, value = asked.get("header", "").partition(":")

@@ -253,4 +253,4 @@ def _listener(address: str, tls: ServerTLS | None = None) -> TCPListener:
 
 
 def _listeners(*addresses: str, tls: ServerTLS | None = None) -> list[TCPListener]:
-    return [_listener(one, tls) for one in dict.fromkeys(addresses) if one]
+    return [_listener(address, tls) for address in dict.fromkeys(addresses) if address]

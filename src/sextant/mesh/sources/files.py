@@ -89,7 +89,7 @@ class DirectorySource:
         self._has_started = False
 
     def read(self) -> None:
-        paths = [one for one in sorted(self._directory.rglob("*")) if one.suffix in (".yaml", ".yml", ".json")]
+        paths = [path for path in sorted(self._directory.rglob("*")) if path.suffix in (".yaml", ".yml", ".json")]
         before = self._objects()
         self._configs = {path: self._read_file(path) for path in paths}
         self._has_started = True
@@ -107,7 +107,7 @@ class DirectorySource:
             self.read()
 
     def _objects(self) -> dict[Key, Config]:
-        return {one.key: one for configs in self._configs.values() for one in configs}
+        return {config.key: config for configs in self._configs.values() for config in configs}
 
     def _read_file(self, path: Path) -> list[Config]:
         try:

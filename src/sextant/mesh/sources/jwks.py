@@ -42,7 +42,9 @@ class KeySets:
         self._followed: set[str] = set()
 
     def review(self) -> None:
-        rules = (rule for one in self._world.all("RequestAuthentication") for rule in one.spec.get("jwtRules", ()))
+        rules = (
+            rule for policy in self._world.all("RequestAuthentication") for rule in policy.spec.get("jwtRules", ())
+        )
         self._wanted = set(map(key_set_uri, rules)) - {""}
         for uri in self._wanted - self._followed:
             self._followed.add(uri)
@@ -86,9 +88,9 @@ class KeySets:
     async def _resolve(self, name: str) -> str:
         """The cluster's names work outside the cluster too. Link-local addresses, where clouds keep credentials, do not."""
         hosts = (name, f"{name}.{self._world.domain}", f"{name}.svc.{self._world.domain}")
-        configs = (one for host in hosts for one in self._world.all("Service", f"host:{host}"))
-        services = (one for config in configs for one in declared_by(self._world, config))
-        name = next((address for one in services for address in one.addresses), name)
+        configs = (config for host in hosts for config in self._world.all("Service", f"host:{host}"))
+        services = (service for config in configs for service in declared_by(self._world, config))
+        name = next((address for service in services for address in service.addresses), name)
         found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
         address = ip_address(min(found, key=lambda one: one[0])[4][0])
         if (getattr(address, "ipv4_mapped", None) or address).is_link_local:

@@ -88,13 +88,15 @@ class Finding(NamedTuple):
 
 def analyze(world: World) -> Iterator[tuple[Config, Finding]]:
     for config, reasons in world.rejected.values():
-        yield from ((config, Finding("SchemaValidationError", f"Schema validation error: {one}")) for one in reasons)
+        yield from (
+            (config, Finding("SchemaValidationError", f"Schema validation error: {reason}")) for reason in reasons
+        )
     for kind in CUSTOM_KINDS:
         yield from (
-            (config, one)
+            (config, finding)
             for config in world.all(kind)
             if config.key not in world.rejected
-            for one in findings(world, config)
+            for finding in findings(world, config)
         )
     for pod in world.all("Pod"):
         namespace = world.get("Namespace", "", pod.namespace)
@@ -126,9 +128,12 @@ def _missing(what: str, name: str) -> Finding:
 
 def _conditions(world: World, config: Config) -> Iterator[Finding]:
     for _, name, conditions in walk(status_of(world, config, "")):
-        for one in conditions if name == "conditions" else ():
-            if one["status"] == "False" and one["type"] in ("Accepted", "ResolvedRefs"):
-                yield Finding("NegativeConditionStatus", f"{one['type']} is False ({one['reason']}): {one['message']}")
+        for condition in conditions if name == "conditions" else ():
+            if condition["status"] == "False" and condition["type"] in ("Accepted", "ResolvedRefs"):
+                yield Finding(
+                    "NegativeConditionStatus",
+                    f"{condition['type']} is False ({condition['reason']}): {condition['message']}",
+                )
 
 
 def _destinations(world: World, config: Config) -> Iterator[Finding]:
@@ -140,7 +145,7 @@ def _destinations(world: World, config: Config) -> Iterator[Finding]:
 def _destination(world: World, namespace: str, to: JSONMapping) -> Iterator[Finding]:
     services = services_named(world, canonical_host(world, world.hostname(to["host"], namespace), namespace), namespace)
     ports, port = (
-        sorted({one.number for service in services for one in service.ports}),
+        sorted({port.number for service in services for port in service.ports}),
         to.get("port", {}).get("number"),
     )
     if not services:
@@ -161,8 +166,11 @@ def _destination(world: World, namespace: str, to: JSONMapping) -> Iterator[Find
 def _rules(world: World, config: Config) -> Iterator[Finding]:
     seen: set[bytes] = set()
     for index, rule in enumerate(config.spec.get("http", ())):
-        unnamed = ({key: value for key, value in one.items() if key != "name"} for one in rule.get("match") or [{}])
-        matches = {orjson.dumps(one, option=orjson.OPT_SORT_KEYS) for one in unnamed}
+        unnamed = (
+            {key: value for key, value in request_match.items() if key != "name"}
+            for request_match in rule.get("match") or [{}]
+        )
+        matches = {orjson.dumps(request_match, option=orjson.OPT_SORT_KEYS) for request_match in unnamed}
         if matches <= seen or not seen.isdisjoint((b"{}", b'{"uri":{"prefix":"/"}}', b'{"uri":{"regex":".*"}}')):
             yield Finding(
                 "VirtualServiceUnreachableRule",
@@ -192,7 +200,7 @@ def _bindings(world: World, config: Config) -> Iterator[Finding]:
         elif lost := [
             host
             for host in hosts
-            if not any(admitted_hosts(gateway, one, config.namespace, [host]) for one in gateway.spec["servers"])
+            if not any(admitted_hosts(gateway, server, config.namespace, [host]) for server in gateway.spec["servers"])
         ]:
             yield Finding(
                 "VirtualServiceHostNotFoundInGateway", f"one or more host {lost} not found in Gateway {name}."
@@ -201,9 +209,10 @@ def _bindings(world: World, config: Config) -> Iterator[Finding]:
 
 def _rivals(world: World, config: Config, host: str) -> Iterator[Finding]:
     names = [
-        f"{one.namespace}/{one.name}"
-        for one in world.all("VirtualService", f"host:{host}")
-        if MESH_GATEWAY in (one.spec.get("gateways") or [MESH_GATEWAY]) and world.is_visible(one, config.namespace)
+        f"{virtual_service.namespace}/{virtual_service.name}"
+        for virtual_service in world.all("VirtualService", f"host:{host}")
+        if MESH_GATEWAY in (virtual_service.spec.get("gateways") or [MESH_GATEWAY])
+        and world.is_visible(virtual_service, config.namespace)
     ]
     if len(names) > 1:
         text = f"The VirtualServices {','.join(names)} associated with mesh gateway define the same host {host}. Only one is used: merge them."
@@ -212,11 +221,11 @@ def _rivals(world: World, config: Config, host: str) -> Iterator[Finding]:
 
 def _destination_rule(world: World, config: Config) -> Iterator[Finding]:
     host = world.hostname(config.spec["host"], config.namespace)
-    if not any(covers(host, one.hostname) for one in services_in(world, "" if "*" in host else f"host:{host}")):
+    if not any(covers(host, service.hostname) for service in services_in(world, "" if "*" in host else f"host:{host}")):
         yield Finding("UnknownDestinationRuleHost", f'The host "{config.spec["host"]}" matches no service.')
 
     def parts(rule: Config) -> set[str]:
-        return {f"subset {one['name']}" for one in rule.spec.get("subsets", ())} | (
+        return {f"subset {subset['name']}" for subset in rule.spec.get("subsets", ())} | (
             rule.spec.keys() & {"trafficPolicy"}
         )
 
@@ -232,23 +241,25 @@ def _older(world: World, config: Config, index: str) -> list[Config]:
     """Return the older objects that are meant for the same workloads."""
     aim = config.namespace, config.selector, config.targets
     return [
-        one
-        for one in world.all(config.kind, index)
-        if one.seniority < config.seniority and (one.namespace, one.selector, one.targets) == aim
+        other
+        for other in world.all(config.kind, index)
+        if other.seniority < config.seniority and (other.namespace, other.selector, other.targets) == aim
     ]
 
 
 def _overlapping(world: World, config: Config) -> list[Config]:
     """Return the older objects that select one of the same pods by other labels."""
     older = [
-        one for one in world.all(config.kind, config.namespace) if one.selector and one.seniority < config.seniority
+        other
+        for other in world.all(config.kind, config.namespace)
+        if other.selector and other.seniority < config.seniority
     ]
     pods = (
         [pod for pod in world.all("Pod", config.namespace) if config.selects(pod.labels)]
         if older and config.selector
         else []
     )
-    return [one for one in older if any(one.selects(pod.labels) for pod in pods)]
+    return [config for config in older if any(config.selects(pod.labels) for pod in pods)]
 
 
 def _shadowing(world: World, config: Config) -> Iterator[Finding]:
@@ -301,7 +312,7 @@ def _providers(world: World, config: Config) -> Iterator[Finding]:
 
 
 def _gateway(world: World, config: Config) -> Iterator[Finding]:
-    for index, tls in enumerate(one.get("tls", {}) for one in config.spec["servers"]):
+    for index, tls in enumerate(server.get("tls", {}) for server in config.spec["servers"]):
         if tls.get("mode", "PASSTHROUGH") == "PASSTHROUGH" and tls.keys() & {"credentialName", "serverCertificate"}:
             yield Finding(
                 "SchemaWarning", f"spec.servers[{index}].tls: the mode PASSTHROUGH, the default, uses no certificates"
@@ -319,11 +330,11 @@ def _server_conflicts(world: World, config: Config) -> Iterator[Finding]:
     firsts: dict[tuple[int, str], tuple[Config, Protocol]] = {}
     names: dict[tuple[tuple[int, str], str], Config] = {}
     older = (
-        one
-        for one in world.all("Gateway")
-        if (one.selects(config.selector) or config.selects(one.selector)) and one.seniority < config.seniority
+        other
+        for other in world.all("Gateway")
+        if (other.selects(config.selector) or config.selects(other.selector)) and other.seniority < config.seniority
     )
-    for gateway, server in ((one, server) for one in (*older, config) for server in one.spec["servers"]):
+    for gateway, server in ((other, server) for other in (*older, config) for server in other.spec["servers"]):
         port = istio_port(server["port"])
         socket, protocol = (
             (port.number, server.get("bind", "")),
@@ -347,7 +358,7 @@ def _service_entry(world: World, config: Config) -> Iterator[Finding]:
         for own in world.all("Service", f"host:{service.hostname}"):
             if declared_by(world, own)[0].is_visible(config.namespace):
                 yield Finding("IneffectivePolicy", f"{own.origin} has the host {service.hostname} and goes first.")
-        if not service.addresses and any(one.protocol in (Protocol.TCP, Protocol.AUTO) for one in service.ports):
+        if not service.addresses and any(port.protocol in (Protocol.TCP, Protocol.AUTO) for port in service.ports):
             yield Finding(
                 "ServiceEntryAddressesRequired", "Without addresses this takes every TCP connection to its ports."
             )

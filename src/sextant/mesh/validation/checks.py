@@ -65,7 +65,7 @@ _MAX_MAGLEV: Final = 5_000_011
 def _malformations(config: Config) -> list[str]:
     if (size := len(orjson.dumps(config.spec))) > MAX_BYTES:
         return [f"spec: {size} bytes are more than the {MAX_BYTES} allowed"]
-    return [f"{one.field}: {one.body}" for one in schema_of(config.kind).validate({"spec": config.spec})]
+    return [f"{problem.field}: {problem.body}" for problem in schema_of(config.kind).validate({"spec": config.spec})]
 
 
 def problems(config: Config) -> list[str]:
@@ -139,12 +139,12 @@ def _check_value(name: str, value: Any) -> None:
         case "selector", {"matchExpressions": list()}:
             selector_from_label_selector(value)
         case ("requestHeaderModifier" | "responseHeaderModifier", dict()):
-            for one in (
+            for entry in (
                 *value.get("set", ()),
                 *value.get("add", ()),
                 *({"name": key} for key in value.get("remove", ())),
             ):
-                _check_header(one["name"], one.get("value", "").replace("%", ""))
+                _check_header(entry["name"], entry.get("value", "").replace("%", ""))
         case ("request" | "response", dict()):
             for key, text in (value.get("set", {}) | value.get("add", {})).items():
                 _check_header("x" if name == "request" and key.lower() in ("host", ":authority") else key, text)
@@ -167,7 +167,7 @@ def _check_istio_value(name: str, value: Any) -> None:
         case "sniHosts", str():
             _check_server_name(value)
         case "tableSize", int() if value:
-            is_prime = 1 < value <= _MAX_MAGLEV and all(value % one for one in range(2, isqrt(value) + 1))
+            is_prime = 1 < value <= _MAX_MAGLEV and all(value % divisor for divisor in range(2, isqrt(value) + 1))
             _require(is_prime, f"{value} is not a prime number of at most {_MAX_MAGLEV}")
         case "redirect", dict():
             _require(value.keys() - {"redirectCode"}, "redirect must specify URI, authority, scheme, or port")
@@ -236,8 +236,8 @@ def _overlaps(config: Config) -> Iterator[str]:
     """Hosts must not cover one another, and must cover the server names that the rules take."""
     hosts = dict.fromkeys(host.lower() for host in config.spec.get("hosts", ()))
     for host in hosts:
-        wider = (one for one in generalizations(host) if one != host and one in hosts)
-        yield from (f"spec.hosts: duplicate hosts in virtual service: {one} & {host}" for one in wider)
+        wider = (pattern for pattern in generalizations(host) if pattern != host and pattern in hosts)
+        yield from (f"spec.hosts: duplicate hosts in virtual service: {pattern} & {host}" for pattern in wider)
     for index, rule in enumerate(config.spec.get("tls", ())):
         for match in rule.get("match") or [{}]:
             if not match.get("sniHosts"):
@@ -254,7 +254,7 @@ def _check_rule(rule: JSONMapping, *, is_delegate: bool) -> None:
         "exactly one of route, redirect, directResponse and delegate is required",
     )
     _require(not (is_delegate and "delegate" in rule), "a delegate cannot delegate in turn")
-    weights = [one.get("weight", 0) for one in rule.get("route", ())]
+    weights = [destination.get("weight", 0) for destination in rule.get("route", ())]
     _require(len(weights) < 2 or 0 < sum(weights) < 2**32, f"total destination weight = {sum(weights)}")
     _require("route" in rule or "delegate" in rule or "rewrite" not in rule, "rewrite needs a route")
     rewrite = rule.get("rewrite", {})
@@ -275,7 +275,7 @@ def _check_rule(rule: JSONMapping, *, is_delegate: bool) -> None:
 
 
 def _destination_rule(config: Config) -> Iterator[str]:
-    names = [one["name"] for one in config.spec.get("subsets", ())]
+    names = [subset["name"] for subset in config.spec.get("subsets", ())]
     yield from _duplicates("spec.subsets", names)
     yield from (
         f"spec.subsets: name {name!r} is not a DNS label"
@@ -315,7 +315,8 @@ def _check_server(server: JSONMapping) -> None:
     _require(mode != "SIMPLE" or not tls.get("caCrl"), "CRL is not supported with SIMPLE TLS")
     if mode not in ("PASSTHROUGH", "ISTIO_MUTUAL") and not (tls.get("credentialName") or tls.get("credentialNames")):
         has_files = all(
-            {"serverCertificate", "privateKey"} <= one.keys() for one in tls.get("tlsCertificates") or [tls]
+            {"serverCertificate", "privateKey"} <= tls_certificate.keys()
+            for tls_certificate in tls.get("tlsCertificates") or [tls]
         )
         _require(has_files, f"{mode} TLS needs credentialName, or serverCertificate and privateKey")
         _require(
@@ -331,17 +332,17 @@ def _gateway(config: Config) -> Iterator[str]:
     for index, server in enumerate(servers):
         yield from _hosts(f"spec.servers[{index}].hosts", server["hosts"], is_scoped=True)
         yield from _failure(f"spec.servers[{index}]", _check_server, server)
-    yield from _duplicates("spec.servers[].port.name", [one["port"]["name"] for one in servers])
+    yield from _duplicates("spec.servers[].port.name", [server["port"]["name"] for server in servers])
 
 
 def _service_entry(config: Config) -> Iterator[str]:
     spec, resolution = config.spec, config.spec.get("resolution", "NONE")
     yield from _hosts("spec.hosts", spec["hosts"])
     for key in ("name", "number"):
-        yield from _duplicates(f"spec.ports[].{key}", [one[key] for one in spec.get("ports", ())])
+        yield from _duplicates(f"spec.ports[].{key}", [port[key] for port in spec.get("ports", ())])
     for index, port in enumerate(spec.get("ports", ())):
         yield from _failure(f"spec.ports[{index}]", _check_port, port)
-    for index, address in enumerate(one.get("address", "") for one in spec.get("endpoints", ())):
+    for index, address in enumerate(endpoint.get("address", "") for endpoint in spec.get("endpoints", ())):
         if not address.startswith("unix://"):
             yield from _failure(
                 f"spec.endpoints[{index}].address", _check_host if "DNS" in resolution else ip_address, address

@@ -40,7 +40,12 @@ def _request_authentication(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
     rules, nobody = [], {"jwks": NOBODYS_KEY}
     for rule in _rules(spec, "jwtRules") or [None]:
         keyless = {key: rule[key] for key in rule if key not in _KEY_SOURCES} if isinstance(rule, dict) else {}
-        rules.append(next((one for one in (rule, keyless | nobody) if is_valid({**spec, "jwtRules": [one]})), nobody))
+        rules.append(
+            next(
+                (fallback for fallback in (rule, keyless | nobody) if is_valid({**spec, "jwtRules": [fallback]})),
+                nobody,
+            )
+        )
     return {"jwtRules": rules if is_valid({"jwtRules": rules}) else [nobody]}
 
 

@@ -196,7 +196,7 @@ class Discovery:
             await clock.sleep(TICK_SECONDS)
             now = clock.monotonic()
             for group, clients in list(self.members.items()):
-                has_ttl = any(one.expiring for one in self.groups[group].served.values())
+                has_ttl = any(collection.expiring for collection in self.groups[group].served.values())
                 for client in list(clients):
                     client.tick(now, has_ttl=has_ttl)
 
@@ -238,7 +238,7 @@ class Discovery:
         if client.group is not None and resources:
             self.groups[client.group].refuse(resources, reason)
             self._schedule_push(client.group)
-        self._refused(Refusal(client.node, type_url, tuple(one.name for one in resources), reason))
+        self._refused(Refusal(client.node, type_url, tuple(resource.name for resource in resources), reason))
 
 
 class Client:

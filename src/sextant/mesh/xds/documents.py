@@ -98,7 +98,7 @@ def _arguments(name: str, document: Any) -> Any:
 @cache
 def _fields(name: str) -> dict[str, tuple[str, Converter | None]]:
     fields = message_class(name).DESCRIPTOR.fields
-    return {key: (one.name, _field_converter(one)) for one in fields for key in (one.name, one.json_name)}
+    return {key: (field.name, _field_converter(field)) for field in fields for key in (field.name, field.json_name)}
 
 
 def _field_converter(field: Any) -> Converter | None:
@@ -114,7 +114,7 @@ def _field_converter(field: Any) -> Converter | None:
 def _items(name: str, convert: Converter | None, given: Any) -> Any:
     if not isinstance(given, list | tuple):
         raise TypeError(f"{name} must be a list, not {given!r}")
-    return given if convert is None else [convert(one) for one in given]
+    return given if convert is None else [convert(element) for element in given]
 
 
 def _converter(field: Any) -> Converter | None:

@@ -97,7 +97,7 @@ class Exchange:
     @property
     def is_settled(self) -> bool:
         """Whether nothing is on its way, and nothing is held back."""
-        return self.due is None and all(one.waiting is None for one in self.subscriptions.values())
+        return self.due is None and all(subscription.waiting is None for subscription in self.subscriptions.values())
 
     def changed(self, snapshot: Snapshot, now: float) -> list[bytes]:
         """Take over what is to be served from now on and return the responses that can be sent."""
@@ -132,7 +132,7 @@ class Exchange:
         responses = []
         for type_url, subscription in self.subscriptions.items():
             expiring = self._snapshot.get(type_url, EMPTY).expiring
-            alive = [one for one in expiring if subscription.known.get(one.name) == one.version]
+            alive = [resource for resource in expiring if subscription.known.get(resource.name) == resource.version]
             if alive and self.is_delta and subscription.waiting is None:
                 responses.append(self._planner.heartbeat(type_url, alive))
         return responses
@@ -170,14 +170,17 @@ class Exchange:
         """
         sent = plan.resources
         words = {word.rstrip(":") for word in re.split(r"[\s,'\"]+", reason)}
-        named = sent if len(sent) == 1 else [one for one in sent if one.name in words]
+        named = sent if len(sent) == 1 else [resource for resource in sent if resource.name in words]
         if sent and plan.removed:
             subscription.again |= frozenset(plan.removed)
         if len(sent) <= 1 or not self.is_delta:
-            self._warming -= {need.name for one in named for need in one.needs}
+            self._warming -= {need.name for resource in named for need in resource.needs}
             self._refused(plan.type_url, named, reason)
         elif named:
-            subscription.suspects += ([one for one in sent if one.name not in words], *([one] for one in named))
+            subscription.suspects += (
+                [resource for resource in sent if resource.name not in words],
+                *([resource] for resource in named),
+            )
         else:
             subscription.suspects += (sent[: len(sent) // 2], sent[len(sent) // 2 :])
         subscription.synced = None
@@ -261,11 +264,11 @@ class Exchange:
     def _plan(self, type_url: str, subscription: Subscription, wanted: Collection, *, may_remove: bool) -> Plan | None:
         interest, known = subscription.interest, subscription.known
         while subscription.suspects:
-            part = [one for one in subscription.suspects[0] if one.name in known]
+            part = [resource for resource in subscription.suspects[0] if resource.name in known]
             subscription.suspects = subscription.suspects[1:]
             # what has changed meanwhile may change back, to a version that the client never took
-            subscription.again |= {one.name for one in part}
-            if current := [one for one in part if wanted.versions.get(one.name) == one.version]:
+            subscription.again |= {resource.name for resource in part}
+            if current := [resource for resource in part if wanted.versions.get(resource.name) == resource.version]:
                 return self._planner.exactly(type_url, current, known, is_delta=True)
         again = subscription.again
         if self.is_delta:

@@ -94,7 +94,10 @@ def _delta_request(data: bytes) -> Request:
         node=_node(found.get("node")),
         subscribe=_names(found, "_subscribe"),
         unsubscribe=_names(found, "_unsubscribe"),
-        versions={one.get("key", ""): one.get("value", "") for one in found.get("initial_resource_versions", ())},
+        versions={
+            initial_resource_version.get("key", ""): initial_resource_version.get("value", "")
+            for initial_resource_version in found.get("initial_resource_versions", ())
+        },
         nonce=found.get("response_nonce", ""),
         error=_error(found),
     )
@@ -102,7 +105,7 @@ def _delta_request(data: bytes) -> Request:
 
 def encode_response(type_url: str, version: str, nonce: str, resources: Iterable[Resource]) -> bytes:
     tail = {"version_info": version, "type_url": type_url, "nonce": nonce}
-    return b"".join((*(one.any_field for one in resources), SCHEMA["DiscoveryTail"].encode(tail)))
+    return b"".join((*(resource.any_field for resource in resources), SCHEMA["DiscoveryTail"].encode(tail)))
 
 
 def encode_delta_response(type_url: str, nonce: str, entries: Iterable[bytes], removed: Sequence[str] = ()) -> bytes:
@@ -114,7 +117,7 @@ def encode_delta_response(type_url: str, nonce: str, entries: Iterable[bytes], r
 
 def _names(found: Mapping[str, Any], suffix: str) -> list[str]:
     """A locator counts as its name: no resource here varies by dynamic parameters."""
-    located = [one.get("name", "") for one in found.get(f"resource_locators{suffix}", ())]
+    located = [entry.get("name", "") for entry in found.get(f"resource_locators{suffix}", ())]
     return [canonical_name(name) for name in (*found.get(f"resource_names{suffix}", ()), *located)]
 
 

@@ -55,20 +55,22 @@ class Plan:
 
     @cached_property
     def names(self) -> frozenset[str]:
-        return frozenset(one.name for one in self.resources).union(self.removed)
+        return frozenset(resource.name for resource in self.resources).union(self.removed)
 
     @cached_property
     def needs(self) -> Mapping[str, frozenset[str]]:
         """The names that the client asks for next, by type."""
-        needs = [need for one in self.resources for need in one.needs]
+        needs = [need for resource in self.resources for need in resource.needs]
         types = {need.type_url for need in needs}
-        return {one: frozenset(need.name for need in needs if need.type_url == one) for one in types}
+        return {type_url: frozenset(need.name for need in needs if need.type_url == type_url) for type_url in types}
 
     @cached_property
     def framed(self) -> bytes:
         """The response as gRPC sends it."""
         return frame(
-            encode_delta_response(self.type_url, self.nonce, (one.delta_field for one in self.resources), self.removed)
+            encode_delta_response(
+                self.type_url, self.nonce, (resource.delta_field for resource in self.resources), self.removed
+            )
         )
 
 
@@ -82,7 +84,7 @@ class StatePlan(Plan):
     @property
     def _version(self) -> str:
         """Say the same for the same resources, whichever server is asked."""
-        text = "\n".join(sorted(f"{one.name} {one.version}" for one in self.resources))
+        text = "\n".join(sorted(f"{resource.name} {resource.version}" for resource in self.resources))
         return blake2b(text.encode(), digest_size=8).hexdigest()
 
 
@@ -121,13 +123,13 @@ class Planner:
 
     def with_old(self, wanted: Collection, held: Sequence[Resource]) -> Collection:
         """Return ``wanted`` with what a client still has and is to lose later."""
-        if all(one.name in wanted.resources for one in held):
+        if all(resource.name in wanted.resources for resource in held):
             return wanted
         key = (id(wanted), id(held))
         if key not in self._unions:
             if len(self._unions) >= MEMORY:
                 self._unions.clear()
-            union = Collection({one.name: one for one in held} | dict(wanted.resources))
+            union = Collection({resource.name: resource for resource in held} | dict(wanted.resources))
             self._unions[key] = (union, wanted, held)
         return self._unions[key][0]
 
@@ -140,7 +142,9 @@ class Planner:
         return (Plan if is_delta else StatePlan)(type_url, next(self._numbers), resources, (), known)
 
     def heartbeat(self, type_url: str, resources: Sequence[Resource]) -> bytes:
-        return frame(encode_delta_response(type_url, str(next(self._numbers)), (one.entry() for one in resources)))
+        return frame(
+            encode_delta_response(type_url, str(next(self._numbers)), (resource.entry() for resource in resources))
+        )
 
     def _remember(self, key: object, plan: Plan | None, known: Versions, wanted: Collection) -> None:
         """Keep a plan with what its key means by identity, so that no other object takes that identity."""

@@ -29,9 +29,9 @@ class Quarantine:
 
     def refuse(self, resources: Iterable[Resource], reason: str) -> None:
         for bad in resources:
-            earlier = (one.resources.get(bad.name) for one in self._history.get(bad.type_url, ()))
+            earlier = (collection.resources.get(bad.name) for collection in self._history.get(bad.type_url, ()))
             self._substitutes.setdefault(
-                bad, next((one for one in earlier if one != bad and one not in self.reasons), None)
+                bad, next((resource for resource in earlier if resource != bad and resource not in self.reasons), None)
             )
             self.reasons[bad] = reason
         self._substitute()

@@ -124,8 +124,8 @@ def _needs(message: Any) -> Iterable[Need]:
         yield Need(ENDPOINTS, message.eds_cluster_config.service_name or message.name)
     elif type_url == LISTENER:
         for chain in (*message.filter_chains, message.default_filter_chain):
-            for one in chain.filters:
-                yield from _routes_of(one.typed_config, message.DESCRIPTOR.file.pool)
+            for network_filter in chain.filters:
+                yield from _routes_of(network_filter.typed_config, message.DESCRIPTOR.file.pool)
 
 
 def _routes_of(config: Any, pool: Any) -> Iterable[Need]:
@@ -154,7 +154,7 @@ class Collection:
     @cached_property
     def expiring(self) -> list[Resource]:
         """The resources that have a time to live."""
-        return [one for one in self.resources.values() if one.ttl_seconds]
+        return [resource for resource in self.resources.values() if resource.ttl_seconds]
 
 
 EMPTY: Final = Collection({})

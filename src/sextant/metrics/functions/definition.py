@@ -44,7 +44,7 @@ class UserFunction:
         for row, (times, values) in enumerate(given.series):
             starts, ends = np.searchsorted(times, [given.ends - given.length, given.ends], side="right")
             for step in np.flatnonzero(ends > starts):
-                window, scalars = slice(starts[step], ends[step]), (one[step] for one in given.scalars)
+                window, scalars = slice(starts[step], ends[step]), (scalar[step] for scalar in given.scalars)
                 found[row, step] = self.function(times[window] / 1000, values[window].copy(), *scalars)
         return found
 

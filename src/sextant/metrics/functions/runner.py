@@ -23,7 +23,7 @@ class FunctionRunner:
 
     def __init__(self, sources: Sequence[str], registry: Registry) -> None:
         factories = [registry.get(KIND, name) for name in registry.types(KIND)]
-        modules = [one.create(one.default_config(), {}).function.__module__ for one in factories]
+        modules = [factory.create(factory.default_config(), {}).function.__module__ for factory in factories]
         self._sources = list(dict.fromkeys([*modules, *sources]))
         self._turn = threading.Lock()
         self._worker: tuple[subprocess.Popen[bytes], Connection] | None = None
@@ -41,7 +41,7 @@ class FunctionRunner:
             signatures = _checked(self._exchange(self._spawn(), None, lambda: None))
         finally:
             self.close()
-        return tuple(replace(one, body=partial(self._call, one.name)) for one in signatures)
+        return tuple(replace(signature, body=partial(self._call, signature.name)) for signature in signatures)
 
     def close(self) -> None:
         worker, self._worker = self._worker, None

@@ -19,7 +19,7 @@ MEMORY_BYTES: Final = 2 << 30
 
 def _load(source: str) -> dict[str, UserFunction]:
     members = runpy.run_path(source) if source.endswith(".py") else vars(import_module(source))
-    found = {one.signature.name: one for one in members.values() if isinstance(one, UserFunction)}
+    found = {member.signature.name: member for member in members.values() if isinstance(member, UserFunction)}
     if not found:
         raise ValueError("nothing is decorated with range_function or vector_function")
     return found
@@ -46,7 +46,7 @@ def serve(descriptor: int, sources: Sequence[str]) -> None:
         except Exception as error:  # noqa: BLE001 - the user's code; the server reports it
             server.send(f"cannot load PromQL functions from {source}: {type(error).__name__}: {error}")
             return
-    server.send([one.signature for one in functions.values()])
+    server.send([function.signature for function in functions.values()])
     while True:
         try:
             name, given = server.recv()

@@ -69,7 +69,7 @@ def labelled(points: Iterable[Point], labels: Mapping[str, str]) -> Iterator[Poi
 
 def owners(obj: JSONObject) -> Iterator[Point]:
     """Yield a sample for each owner, or one with empty labels."""
-    for owner in [{"controller": False, **one} for one in at(obj, "metadata.ownerReferences", ())] or [{}]:
+    for owner in [{"controller": False, **reference} for reference in at(obj, "metadata.ownerReferences", ())] or [{}]:
         yield Point("owner", 1, texts(owner, owner_kind="kind", owner_name="name", owner_is_controller="controller"))
 
 

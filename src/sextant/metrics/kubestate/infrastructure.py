@@ -18,7 +18,7 @@ def node(obj: JSONObject) -> Iterator[Point]:
         kubelet_version="kubeletVersion",
         system_uuid="systemUUID",
     )
-    addresses = {one["type"]: one["address"] for one in at(obj, "status.addresses", ())}
+    addresses = {node_address["type"]: node_address["address"] for node_address in at(obj, "status.addresses", ())}
     info["internal_ip"] = addresses.get("InternalIP", "")
     yield Point("info", 1, info | texts(obj, provider_id="spec.providerID", pod_cidr="spec.podCIDR"))
     for label in at(obj, "metadata.labels", {}):

@@ -28,7 +28,9 @@ _CONDITIONS: Final = {
 
 
 def pod(obj: JSONObject) -> Iterator[Point]:
-    controller: JSONObject = next((one for one in at(obj, "metadata.ownerReferences", ()) if one.get("controller")), {})
+    controller: JSONObject = next(
+        (reference for reference in at(obj, "metadata.ownerReferences", ()) if reference.get("controller")), {}
+    )
     info = texts(
         obj,
         host_ip="status.hostIP",

@@ -136,14 +136,16 @@ def check_discovery(
     except (SettingsError, OSError) as error:
         errors.write(f"Cannot load config {error}\n")
         return FAILURE
-    job = next((one for one in jobs if one.job_name == job_name), None)
+    job = next((job for job in jobs if job.job_name == job_name), None)
     if job is None:
         errors.write(f"Job {job_name} not found. Choose one of:\n")
-        errors.write("".join(f"\t{one.job_name}\n" for one in jobs))
+        errors.write("".join(f"\t{job.job_name}\n" for job in jobs))
         return FAILURE
     found = asyncio.run(_found(job, registry, seconds))
     output.write(
-        orjson.dumps([_shown(job, *one) for one in found], option=orjson.OPT_INDENT_2 | orjson.OPT_SORT_KEYS).decode()
+        orjson.dumps(
+            [_shown(job, *problem) for problem in found], option=orjson.OPT_INDENT_2 | orjson.OPT_SORT_KEYS
+        ).decode()
     )
     return SUCCESS
 

@@ -28,7 +28,7 @@ class Command:
     @property
     def usage(self) -> str:
         flags = " [<flags>]" if self.flags else ""
-        return f"{self.words}{flags}{''.join(f' {_shown(one)}' for one in self.arguments)}"
+        return f"{self.words}{flags}{''.join(f' {_shown(argument)}' for argument in self.arguments)}"
 
 
 def _shown(argument: str) -> str:
@@ -98,14 +98,16 @@ def read_line(words: Sequence[str], commands: Sequence[Command], common: Mapping
             break
         if word.startswith("-") and word != "-":
             # a flag may stand before the last word of its command
-            possible = [one for one in commands if f"{one.words} ".startswith(f"{path} ")]
-            known = {**common, **{name: default for one in possible for name, default in one.flags.items()}}
-            name, value = _flag(word, rest, known, {key: name for one in possible for key, name in one.short.items()})
+            possible = [command for command in commands if f"{command.words} ".startswith(f"{path} ")]
+            known = {**common, **{name: default for command in possible for name, default in command.flags.items()}}
+            name, value = _flag(
+                word, rest, known, {key: name for command in possible for key, name in command.short.items()}
+            )
             given.setdefault(name, []).append(value)
         elif found is None:
             path = f"{path} {word}".strip()
-            found = next((one for one in commands if one.words == path), None)
-            if found is None and not any(one.words.startswith(f"{path} ") for one in commands):
+            found = next((command for command in commands if command.words == path), None)
+            if found is None and not any(command.words.startswith(f"{path} ") for command in commands):
                 raise LineError(f'expected command but got "{word}"')
         else:
             arguments.append(word)

@@ -82,7 +82,7 @@ def families(text: bytes) -> list[Family]:
         name = dict(labels).get(NAME, "")
         family = found.get(name) or _whole(found, name) or found.setdefault(name, Family(name))
         family.series.append(labels)
-    return [one for one in found.values() if one.series]
+    return [metric_family for metric_family in found.values() if metric_family.series]
 
 
 def _whole(found: dict[str, Family], name: str) -> Family | None:
@@ -123,7 +123,7 @@ def problems(family: Family) -> Iterator[str]:
 
 
 def _misleading(family: Family) -> Iterator[str]:
-    kind, labels = family.type, {label for one in family.series for label, _ in one}
+    kind, labels = family.type, {label for timeseries in family.series for label, _ in timeseries}
     if kind != "histogram" and family.name.endswith("_bucket"):
         yield 'non-histogram metrics should not have "_bucket" suffix'
     for suffix in ("_count", "_sum"):
@@ -138,5 +138,5 @@ def _misleading(family: Family) -> Iterator[str]:
 def _base(part: str) -> str:
     if part in _BASE:
         return _BASE[part]
-    prefix = next((one for one in _PREFIXES if part.startswith(one) and part[len(one) :] in _BASE), "")
+    prefix = next((prefix for prefix in _PREFIXES if part.startswith(prefix) and part[len(prefix) :] in _BASE), "")
     return _BASE[part[len(prefix) :]] if prefix else ""

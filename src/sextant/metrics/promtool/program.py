@@ -72,16 +72,16 @@ class Promtool:
     def usage(self, arguments: Sequence[str] = ()) -> str:
         """List all commands, or those that the arguments begin to name with their flags."""
         path = " ".join(word for word in arguments if word != "help" and not word.startswith("-"))
-        named = [one for one in self._commands if path and one.words.startswith(path)]
+        named = [command for command in self._commands if path and command.words.startswith(path)]
         lines = [
             "usage: promtool [<flags>] <command> [<args> ...]\n\nTooling for the Prometheus monitoring system.\n\nCommands:"
         ]
-        for one in named or self._commands:
+        for candidate in named or self._commands:
             flags = [
                 f"    --{name}" if default is False else f'    --{name}="{default}"'
-                for name, default in one.flags.items()
+                for name, default in candidate.flags.items()
             ]
-            lines += [one.usage, f"    {one.text}", *(flags if named else ()), ""]
+            lines += [candidate.usage, f"    {candidate.text}", *(flags if named else ()), ""]
         example = [] if named else ["Example: promtool check config prometheus.yml", ""]
         return "\n".join([*lines, *example])
 

@@ -81,8 +81,11 @@ class Server:
     ) -> Iterable[tuple[Labels, Iterable[tuple[float, float]]]]:
         """Ask for an expression over time, as backfilling of rules does."""
         data = self.ask("query_range", {"query": query, "start": start, "end": end, "step": step})
-        for one in data["result"]:
-            yield labels_of(one["metric"]), [(float(time), float(value)) for time, value in one.get("values", ())]
+        for timeseries in data["result"]:
+            yield (
+                labels_of(timeseries["metric"]),
+                [(float(time), float(value)) for time, value in timeseries.get("values", ())],
+            )
 
 
 def braced(labels: Mapping[str, str]) -> str:
@@ -102,12 +105,14 @@ def result_text(data: Any) -> str:
     if kind in ("scalar", "string"):
         return f"scalar: {_sample(*result)}" if kind == "scalar" else str(result[1])
     lines = []
-    for one in result:
+    for timeseries in result:
         if kind == "vector":
-            lines.append(f"{shown(one['metric'])} => {_sample(*one.get('value') or one['histogram'])}")
+            lines.append(
+                f"{shown(timeseries['metric'])} => {_sample(*timeseries.get('value') or timeseries['histogram'])}"
+            )
         else:
-            lines.append(f"{shown(one['metric'])} =>")
-            lines += (_sample(*sample) for sample in (*one.get("values", ()), *one.get("histograms", ())))
+            lines.append(f"{shown(timeseries['metric'])} =>")
+            lines += (_sample(*sample) for sample in (*timeseries.get("values", ()), *timeseries.get("histograms", ())))
     return "\n".join(lines)
 
 

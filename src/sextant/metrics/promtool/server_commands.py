@@ -119,7 +119,9 @@ def _analyze(line: Line) -> int:
     line.choice("type", ("histogram",))
     time, length = seconds_of(line, "time", SystemClock().now()), line.text("duration") or "1h"
     answers = (_ask(line, "query", {"query": f"{match}[{length}]", "time": time}) for match in line.texts("match"))
-    sys.stdout.writelines(f"{text}\n" for text in bucket_report([one for data in answers for one in data["result"]]))
+    sys.stdout.writelines(
+        f"{text}\n" for text in bucket_report([timeseries for data in answers for timeseries in data["result"]])
+    )
     return 0
 
 

@@ -76,7 +76,10 @@ class RemoteReader:
         query = {
             "start_timestamp_ms": start,
             "end_timestamp_ms": end,
-            "matchers": [{"type": OPERATORS.index(one.op), "name": one.name, "value": one.value} for one in matchers],
+            "matchers": [
+                {"type": OPERATORS.index(matcher.op), "name": matcher.name, "value": matcher.value}
+                for matcher in matchers
+            ],
         }
         request = V1["ReadRequest"](queries=[query], accepted_response_types=[STREAMED_CHUNKS, SAMPLES])
         url = self.settings.url
@@ -102,7 +105,7 @@ class RemoteReader:
 
 
 def _without(group: SeriesGroup, names: Mapping[str, Any]) -> SeriesGroup:
-    labels = [labels_of(pair for pair in one if pair[0] not in names) for one in group.labels]
+    labels = [labels_of(pair for pair in label if pair[0] not in names) for label in group.labels]
     return SeriesGroup(labels, group.times, group.values, group.histograms)
 
 

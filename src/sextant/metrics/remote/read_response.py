@@ -146,8 +146,8 @@ def read_result(data: bytes) -> list[SeriesGroup]:
         raise ValueError(f"responses: want 1, got {len(response.results)}")
     rows: dict[Labels, Row] = {}
     for series in response.results[0].timeseries:
-        found = [(one.timestamp, one.value) for one in series.samples]
-        found += [(one.timestamp, value_of(one)) for one in series.histograms]
+        found = [(sample.timestamp, sample.value) for sample in series.samples]
+        found += [(histogram.timestamp, value_of(histogram)) for histogram in series.histograms]
         histograms = {time: value for time, value in found if isinstance(value, Histogram)}
         values = np.array([ABSENT if isinstance(value, Histogram) else value for _, value in found], np.float64)
         _add(rows, _labels(series), np.array([time for time, _ in found], np.int64), values, histograms)

@@ -97,8 +97,8 @@ class RuleManager:
 
     async def stop(self) -> None:
         running, self._running = self._running, {}
-        for one in running.values():
-            await one.tasks.cancel()
+        for evaluation in running.values():
+            await evaluation.tasks.cancel()
         await self._cleaning.cancel()
         self._host = None
 

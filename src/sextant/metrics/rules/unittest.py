@@ -143,7 +143,9 @@ class Trial:
                 for place, value in enumerate(values)
                 if value.sample is not None
             ]
-        return sorted((sample for one in samples.values() for sample in one), key=lambda sample: sample.time)
+        return sorted(
+            (sample for timeseries in samples.values() for sample in timeseries), key=lambda sample: sample.time
+        )
 
     def _groups(self) -> list[Group]:
         surroundings = Surroundings(self._group.external_labels, self._group.external_url)

@@ -190,9 +190,9 @@ class Upkeep:
         self.blocks.is_stopping = True
         async with self._busy:
             log = self._writer.log
-            for one in [*self._closing, *([log] if log else [])]:
-                await asyncio.to_thread(one.sync)
-                one.close()
+            for wal in [*self._closing, *([log] if log else [])]:
+                await asyncio.to_thread(wal.sync)
+                wal.close()
             self._closing.clear()
 
     async def _write_heads(self) -> None:
@@ -211,11 +211,11 @@ class Upkeep:
             self.problem = ""
             exemplars, metadata = self._writer.exemplars.all(), dict(self._writer.metadata)
             await asyncio.to_thread(checkpoint.save, self._keepsakes, exemplars, metadata)
-            self.older = tuple(one for one in self.older if one is not older)
+            self.older = tuple(wal for wal in self.older if wal is not older)
             self._drop_log(older)
 
     def _drop_log(self, older: OlderHead) -> None:
-        for log in [one for one in self._closing if one.path == older.log]:
+        for log in [wal for wal in self._closing if wal.path == older.log]:
             log.close()
             self._closing.remove(log)
         if older.is_damaged:

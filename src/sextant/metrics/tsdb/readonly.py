@@ -33,7 +33,7 @@ class View(Queries):
     @property
     def metas(self) -> list[BlockMeta]:
         """What is known of the blocks, in the order of time."""
-        found = [block.meta for block in self.blocks] + [one.meta for one in self._foreign.values()]
+        found = [block.meta for block in self.blocks] + [block.meta for block in self._foreign.values()]
         return sorted(found, key=lambda meta: (meta.start, meta.end, meta.ulid))
 
     def sizes(self) -> dict[str, int]:
@@ -46,15 +46,15 @@ class View(Queries):
     def of_block(self, ulid: str) -> list[Source]:
         """Return what a block holds; nothing if there is none of this name."""
         found: list[Source] = [block for block in self.blocks if block.meta.ulid == ulid]
-        for one in self._foreign.values():
-            found += one.heads() if one.meta.ulid == ulid else []
+        for foreign in self._foreign.values():
+            found += foreign.heads() if foreign.meta.ulid == ulid else []
         return found
 
     def sources(self, start: int, end: int) -> list[Source]:
         found: list[Source] = [*self.heads, *self.blocks]
-        for one in self._foreign.values():
-            if one.meta.start <= end and one.meta.end > start:
-                found += one.heads()
+        for block in self._foreign.values():
+            if block.meta.start <= end and block.meta.end > start:
+                found += block.heads()
         return [source for source in found if source.first_time <= end and source.last_time >= start]
 
     @property

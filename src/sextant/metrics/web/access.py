@@ -86,5 +86,5 @@ class Access:
 
 def _has_name(identity: TLSIdentity | None, allowed: Sequence[str]) -> bool:
     extensions = x509.load_der_x509_certificate(identity.der).extensions if identity else ()
-    lists = (one.value for one in extensions if isinstance(one.value, x509.SubjectAlternativeName))
+    lists = (extension.value for extension in extensions if isinstance(extension.value, x509.SubjectAlternativeName))
     return any(str(name.value) in allowed for names in lists for name in names)

@@ -58,8 +58,8 @@ class Federation:
 
         def work() -> bytes:
             samples: dict[Labels, _Sample] = {}
-            for one in matchers:
-                samples |= {sample[1]: sample for sample in self._newest(one, now)}
+            for matcher in matchers:
+                samples |= {sample[1]: sample for sample in self._newest(matcher, now)}
             return b"".join(write(self._labelled(sorted(samples.values())), takes_all=takes_all))
 
         return Response(200, [("content-type", kind)], await asyncio.to_thread(work))

@@ -266,11 +266,11 @@ class Exemplars:
                     "seriesLabels": dict(labels),
                     "exemplars": [
                         {
-                            "labels": dict(one.labels),
-                            "value": value_text(one.value),
-                            "timestamp": orjson.Fragment(seconds(one.time)),
+                            "labels": dict(exemplar.labels),
+                            "value": value_text(exemplar.value),
+                            "timestamp": orjson.Fragment(seconds(exemplar.time)),
                         }
-                        for one in exemplars
+                        for exemplar in exemplars
                     ],
                 }
                 for labels, exemplars in found

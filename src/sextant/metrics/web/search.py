@@ -57,7 +57,7 @@ class Search:
         ]
         if self.subject == "metric_names" and _boolean(form, "include_metadata", "false"):
             known = (await self.metadata(Form(()))).data
-            results = [one | _metadata(one["name"], known) for one in results]
+            results = [result | _metadata(result["name"], known) for result in results]
         lines: list[JSONObject] = [{"results": results[at : at + size]} for at in range(0, len(results) or 1, size)]
         lines.append({"status": "success", "has_more": len(ranked) > limit})
         body = b"".join(orjson.dumps(line) + b"\n" for line in lines)
@@ -99,8 +99,8 @@ def _scorer(form: Form) -> Callable[[str], float | None]:
 
 def _metadata(name: str, known: JSONObject) -> JSONObject:
     family, _, suffix = name.rpartition("_")
-    found = known.get(name) or [one for one in known.get(family, ()) if suffix in _SUFFIXES.get(one["type"], ())]
-    return {key: value for one in found[:1] for key, value in one.items() if value}
+    found = known.get(name) or [entry for entry in known.get(family, ()) if suffix in _SUFFIXES.get(entry["type"], ())]
+    return {key: value for entry in found[:1] for key, value in entry.items() if value}
 
 
 def _positive(form: Form, name: str, default: int) -> int:

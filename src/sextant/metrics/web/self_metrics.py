@@ -32,7 +32,8 @@ def own_metrics(
         labelled(len(pool.active) + pool.dropped_count, config=name, name="scrape") for name, pool in pools.items()
     )
     described = (
-        labelled(sum(len(one.state.metadata) for one in pool.active), scrape_job=name) for name, pool in pools.items()
+        labelled(sum(len(target.state.metadata) for target in pool.active), scrape_job=name)
+        for name, pool in pools.items()
     )
     return [
         *_family("build_info", "The version whose API is served.", labelled(1, version=PROMETHEUS_VERSION)),
@@ -83,10 +84,10 @@ def _storage_lines(storage: Storage) -> Iterator[str]:
 def _rule_lines(rules: RuleManager) -> Iterator[str]:
     groups = rules.groups
     for name, text, values in (
-        ("last_duration_seconds", "Duration of the last evaluation.", [one.duration for one in groups]),
-        ("last_evaluation_timestamp_seconds", "Time of the last evaluation.", [one.evaluated_at for one in groups]),
-        ("interval_seconds", "The interval of a group.", [one.interval for one in groups]),
-        ("rules", "Number of rules.", [float(len(one.rules)) for one in groups]),
+        ("last_duration_seconds", "Duration of the last evaluation.", [group.duration for group in groups]),
+        ("last_evaluation_timestamp_seconds", "Time of the last evaluation.", [group.evaluated_at for group in groups]),
+        ("interval_seconds", "The interval of a group.", [group.interval for group in groups]),
+        ("rules", "Number of rules.", [float(len(group.rules)) for group in groups]),
     ):
         samples = (labelled(value, rule_group=";".join(one.key)) for one, value in zip(groups, values, strict=True))
         yield from _family(f"rule_group_{name}", text, *samples)

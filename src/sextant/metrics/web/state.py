@@ -47,7 +47,7 @@ class Targets:
         state, wanted = form.text("state").lower(), form.text("scrapePool")
         pools = [(name, pool) for name, pool in sorted(self._scrapes.pools.items()) if wanted in ("", name)]
         has_active, has_dropped = state in ("", "any", "active"), state in ("", "any", "dropped")
-        active = [self._target(name, one) for name, pool in pools for one in pool.active] if has_active else []
+        active = [self._target(name, target) for name, pool in pools for target in pool.active] if has_active else []
         dropped = [
             {"discoveredLabels": dict(labels), "scrapePool": name}
             for name, pool in pools
@@ -110,12 +110,12 @@ class Targets:
         except ParseError as error:
             raise invalid("match_target", error) from error
         found: list[dict[str, Any]] = []
-        for one in self._active():
-            if matches_all(matchers, one.target.labels):
-                target = dict(one.target.labels)
+        for active in self._active():
+            if matches_all(matchers, active.target.labels):
+                target = dict(active.target.labels)
                 found += [
                     {"target": target, **({} if metric else {"metric": name}), **_described(known)}
-                    for name, known in one.state.metadata.items()
+                    for name, known in active.state.metadata.items()
                     if metric in ("", name)
                 ]
         return Answer(found if limit < 0 else found[:limit])
@@ -123,8 +123,8 @@ class Targets:
     async def metadata(self, form: Form) -> Answer:
         limit, each, metric = _count(form, "limit"), _count(form, "limit_per_metric"), form.text("metric")
         found: dict[str, list[dict[str, str]]] = {}
-        for one in self._active():
-            for name, known in one.state.metadata.items():
+        for target in self._active():
+            for name, known in target.state.metadata.items():
                 described = _described(known)
                 if metric not in ("", name) or described in found.get(name, ()):
                     continue
@@ -133,7 +133,7 @@ class Targets:
         return Answer(found if limit < 0 else dict(list(found.items())[:limit]))
 
     def _active(self) -> Iterable[ActiveTarget]:
-        return (one for _, pool in sorted(self._scrapes.pools.items()) for one in pool.active)
+        return (target for _, pool in sorted(self._scrapes.pools.items()) for target in pool.active)
 
 
 def _described(metadata: Metadata) -> dict[str, str]:
@@ -239,7 +239,7 @@ def _rules(group: Group, form: Form, kind: str, *, has_alerts: bool) -> list[dic
         for rule in group.rules
         if kind in ("", "alert" if isinstance(rule, AlertingRule) else "record")
         and (not names or rule.name in names)
-        and (not selectors or any(matches_all(one, labels_of(rule.labels)) for one in selectors))
+        and (not selectors or any(matches_all(selector, labels_of(rule.labels)) for selector in selectors))
     ]
 
 

@@ -65,7 +65,10 @@ class ImageCollector:
         """Look at the disk; remove images if it is too full."""
         now = self._clock.monotonic()
         images = await self._cri.images()
-        in_use = {str(one.get("imageId") or one.get("imageRef") or "") for one in await self._cri.containers()}
+        in_use = {
+            str(container.get("imageId") or container.get("imageRef") or "")
+            for container in await self._cri.containers()
+        }
         self._note(images, in_use, now)
         place = ((await self._cri.image_file_system()).get("fsId") or {}).get("mountpoint")
         if not place or not await asyncio.to_thread(Path(place).is_dir):

@@ -53,9 +53,9 @@ class LocalStorageWatch:
     async def _layers(self) -> dict[str, dict[str, int]]:
         """The bytes of every container's writable layer, by pod and name."""
         found: dict[str, dict[str, int]] = {}
-        for one in await self._cri.container_stats():
-            labels = (one.get("attributes") or {}).get("labels") or {}
-            used = ((one.get("writableLayer") or {}).get("usedBytes") or {}).get("value") or 0
+        for entry in await self._cri.container_stats():
+            labels = (entry.get("attributes") or {}).get("labels") or {}
+            used = ((entry.get("writableLayer") or {}).get("usedBytes") or {}).get("value") or 0
             found.setdefault(labels.get(POD_UID) or "", {})[labels.get(CONTAINER_NAME) or ""] = int(used)
         return found
 
@@ -73,7 +73,9 @@ def _total_limit(pod: JSONMapping) -> Quantity | None:
 
 def _on_disk(pod: JSONMapping) -> dict[str, JSONMapping]:
     """The emptyDirs that use the disk; the kernel bounds those in memory."""
-    sources = {one["name"]: one["emptyDir"] or {} for one in pod["spec"].get("volumes") or () if "emptyDir" in one}
+    sources = {
+        volume["name"]: volume["emptyDir"] or {} for volume in pod["spec"].get("volumes") or () if "emptyDir" in volume
+    }
     return {name: one for name, one in sources.items() if one.get("medium") != "Memory"}
 
 
@@ -83,7 +85,10 @@ def _sized_volumes(pod: JSONMapping) -> dict[str, str]:
 
 def _storage_limits(pod: JSONMapping) -> dict[str, str]:
     containers = (*app_containers(pod), *sidecars(pod))
-    limits = {one["name"]: ((one.get("resources") or {}).get("limits") or {}).get(STORAGE) for one in containers}
+    limits = {
+        container["name"]: ((container.get("resources") or {}).get("limits") or {}).get(STORAGE)
+        for container in containers
+    }
     return {name: limit for name, limit in limits.items() if limit}
 
 

@@ -83,8 +83,8 @@ class Zone:
             self._add_port(base, port.get("name") or "", port.get("protocol") or "TCP", port["port"], base)
 
     def _add_headless(self, base: str, spec: JSONMapping, slices: list[JSONMapping]) -> None:
-        for one in slices:
-            for endpoint in one.get("endpoints") or ():
+        for endpoint_slice in slices:
+            for endpoint in endpoint_slice.get("endpoints") or ():
                 if takes_traffic(endpoint) or spec.get("publishNotReadyAddresses"):
                     for address in filter(_is_address, endpoint.get("addresses") or ()):
                         self._add_endpoint(base, address, endpoint.get("hostname") or "")
@@ -130,10 +130,10 @@ def _endpoint_name(base: str, endpoint: Endpoint) -> str:
 def build_zone(domain: str, serial: int, services: Iterable[JSONMapping], slices: Iterable[JSONMapping]) -> Zone:
     """The zone of everything present."""
     by_service: dict[tuple[str, str], list[JSONMapping]] = {}
-    for one in slices:
-        meta = one["metadata"]
+    for endpoint_slice in slices:
+        meta = endpoint_slice["metadata"]
         service = (meta.get("labels") or {}).get(SERVICE_NAME_LABEL, "")
-        by_service.setdefault((meta["namespace"], service), []).append(one)
+        by_service.setdefault((meta["namespace"], service), []).append(endpoint_slice)
     zone = Zone(domain, serial)
     for service in services:
         meta = service["metadata"]

@@ -34,7 +34,7 @@ class PodLogs:
         """The log of one container, of the run before with ``previous``, for as long as it runs with ``follow``."""
         options = log_options(query, self._host.clock.now())
         name = pod["metadata"]["name"]
-        if container not in [one["name"] for one in every_container(pod)]:
+        if container not in [container["name"] for container in every_container(pod)]:
             raise RequestError(404, f'container "{container}" not found in pod "{name}"')
         run = await self._run(pod, container, is_previous=is_true(query, "previous"))
         directory = log_directory(pod, self._root) / container
@@ -114,9 +114,9 @@ def why(pod: Mapping[str, Any], container: str) -> str:
 def _waiting_reason(pod: Mapping[str, Any], container: str) -> str:
     status = pod.get("status") or {}
     for key in _STATUS_KEYS:
-        for one in status.get(key) or ():
-            reason = ((one.get("state") or {}).get("waiting") or {}).get("reason")
-            if one["name"] == container and reason:
+        for entry in status.get(key) or ():
+            reason = ((entry.get("state") or {}).get("waiting") or {}).get("reason")
+            if entry["name"] == container and reason:
                 return str(reason)
     return ""
 

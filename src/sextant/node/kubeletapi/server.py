@@ -147,7 +147,9 @@ class KubeletServer:
         if not request.is_websocket:
             raise RequestError(400, f"{verb} needs SPDY/3.1 or a WebSocket with one of {', '.join(CHANNEL_PROTOCOLS)}")
         offered = request.websocket_protocols
-        protocol = next((one for one in offered if one in CHANNEL_PROTOCOLS), "" if not offered else None)
+        protocol = next(
+            (protocol for protocol in offered if protocol in CHANNEL_PROTOCOLS), "" if not offered else None
+        )
         if protocol is None:
             raise RequestError(400, f"no known subprotocol in {offered} (known: {', '.join(CHANNEL_PROTOCOLS)})")
         dialect = Dialect(protocol)
@@ -160,7 +162,14 @@ class KubeletServer:
         sandbox = observed.sandbox
         if sandbox is None or not sandbox.is_ready:
             raise RequestError(400, f'pod "{pod["metadata"]["name"]}" has no running sandbox')
-        protocol = next((one for one in request.websocket_protocols if one in PORT_FORWARD_PROTOCOLS), "")
+        protocol = next(
+            (
+                websocket_protocol
+                for websocket_protocol in request.websocket_protocols
+                if websocket_protocol in PORT_FORWARD_PROTOCOLS
+            ),
+            "",
+        )
         names_none = request.is_websocket and not request.websocket_protocols
         if not (protocol or names_none or is_spdy(request)):
             raise RequestError(400, f"port-forward needs SPDY/3.1 or a WebSocket with one of {PORT_FORWARD_PROTOCOLS}")

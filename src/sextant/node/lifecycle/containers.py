@@ -71,9 +71,11 @@ class ContainerStarter:
 
     async def _images_of_volumes(self, pod: JSONObject, container: JSONObject, start: Start) -> dict[str, JSONObject]:
         """Make the images present that the container mounts; returns the CRI ImageSpecs by volume."""
-        sources = {one["name"]: one["image"] for one in pod["spec"].get("volumes") or () if one.get("image")}
+        sources = {
+            volume["name"]: volume["image"] for volume in pod["spec"].get("volumes") or () if volume.get("image")
+        }
         found = {}
-        for volume in dict.fromkeys(one["name"] for one in container.get("volumeMounts") or ()):
+        for volume in dict.fromkeys(volume_mount["name"] for volume_mount in container.get("volumeMounts") or ()):
             if not (source := sources.get(volume)):
                 continue
             place = (start.name, start.attempt, volume)

@@ -81,7 +81,7 @@ async def _http_get(action: JSONMapping, container: JSONMapping, address: str) -
     scheme = (action.get("scheme") or "HTTP").lower()
     host = action.get("host") or address
     origin = f"{scheme}://{f'[{host}]' if ':' in host else host}:{port_number(action['port'], container)}"
-    headers = [(one["name"], one.get("value") or "") for one in action.get("httpHeaders") or ()]
+    headers = [(http_header["name"], http_header.get("value") or "") for http_header in action.get("httpHeaders") or ()]
     named = next((value for name, value in headers if name.lower() == "host"), "")
     if not any(name.lower() == "user-agent" for name, _ in headers):
         headers.append(("user-agent", "kube-probe/1.37"))

@@ -74,7 +74,10 @@ class ProbeManager:
     ) -> Probes:
         """The verdicts on what runs now; starts the probes of new runs once their hook is done, ends those of dead ones."""
         awaiting, unready, dead = set(), set(), set()
-        runs = [(one, observed.latest(one["name"])) for one in (*app_containers(pod), *init_containers(pod))]
+        runs = [
+            (container, observed.latest(container["name"]))
+            for container in (*app_containers(pod), *init_containers(pod))
+        ]
         self._running = frozenset(run.id for _, run in runs if run is not None and run.is_running)
         self._forget_dead()
         for container, run in runs:
@@ -217,7 +220,7 @@ async def attentive_timeout(seconds: float) -> AsyncIterator[None]:
 
 def _expanded(command: list[str], container: JSONMapping) -> list[str]:
     """As for the kubelet, ``$(NAME)`` knows only the values that stand in the spec."""
-    stated = {one["name"]: one.get("value") or "" for one in container.get("env") or ()}
+    stated = {variable["name"]: variable.get("value") or "" for variable in container.get("env") or ()}
     return [expand(word, stated) for word in command]
 
 
@@ -228,10 +231,10 @@ def _title(kind: str) -> str:
 def _remembered(pod: JSONMapping, run: Container, kind: str) -> bool | None:
     """What the API says of this very run: None where it says nothing good."""
     status = pod.get("status") or {}
-    for one in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
-        if one["name"] == run.name and str(one.get("containerID") or "").endswith(f"://{run.id}"):
+    for entry in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
+        if entry["name"] == run.name and str(entry.get("containerID") or "").endswith(f"://{run.id}"):
             if kind == "startupProbe":
-                return True if one.get("started") else None
+                return True if entry.get("started") else None
             if kind == "readinessProbe":
-                return True if one.get("ready") else None
+                return True if entry.get("ready") else None
     return None

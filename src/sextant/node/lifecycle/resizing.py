@@ -92,7 +92,9 @@ class PodResizer:
 
     async def _update(self, pod: JSONObject, run: Container) -> None:
         cri, capacity, old = self._services.cri, self._services.memory_capacity, self.actual(pod)
-        before, after = (linux_resources(one, find_container(one, run.name), capacity) for one in (old, pod))
+        before, after = (
+            linux_resources(version, find_container(version, run.name), capacity) for version in (old, pod)
+        )
         if (limit := after.get("memoryLimitInBytes")) and limit < before.get("memoryLimitInBytes", capacity):
             stats = (await cri.call(RUNTIME, "ContainerStats", {"containerId": run.id})).get("stats", {})
             if (used := stats.get("memory", {}).get("workingSetBytes", {}).get("value", 0)) >= limit:

@@ -104,7 +104,10 @@ class PodServices:
 
     def has_feature(self, handler: str, feature: str) -> bool:
         handlers = (self.node().get("status") or {}).get("runtimeHandlers") or ()
-        return any(one.get("name", "") == handler and one.get("features", {}).get(feature) for one in handlers)
+        return any(
+            candidate.get("name", "") == handler and candidate.get("features", {}).get(feature)
+            for candidate in handlers
+        )
 
     async def make_volumes(self, pod: JSONObject) -> dict[str, Path]:
         return await self.volumes.make(Context(pod, self.node(), self.objects))
@@ -144,7 +147,11 @@ class PodServices:
 
     async def pull_secrets(self, pod: JSONObject) -> list[JSONObject]:
         namespace = pod["metadata"]["namespace"]
-        names = [one["name"] for one in pod["spec"].get("imagePullSecrets") or () if one.get("name")]
+        names = [
+            image_pull_secret["name"]
+            for image_pull_secret in pod["spec"].get("imagePullSecrets") or ()
+            if image_pull_secret.get("name")
+        ]
         found = [await self.objects.get("Secret", namespace, name) for name in names]
         return [secret for secret in found if secret is not None]
 
@@ -171,9 +178,13 @@ class PodServices:
 
 def field_path(pod: Mapping[str, Any], name: str) -> str:
     """Where in the pod a container stands, as events refer to it."""
-    if any(one["name"] == name for one in app_containers(pod)):
+    if any(container["name"] == name for container in app_containers(pod)):
         return f"spec.containers{{{name}}}"
-    kind = "initContainers" if any(one["name"] == name for one in init_containers(pod)) else "ephemeralContainers"
+    kind = (
+        "initContainers"
+        if any(container["name"] == name for container in init_containers(pod))
+        else "ephemeralContainers"
+    )
     return f"spec.{kind}{{{name}}}"
 
 

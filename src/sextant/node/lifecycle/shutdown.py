@@ -87,15 +87,15 @@ async def _end(pod: JSONObject, means: _Means) -> None:
 
 def restored_pods(sandboxes: Iterable[JSONObject], containers: Iterable[JSONObject], longest: int) -> list[JSONObject]:
     """What is needed of the pods to end them, out of the labels and annotations of what the runtime has. Pure."""
-    pods = {uid: _skeleton(one) for one in sandboxes if (uid := (one.get("labels") or {}).get(POD_UID))}
-    for one in sorted(containers, key=_order):
-        notes, pod = one.get("annotations") or {}, pods.get((one.get("labels") or {}).get(POD_UID) or "")
-        if pod is None or one.get("state") != _RUNNING:
+    pods = {uid: _skeleton(sandbox) for sandbox in sandboxes if (uid := (sandbox.get("labels") or {}).get(POD_UID))}
+    for container in sorted(containers, key=_order):
+        notes, pod = container.get("annotations") or {}, pods.get((container.get("labels") or {}).get(POD_UID) or "")
+        if pod is None or container.get("state") != _RUNNING:
             continue
         grace = min(int(notes.get(GRACE_SECONDS) or DEFAULT_GRACE_SECONDS), longest)
         pod["spec"]["terminationGracePeriodSeconds"] = grace
         place = "initContainers" if SIDECAR in notes else "containers"
-        pod["spec"][place].append(_container(one, notes))
+        pod["spec"][place].append(_container(container, notes))
     return list(pods.values())
 
 

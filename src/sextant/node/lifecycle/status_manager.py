@@ -61,8 +61,8 @@ class StatusWriter:
         if entry is None:
             return pod
         live = pod.get("status") or {}
-        others = [one for one in live.get("conditions") or () if one["type"] not in OWN_CONDITIONS]
-        own = [one for one in entry.status["conditions"] if one["type"] in OWN_CONDITIONS]
+        others = [condition for condition in live.get("conditions") or () if condition["type"] not in OWN_CONDITIONS]
+        own = [condition for condition in entry.status["conditions"] if condition["type"] in OWN_CONDITIONS]
         status = {**live, **entry.status, "conditions": [*own, *others]}
         if live.get("phase") in FINAL_PHASES:
             status["phase"] = live["phase"]
@@ -134,12 +134,12 @@ class StatusWriter:
 
 def status_patch(uid: str, status: Mapping[str, Any]) -> JSONObject:
     """A strategic merge patch that sets this node's part of a status: only its own conditions, all of the addresses."""
-    own = [one for one in status.get("conditions") or () if one["type"] in OWN_CONDITIONS]
+    own = [condition for condition in status.get("conditions") or () if condition["type"] in OWN_CONDITIONS]
     if status.get("observedGeneration", 0) > 1:
         own += [
             {"type": kind, "$patch": "delete"}
             for kind in (PENDING, IN_PROGRESS)
-            if all(one["type"] != kind for one in own)
+            if all(condition["type"] != kind for condition in own)
         ]
     part = {**status, "conditions": own}
     for key in ("podIPs", "hostIPs"):

@@ -104,7 +104,7 @@ class PodEnder:
     async def stop_run(self, run: Container, grace: int, observed: Observed) -> None:
         """The preStop hook counts inside the grace period; at least two seconds are left for the signal."""
         started = self._services.clock.monotonic()
-        spec = next((one for one in every_container(self._pod) if one["name"] == run.name), {})
+        spec = next((container for container in every_container(self._pod) if container["name"] == run.name), {})
         hook = (spec.get("lifecycle") or {}).get("preStop")
         if hook and grace > 0 and run.state is State.RUNNING and run.id not in self._pre_stopped:
             self._pre_stopped.add(run.id)

@@ -31,8 +31,10 @@ class UserNamespaces:
     def _mappings(self, uid: str) -> JSONObject:
         file = self._root / uid / "userns"
         if not file.exists():
-            taken = {orjson.loads(one.read_bytes())["uidMappings"][0]["hostId"] for one in self._root.glob("*/userns")}
-            first = next(one for one in itertools.count(FIRST, LENGTH) if one not in taken)
+            taken = {
+                orjson.loads(path.read_bytes())["uidMappings"][0]["hostId"] for path in self._root.glob("*/userns")
+            }
+            first = next(first_id for first_id in itertools.count(FIRST, LENGTH) if first_id not in taken)
             ranges = [{"hostId": first, "containerId": 0, "length": LENGTH}]
             file.parent.mkdir(parents=True, exist_ok=True)
             write_atomic(file, orjson.dumps({"uidMappings": ranges, "gidMappings": ranges}))

@@ -77,7 +77,7 @@ class NodeHeartbeat:
         """Whether the control plane has declared the node's state unknown, as it does of one that was cut off."""
         await self._registration.refresh()
         conditions = (self._registration.node.get("status") or {}).get("conditions") or ()
-        return any((one["type"], one["status"]) == ("Ready", "Unknown") for one in conditions)
+        return any((condition["type"], condition["status"]) == ("Ready", "Unknown") for condition in conditions)
 
     async def look(self) -> Health:
         """Ask the runtime how it is."""
@@ -86,8 +86,14 @@ class NodeHeartbeat:
         except CRIError as error:
             return Health(f"container runtime is down: {error}", self._network_problem())
         conditions = (reply.get("status") or {}).get("conditions") or []
-        bad = [one for one in conditions if not one.get("status") and one["type"] in ("RuntimeReady", "NetworkReady")]
-        problem = "; ".join(f"{one.get('reason') or one['type']}: {one.get('message', '')}" for one in bad)
+        bad = [
+            condition
+            for condition in conditions
+            if not condition.get("status") and condition["type"] in ("RuntimeReady", "NetworkReady")
+        ]
+        problem = "; ".join(
+            f"{condition.get('reason') or condition['type']}: {condition.get('message', '')}" for condition in bad
+        )
         info = orjson.loads((reply.get("info") or {}).get("sextant") or b"{}")
         return Health(
             problem,

@@ -242,8 +242,8 @@ class NodeRegistration:
         now = rfc3339(self._clock.now())
         old = (live.get("status") or {}).get("conditions") or []
         conditions = [
-            {**{key: value for key, value in one.items() if key != "lastProbeTime"}, "lastHeartbeatTime": now}
-            for one in merge_conditions(old, status["conditions"], now)
+            {**{key: value for key, value in condition.items() if key != "lastProbeTime"}, "lastHeartbeatTime": now}
+            for condition in merge_conditions(old, status["conditions"], now)
         ]
         patch = {"status": {**status, "conditions": conditions}}
         self.node = await self._client.patch(NODES, self.facts.name, patch, subresource="status")

@@ -53,10 +53,10 @@ async def discover_authority(untrusted: RestClient, pins: Collection[str]) -> by
         offered = x509.load_pem_x509_certificates(base64.b64decode(cluster["certificate-authority-data"]))
     except (LookupError, TypeError, ValueError) as error:
         raise EnrolmentError(f"cluster-info names no certificate authority: {error!r}") from error
-    pinned = [one for one in offered if pin_of(one) in {pin.lower() for pin in pins}]
+    pinned = [certificate for certificate in offered if pin_of(certificate) in {pin.lower() for pin in pins}]
     if not pinned:
         raise EnrolmentError(f"none of the cluster's public keys {', '.join(map(pin_of, offered))} are pinned")
-    return b"".join(one.public_bytes(Encoding.PEM) for one in pinned)
+    return b"".join(certificate.public_bytes(Encoding.PEM) for certificate in pinned)
 
 
 def certificate_request(key: ec.EllipticCurvePrivateKey, node: str, serving: str = "") -> JSONObject:

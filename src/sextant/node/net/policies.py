@@ -58,7 +58,9 @@ class PolicyEnforcer:
             OSError: a policy selects pods of its namespace, and the rules cannot be set.
 
         """
-        if member_of(pod) and any(meta.namespace(one) == meta.namespace(pod) for one in self._policies.lister.list()):
+        if member_of(pod) and any(
+            meta.namespace(policy) == meta.namespace(pod) for policy in self._policies.lister.list()
+        ):
             self._starting[meta.uid(pod)] = pod
             try:
                 await self._apply()
@@ -101,7 +103,10 @@ class PolicyEnforcer:
         for uid, pod in list(self._starting.items()):
             if pods.get(uid, {}).get("status", {}).get("podIP") == pod["status"]["podIP"]:
                 del self._starting[uid]
-        namespaces = {meta.name(one): meta.labels(one) for one in self._informers.informer(NAMESPACES).lister.list()}
+        namespaces = {
+            meta.name(namespace): meta.labels(namespace)
+            for namespace in self._informers.informer(NAMESPACES).lister.list()
+        }
         return Cluster([member for pod in (pods | self._starting).values() if (member := member_of(pod))], namespaces)
 
 

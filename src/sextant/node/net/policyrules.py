@@ -61,7 +61,7 @@ class Cluster:
             selector = selector_from_label_selector(peer["namespaceSelector"])
             spaces = {name for name, labels in self.namespaces.items() if selector.matches(labels)}
         selector = selector_from_label_selector(peer.get("podSelector") or {})
-        return [one for one in self.members if one.namespace in spaces and selector.matches(one.labels)]
+        return [member for member in self.members if member.namespace in spaces and selector.matches(member.labels)]
 
 
 def ruleset(policies: Iterable[JSONObject], cluster: Cluster, node: str, bridge: str) -> str:
@@ -70,7 +70,7 @@ def ruleset(policies: Iterable[JSONObject], cluster: Cluster, node: str, bridge:
     jumps: dict[str, dict[IPv4Network, list[str]]] = {way: {} for way in _SIDES}
     for number, policy in enumerate(policies):
         spec, home = policy.get("spec") or {}, meta.namespace(policy)
-        own = [one for one in cluster.selected(spec, home) if one.node == node]
+        own = [pod for pod in cluster.selected(spec, home) if pod.node == node]
         ways = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
         for way in (way for way in _SIDES if own and way in ways):
             chains[f"{way}_policy_{number}"] = [
@@ -85,7 +85,7 @@ def ruleset(policies: Iterable[JSONObject], cluster: Cluster, node: str, bridge:
         return REMOVAL
     for way, pods in jumps.items():
         chains |= {f"{way}_{one.network_address}": [*rules, "drop"] for one, rules in pods.items()}
-        choices = ", ".join(f"{one.network_address} : goto {way}_{one.network_address}" for one in pods)
+        choices = ", ".join(f"{pod.network_address} : goto {way}_{pod.network_address}" for pod in pods)
         chains[f"{way}_all"] = [
             "type filter hook forward priority 10",
             "ct state established,related accept",
@@ -102,7 +102,7 @@ def _peers(rule: JSONObject, way: str, cluster: Cluster, home: str) -> Iterator[
         yield ""
     for peer in rule.get(key) or ():
         block = peer.get("ipBlock") or {}
-        wanted = _networks([block["cidr"]]) if block else [one.address for one in cluster.selected(peer, home)]
+        wanted = _networks([block["cidr"]]) if block else [pod.address for pod in cluster.selected(peer, home)]
         excepted = _networks(block.get("except") or ())
         if wanted:
             yield f"ip {side} {_set(wanted)}" + (f" ip {side} != {_set(excepted)}" if excepted else "")
@@ -121,8 +121,8 @@ def _ports(rule: JSONObject, targets: Sequence[Member]) -> Iterator[str]:
             if 0 < port <= (last := int(entry.get("endPort") or port)) <= 65535:
                 yield f"{protocol} dport {port}" + (f"-{last}" if last > port else "")
         else:
-            for number in sorted({one.ports[port, name] for one in targets if (port, name) in one.ports}):
-                serving = [one.address for one in targets if one.ports.get((port, name)) == number]
+            for number in sorted({target.ports[port, name] for target in targets if (port, name) in target.ports}):
+                serving = [target.address for target in targets if target.ports.get((port, name)) == number]
                 yield f"ip daddr {_set(serving)} {protocol} dport {number}"
 
 

@@ -79,13 +79,13 @@ class Tunnel:
 
     async def _make_link(self) -> None:
         links = orjson.loads(await output_of("ip", "-json", "address"))
-        under = [one for one in links if any(entry.get("local") == self._address for entry in one["addr_info"])]
+        under = [link for link in links if any(entry.get("local") == self._address for entry in link["addr_info"])]
         if not under:
             raise OSError(f"no tunnel to other nodes: this machine does not have the address {self._address}")
         lines = [
             f"link add {LINK} address {_mac(self._own)} type vxlan id 1 local {self._address} dstport {PORT} nolearning"
         ]
-        if any(one["ifname"] == LINK for one in links):
+        if any(link["ifname"] == LINK for link in links):
             lines = []
         lines += [
             f"link set {LINK} mtu {under[0]['mtu'] - _HEADER_BYTES} up",
@@ -95,7 +95,9 @@ class Tunnel:
 
     async def _route(self, peers: dict[IPv4Network, IPv4Address]) -> None:
         present = orjson.loads(await output_of("ip", "-json", "route", "show", "dev", LINK))
-        lines = [f"route delete {one['dst']} dev {LINK}" for one in present if IPv4Network(one["dst"]) not in peers]
+        lines = [
+            f"route delete {route['dst']} dev {LINK}" for route in present if IPv4Network(route["dst"]) not in peers
+        ]
         for pods in peers:
             lines.append(f"neighbour replace {pods[0]} lladdr {_mac(pods)} dev {LINK} nud permanent")
             lines.append(f"route replace {pods} via {pods[0]} dev {LINK} onlink")

@@ -107,7 +107,7 @@ class DeviceManager:
         try:
             async with dialed(plugin.socket, DEVICE_PLUGIN) as stub, aclosing(stub.stream("ListAndWatch", {})) as lists:
                 async for listed in lists:
-                    plugin.is_healthy = {one["ID"]: one["health"] == "Healthy" for one in listed["devices"]}
+                    plugin.is_healthy = {device["ID"]: device["health"] == "Healthy" for device in listed["devices"]}
                     self._on_change()
         except GrpcError as error:
             logger.warning("the device plug-in of %s is gone: %s", name, error)
@@ -137,11 +137,15 @@ class DeviceManager:
 
     async def _allocation(self, pod: JSONObject, container: str, name: str, count: int) -> JSONObject:
         uid, plugin = pod["metadata"]["uid"], self._plugins[name]
-        self._allocations = [one for one in self._allocations if self._is_active(one["pod"])]
-        held = {(one["pod"], one["container"]): one for one in self._allocations if one["resource"] == name}
+        self._allocations = [allocation for allocation in self._allocations if self._is_active(allocation["pod"])]
+        held = {
+            (allocation["pod"], allocation["container"]): allocation
+            for allocation in self._allocations
+            if allocation["resource"] == name
+        }
         if (uid, container) in held:
             return held[uid, container]
-        ended = {(uid, one["name"]) for one in init_containers(pod) if not is_sidecar(one)}
+        ended = {(uid, container["name"]) for container in init_containers(pod) if not is_sidecar(container)}
         taken = {device for key, one in held.items() if key not in ended for device in one["ids"]}
         free = [device for device, is_healthy in plugin.is_healthy.items() if is_healthy and device not in taken]
         if len(free) < count:
@@ -153,7 +157,9 @@ class DeviceManager:
         if plugin.options.get("getPreferredAllocationAvailable"):
             wish = {"availableDeviceIDs": free, "mustIncludeDeviceIDs": reused, "allocationSize": count}
             preferred = [
-                one for one in (await _ask(plugin, "GetPreferredAllocation", wish))["deviceIDs"] if one in free
+                device_id
+                for device_id in (await _ask(plugin, "GetPreferredAllocation", wish))["deviceIDs"]
+                if device_id in free
             ]
         ids = list(dict.fromkeys([*reused, *preferred, *free]))[:count]
         reply = await _ask(plugin, "Allocate", {"devicesIds": ids})
@@ -178,7 +184,8 @@ async def _ask(plugin: _Plugin, method: str, request: JSONObject) -> JSONObject:
 def _add(config: JSONObject, reply: JSONObject) -> None:
     config["envs"][:0] = [{"key": key, "value": value} for key, value in reply["envs"].items()]
     config["mounts"] += [
-        mount(one["hostPath"], one["containerPath"], readonly=one["readOnly"]) for one in reply["mounts"]
+        mount(device_mount["hostPath"], device_mount["containerPath"], readonly=device_mount["readOnly"])
+        for device_mount in reply["mounts"]
     ]
     config["annotations"] = reply["annotations"] | config["annotations"]
     config.setdefault("devices", []).extend(reply["devices"])

@@ -43,7 +43,9 @@ class CSIDrivers:
         if info["maxVolumesPerNode"] > 0:
             entry["allocatable"] = {"count": info["maxVolumesPerNode"]}
         await self._announce(name, [entry], topology)
-        self.registered[name] = Driver(endpoint, frozenset(one["rpc"]["type"] for one in able if "rpc" in one))
+        self.registered[name] = Driver(
+            endpoint, frozenset(capability["rpc"]["type"] for capability in able if "rpc" in capability)
+        )
 
     async def deregister(self, name: str) -> None:
         self.registered.pop(name, None)
@@ -51,8 +53,8 @@ class CSIDrivers:
 
     async def _announce(self, name: str, entries: list[JSONObject], labels: JSONObject) -> None:
         found = await self._csi_node()
-        drivers = [one for one in found["spec"].get("drivers") or () if one["name"] != name] + entries
-        ids = orjson.dumps({one["name"]: one["nodeID"] for one in drivers}).decode()
+        drivers = [driver for driver in found["spec"].get("drivers") or () if driver["name"] != name] + entries
+        ids = orjson.dumps({driver["name"]: driver["nodeID"] for driver in drivers}).decode()
         metadata = {"labels": labels, "annotations": {"csi.volume.kubernetes.io/nodeid": ids}}
         await self._client.patch(NODES, self._node_name, {"metadata": metadata})
         await self._client.update(CSINODES, {**found, "spec": {"drivers": drivers}})

@@ -113,9 +113,9 @@ def has_ended(pod: JSONMapping, observed: Observed) -> bool:
 
 def lost_exit_code(pod: JSONMapping, name: str) -> int | None:
     """How the run ended that the API knows of a container and the runtime may have forgotten; None if it knows of none."""
-    for one in (pod.get("status") or {}).get("containerStatuses") or ():
-        if one["name"] == name and one.get("containerID"):
-            state = one.get("state") or {}
+    for container_status in (pod.get("status") or {}).get("containerStatuses") or ():
+        if container_status["name"] == name and container_status.get("containerID"):
+            state = container_status.get("state") or {}
             if "terminated" in state:
                 return int(state["terminated"]["exitCode"])
             return LOST_EXIT_CODE if "running" in state else None
@@ -216,9 +216,9 @@ def _lost_runs(pod: JSONMapping, name: str) -> int:
     """How many runs the API knows of a container that the runtime knows nothing of, as after its state was wiped."""
     status = pod.get("status") or {}
     for key in ("initContainerStatuses", "containerStatuses"):
-        for one in status.get(key) or ():
-            if one["name"] == name:
-                return int(one.get("restartCount") or 0) + (1 if one.get("containerID") else 0)
+        for entry in status.get(key) or ():
+            if entry["name"] == name:
+                return int(entry.get("restartCount") or 0) + (1 if entry.get("containerID") else 0)
     return 0
 
 

@@ -45,8 +45,8 @@ def admit(pod: JSONMapping, others: Iterable[JSONMapping], node: JSONMapping) ->
 
 def forbidden_sysctl(pod: JSONMapping, allowed_unsafe: Sequence[str]) -> Rejection | None:
     """``allowed_unsafe`` are names, or patterns such as ``net.core.*``."""
-    for one in (pod["spec"].get("securityContext") or {}).get("sysctls") or ():
-        name = dotted(one["name"])
+    for sysctl in (pod["spec"].get("securityContext") or {}).get("sysctls") or ():
+        name = dotted(sysctl["name"])
         if not any(fnmatchcase(name, dotted(pattern)) for pattern in (*_SAFE_SYSCTLS, *allowed_unsafe)):
             remedy = "see allowedUnsafeSysctls in the node's kubelet.yaml"
             return _rejected("SysctlForbidden", f'forbidden sysctl: "{name}" not allowlisted ({remedy})')
@@ -95,8 +95,8 @@ def matches_node(spec: JSONMapping, node: JSONMapping) -> bool:
     fields = {"metadata.name": node["metadata"]["name"]}
     return any(
         (term.get("matchExpressions") or term.get("matchFields"))
-        and all(_holds(one, labels) for one in term.get("matchExpressions") or ())
-        and all(_holds(one, fields) for one in term.get("matchFields") or ())
+        and all(_holds(match_expression, labels) for match_expression in term.get("matchExpressions") or ())
+        and all(_holds(match_field, fields) for match_field in term.get("matchFields") or ())
         for term in required.get("nodeSelectorTerms") or ()
     )
 

@@ -44,8 +44,11 @@ def container_statuses(
     pod: Mapping[str, Any], containers: list[JSONObject], key: str, view: View, *, is_init: bool = False
 ) -> list[JSONObject]:
     """The list for ``key`` of a pod's status."""
-    known = {one["name"]: one for one in (pod.get("status") or {}).get(key) or ()}
-    return [_ContainerView(pod, one, view, known.get(one["name"]) or {}, is_init).status() for one in containers]
+    known = {entry["name"]: entry for entry in (pod.get("status") or {}).get(key) or ()}
+    return [
+        _ContainerView(pod, container, view, known.get(container["name"]) or {}, is_init).status()
+        for container in containers
+    ]
 
 
 def is_initialized(pod: Mapping[str, Any], observed: Observed) -> bool:
@@ -102,7 +105,7 @@ class _ContainerView:
         if resources.get("requests"):
             given["allocatedResources"] = resources["requests"]
         if mounts := self.spec.get("volumeMounts"):
-            given["volumeMounts"] = [_mount_status(one, run) for one in mounts]
+            given["volumeMounts"] = [_mount_status(mount, run) for mount in mounts]
         if run.user:
             given["user"] = run.user
         return given
@@ -159,7 +162,7 @@ class _ContainerView:
         return {"waiting": {"reason": "PodInitializing" if is_initializing else "ContainerCreating"}}
 
     def _is_ephemeral(self) -> bool:
-        return any(one["name"] == self.spec["name"] for one in ephemeral_containers(self.pod))
+        return any(container["name"] == self.spec["name"] for container in ephemeral_containers(self.pod))
 
     def _last_state(self, run: Container | None, state: JSONObject) -> JSONObject:
         name = self.spec["name"]

@@ -72,7 +72,8 @@ def sandbox_config(pod: Mapping[str, Any], attempt: int, dns: DNSSettings, logs:
             "cgroupParent": cgroup_parent(pod),
             "securityContext": _sandbox_security(spec),
             "sysctls": {
-                dotted(one["name"]): one["value"] for one in (spec.get("securityContext") or {}).get("sysctls") or ()
+                dotted(sysctl["name"]): sysctl["value"]
+                for sysctl in (spec.get("securityContext") or {}).get("sysctls") or ()
             },
         },
     }
@@ -243,7 +244,7 @@ def _namespace_options(spec: Mapping[str, Any]) -> JSONObject:
 
 
 def _sandbox_security(spec: Mapping[str, Any]) -> JSONObject:
-    contexts = [one.get("securityContext") or {} for one in every_container({"spec": spec})]
+    contexts = [container.get("securityContext") or {} for container in every_container({"spec": spec})]
     pod_level = spec.get("securityContext") or {}
     security: JSONObject = {
         "namespaceOptions": _namespace_options(spec),

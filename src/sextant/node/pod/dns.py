@@ -63,14 +63,14 @@ def _by_policy(pod: Mapping[str, Any], dns: DNSSettings) -> tuple[list[str], lis
 
 def _merged_options(present: Iterable[str], own: Iterable[Mapping[str, Any]]) -> list[str]:
     """An option of the pod replaces the one of that name."""
-    options = {name: value for name, _, value in (one.partition(":") for one in present)}
-    options |= {one["name"]: one.get("value") or "" for one in own}
+    options = {name: value for name, _, value in (option.partition(":") for option in present)}
+    options |= {option["name"]: option.get("value") or "" for option in own}
     return [f"{name}:{value}" if value else name for name, value in options.items()]
 
 
 def _fitting(searches: list[str]) -> list[str]:
     """The first domains that resolvers take: some end a program that has a longer name in its list."""
-    kept = [one for one in searches[:MAX_SEARCHES] if len(one) <= MAX_NAME_BYTES]
+    kept = [search for search in searches[:MAX_SEARCHES] if len(search) <= MAX_NAME_BYTES]
     while len(" ".join(kept)) > MAX_SEARCH_BYTES:
         kept.pop()
     return kept

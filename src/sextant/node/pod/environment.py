@@ -142,14 +142,14 @@ def resource_value(reference: JSONMapping, container: JSONMapping, pod: JSONMapp
     """A request or limit in units of the divisor, rounded up; a missing limit is the pod's, or else the node's allocatable."""
     if name := reference.get("containerName"):
         every = [*(pod["spec"].get("containers") or ()), *(pod["spec"].get("initContainers") or ())]
-        container = next((one for one in every if one["name"] == name), container)
+        container = next((container for container in every if container["name"] == name), container)
     which, _, resource = reference["resource"].partition(".")
     stated = ((container.get("resources") or {}).get(which) or {}).get(resource)
     allocatable = (node.get("status") or {}).get("allocatable") or {}
     if which == "limits":
         whole = ((pod["spec"].get("resources") or {}).get("limits") or {}).get(resource)
         bounds = (stated, whole, allocatable.get(resource))
-        stated = next((one for one in bounds if one and not Quantity.parse(one).is_zero), None)
+        stated = next((bound for bound in bounds if bound and not Quantity.parse(bound).is_zero), None)
     divisor = Quantity.parse(reference.get("divisor") or "1")
     if divisor.is_zero:
         divisor = Quantity.parse("1")

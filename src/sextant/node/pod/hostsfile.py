@@ -40,7 +40,7 @@ def hosts_mount(
     pod: Mapping[str, Any], container: Mapping[str, Any], addresses: Sequence[str], domain: str, pod_dir: Path
 ) -> list[JSONObject]:
     """Write the pod's file and mount it, unless the container mounts something there itself."""
-    paths = {one["mountPath"].rstrip("/") for one in container.get("volumeMounts") or ()}
+    paths = {volume_mount["mountPath"].rstrip("/") for volume_mount in container.get("volumeMounts") or ()}
     if CONTAINER_PATH in paths:
         return []
     host = Path(CONTAINER_PATH).read_text() if pod["spec"].get("hostNetwork") else ""

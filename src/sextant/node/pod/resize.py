@@ -15,7 +15,10 @@ PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
 
 
 def desired_sizes(pod: Mapping[str, Any]) -> Sizes:
-    sizes = {one["name"]: one.get("resources") or {} for one in (*init_containers(pod), *app_containers(pod))}
+    sizes = {
+        container["name"]: container.get("resources") or {}
+        for container in (*init_containers(pod), *app_containers(pod))
+    }
     return {WHOLE: pod["spec"].get("resources") or {}, **sizes}
 
 
@@ -23,7 +26,9 @@ def reported_sizes(pod: Mapping[str, Any]) -> Sizes:
     """What an earlier agent has said that the pod has; what the spec says where it has not."""
     status = pod.get("status") or {}
     told = [{**status, "name": WHOLE}, *status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
-    return desired_sizes(pod) | {one["name"]: one["resources"] for one in told if "resources" in one}
+    return desired_sizes(pod) | {
+        container["name"]: container["resources"] for container in told if "resources" in container
+    }
 
 
 def with_sizes(pod: JSONObject, sizes: Sizes) -> JSONObject:
@@ -31,7 +36,7 @@ def with_sizes(pod: JSONObject, sizes: Sizes) -> JSONObject:
         return pod
     spec = {**pod["spec"], "resources": sizes[WHOLE]}
     for key in spec.keys() & {"initContainers", "containers"}:
-        spec[key] = [{**one, "resources": sizes.get(one["name"], {})} for one in spec[key]]
+        spec[key] = [{**container, "resources": sizes.get(container["name"], {})} for container in spec[key]]
     return {**pod, "spec": spec}
 
 
@@ -39,7 +44,9 @@ def needs_restart(container: Mapping[str, Any], before: JSONObject) -> bool:
     """Whether a resource has changed that the container cannot adapt to while it runs."""
     after = container.get("resources") or {}
     fixed = [
-        one["resourceName"] for one in container.get("resizePolicy") or () if one["restartPolicy"] == "RestartContainer"
+        resize_policy["resourceName"]
+        for resize_policy in container.get("resizePolicy") or ()
+        if resize_policy["restartPolicy"] == "RestartContainer"
     ]
     return any(
         amount(name, (before.get(which) or {}).get(name, 0)) != amount(name, (after.get(which) or {}).get(name, 0))

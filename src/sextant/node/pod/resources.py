@@ -31,7 +31,7 @@ def pod_amounts(spec: JSONMapping, which: str) -> Amounts:
     total = _sum([*apps, *side])
     if which == "limits":
         everyone = [*apps, *(_stated(init, which) for init in spec.get("initContainers") or ())]
-        total = {name: value for name, value in total.items() if all(one.get(name) for one in everyone)}
+        total = {name: value for name, value in total.items() if all(container.get(name) for container in everyone)}
         peak = {name: value for name, value in peak.items() if name in total}
     total = _maximum(total, peak)
     pod_level = (spec.get("resources") or {}).get(which) or {}

@@ -13,7 +13,7 @@ from sextant.node.runtime_status import Container, Observed, State
 
 def current_round(pod: JSONMapping, observed: Observed) -> int:
     """The round that a run would belong to if it started now."""
-    runs = [(one, run) for one in _members(pod) if (run := observed.latest(one["name"])) is not None]
+    runs = [(container, run) for container in _members(pod) if (run := observed.latest(container["name"])) is not None]
     newest = max((run.round for _, run in runs), default=0)
     causes = [
         run
@@ -22,7 +22,7 @@ def current_round(pod: JSONMapping, observed: Observed) -> int:
     ]
     if causes and has_ended(pod, _marked(pod, observed, newest)):
         # sidecars that were stopped because the pod was done do not bring it back
-        helpers = {one["name"] for one in sidecars(pod)}
+        helpers = {container["name"] for container in sidecars(pod)}
         end = max((run.finished_at for _, run in runs if run.name not in helpers), default=0.0)
         causes = [run for run in causes if run.name not in helpers or run.finished_at < end]
     return newest + bool(causes)
@@ -49,12 +49,14 @@ def _members(pod: JSONMapping) -> list[JSONObject]:
 
 def _has_rule(pod: JSONMapping) -> bool:
     return any(
-        rule.get("action") == RESTART_ALL for one in _members(pod) for rule in one.get("restartPolicyRules") or ()
+        rule.get("action") == RESTART_ALL
+        for container in _members(pod)
+        for rule in container.get("restartPolicyRules") or ()
     )
 
 
 def _marked(pod: JSONMapping, observed: Observed, current: int) -> Observed:
-    names = {one["name"] for one in _members(pod)}
+    names = {container["name"] for container in _members(pod)}
 
     def mark(run: Container) -> Container:
         return replace(run, is_superseded=run.name in names and run.round < current)

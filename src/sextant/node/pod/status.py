@@ -41,8 +41,8 @@ def pod_status(pod: Mapping[str, Any], view: View, now: float) -> JSONObject:
     if whole := pod["spec"].get("resources"):
         status |= {"resources": whole, "allocatedResources": whole.get("requests") or {}}
     wanted = [*_conditions(pod, view, phase, inits, apps), *view.resize, *restarting_conditions(pod, view.observed)]
-    done = {PENDING, IN_PROGRESS} - {one["type"] for one in wanted}
-    kept = [one for one in old.get("conditions") or () if one["type"] not in done]
+    done = {PENDING, IN_PROGRESS} - {condition["type"] for condition in wanted}
+    kept = [condition for condition in old.get("conditions") or () if condition["type"] not in done]
     status["conditions"] = merge_conditions(kept, wanted, rfc3339(now))
     return status
 
@@ -83,7 +83,11 @@ def _phase(pod: Mapping[str, Any], old: Mapping[str, Any], view: View) -> str:
     observed = view.observed
     runs = [observed.latest(container["name"]) for container in app_containers(pod)]
     if pod_has_ended(pod, view):
-        lost = [lost_exit_code(pod, one["name"]) for one in app_containers(pod) if observed.latest(one["name"]) is None]
+        lost = [
+            lost_exit_code(pod, container["name"])
+            for container in app_containers(pod)
+            if observed.latest(container["name"]) is None
+        ]
         has_failed = view.plan.failure is not None or any(run.has_failed for run in runs if run is not None)
         has_failed = has_failed or any(code != 0 for code in lost)
         has_failed = has_failed or (not view.is_ending and any(run.is_superseded for run in runs if run is not None))
@@ -100,7 +104,7 @@ def _conditions(
     pod: Mapping[str, Any], view: View, phase: str, inits: list[JSONObject], apps: list[JSONObject]
 ) -> list[JSONObject]:
     has_sandbox = view.observed.sandbox is not None and view.observed.sandbox.is_ready
-    unready = [one["name"] for one in apps if not one["ready"]]
+    unready = [app["name"] for app in apps if not app["ready"]]
     unready += [
         one["name"]
         for one, init in zip(inits, init_containers(pod), strict=True)
@@ -127,7 +131,7 @@ def _conditions(
 def _initialized_condition(pod: Mapping[str, Any], view: View, inits: list[JSONObject], phase: str) -> JSONObject:
     if phase == "Succeeded" or is_initialized(pod, view.observed):
         return _condition("Initialized", True, **({"reason": "PodCompleted"} if phase == "Succeeded" else {}))
-    pending = [one["name"] for one in inits if not one["ready"]]
+    pending = [init["name"] for init in inits if not init["ready"]]
     text = f"containers with incomplete status: [{' '.join(pending)}]"
     return _condition("Initialized", False, reason="ContainersNotInitialized", message=text)
 
@@ -144,7 +148,9 @@ def _why_unready(phase: str, unready: list[str]) -> dict[str, str]:
 
 def _failing_gates(pod: Mapping[str, Any]) -> list[str]:
     """A text for every readiness gate whose condition, set by somebody else, is not True."""
-    conditions = {one["type"]: one["status"] for one in (pod.get("status") or {}).get("conditions") or ()}
+    conditions = {
+        condition["type"]: condition["status"] for condition in (pod.get("status") or {}).get("conditions") or ()
+    }
     texts = []
     for gate in pod["spec"].get("readinessGates") or ():
         kind = gate["conditionType"]

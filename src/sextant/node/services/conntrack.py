@@ -22,7 +22,7 @@ class ServedFlows:
                 for address in port.addresses:
                     self._by_address[address, port.port] = endpoints
                 if port.node_port:
-                    self._by_node_port[port.node_port] = endpoints | {one.address for one in port.elsewhere}
+                    self._by_node_port[port.node_port] = endpoints | {endpoint.address for endpoint in port.elsewhere}
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, ServedFlows) and self._places() == other._places()

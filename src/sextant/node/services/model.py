@@ -47,10 +47,10 @@ class ServicePort:
 def service_ports(services: Iterable[JSONMapping], slices: Iterable[JSONMapping], node_name: str) -> list[ServicePort]:
     """Every port of every service that has an address, in a stable order."""
     by_service: dict[tuple[str, str], list[JSONMapping]] = {}
-    for one in slices:
-        meta = one["metadata"]
+    for endpoint_slice in slices:
+        meta = endpoint_slice["metadata"]
         service = (meta.get("labels") or {}).get(SERVICE_NAME_LABEL, "")
-        by_service.setdefault((meta.get("namespace", ""), service), []).append(one)
+        by_service.setdefault((meta.get("namespace", ""), service), []).append(endpoint_slice)
     ports: list[ServicePort] = []
     for service in services:
         meta = service["metadata"]
@@ -81,11 +81,11 @@ def endpoints_of(
 ) -> Iterator[Endpoint]:
     """Ready endpoints of a named port, or those ``wanted``; a name may stand for another number in another slice."""
     is_wanted = wanted or takes_traffic
-    for one in slices:
-        for port in one.get("ports") or ():
+    for endpoint_slice in slices:
+        for port in endpoint_slice.get("ports") or ():
             if (port.get("name") or "") != port_name or (port.get("protocol") or "TCP") != protocol:
                 continue
-            for endpoint in one.get("endpoints") or ():
+            for endpoint in endpoint_slice.get("endpoints") or ():
                 if is_wanted(endpoint) and port.get("port"):
                     for address in filter(is_ipv4, endpoint.get("addresses") or ()):
                         yield Endpoint(

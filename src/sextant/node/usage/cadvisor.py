@@ -62,10 +62,10 @@ def container_metrics(
                    "usageBytes": {"value": usage.memory_total - usage.memory_available}},
     })  # fmt: skip
     by_uid = {pod["metadata"]["uid"]: pod for pod in pods}
-    for one in stats:
-        pod = by_uid.get(((one.get("attributes") or {}).get("metadata") or {}).get("uid") or "")
+    for stat in stats:
+        pod = by_uid.get(((stat.get("attributes") or {}).get("metadata") or {}).get("uid") or "")
         if pod is not None:
-            _add_pod(samples, pod, one.get("linux") or {}, usage.memory_total, tree)
+            _add_pod(samples, pod, stat.get("linux") or {}, usage.memory_total, tree)
     return samples.text()
 
 
@@ -85,18 +85,18 @@ def _add_pod(samples: Samples, pod: JSONMapping, linux: JSONMapping, memory: int
             samples, labels, counters.packets(tree, f"{group}/{first['attributes']['id']}", interface.get("name", ""))
         )
     specs = {container["name"]: container for container in every_container(pod)}
-    for one in linux.get("containers") or ():
-        name, key = one["attributes"]["metadata"]["name"], one["attributes"]["id"]
+    for stats in linux.get("containers") or ():
+        name, key = stats["attributes"]["metadata"]["name"], stats["attributes"]["id"]
         spec = specs.get(name) or {"name": name}
         path = f"{group}/{key}"
         labels = {"container": name, "id": path, "image": spec.get("image") or "", "name": key, **own}
-        _add_usage(samples, labels, one)
+        _add_usage(samples, labels, stats)
         _add_throttling(samples, labels, read_throttling(tree, path))
         if tree is not None:
             _add_all(samples, labels, (*counters.memory(tree, path), *counters.block_io(tree, path)))
         for metric, value in _limits(pod, spec, memory):
             samples.add(metric, "gauge", value, labels)
-        layer = one.get("writableLayer") or {}
+        layer = stats.get("writableLayer") or {}
         samples.add("container_fs_usage_bytes", "gauge", _value(layer.get("usedBytes")), {**labels, "device": ""})
 
 

@@ -25,8 +25,8 @@ def kubelet_metrics(
     samples.add("kubelet_running_pods", "gauge", len(running))
     states: Counter[str] = Counter()
     for pod in pods:
-        for one in (pod.get("status") or {}).get("containerStatuses") or ():
-            states[_RUNNING[next(iter(one.get("state") or {}), "waiting")]] += 1
+        for container_status in (pod.get("status") or {}).get("containerStatuses") or ():
+            states[_RUNNING[next(iter(container_status.get("state") or {}), "waiting")]] += 1
     for state, count in sorted(states.items()):
         samples.add("kubelet_running_containers", "gauge", count, {"container_state": state})
     for kind in sorted(counts.calls):

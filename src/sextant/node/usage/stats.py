@@ -66,7 +66,7 @@ def summary(
         "fs": disk,
         "runtime": {"imageFs": disk},
     }
-    described = [_pod(one, by_uid) for one in stats]
+    described = [_pod(stat, by_uid) for stat in stats]
     return {"node": node, "pods": [pod for pod in described if pod is not None]}
 
 
@@ -79,7 +79,7 @@ def _pod(stats: JSONObject, pods: Mapping[str, JSONObject]) -> JSONObject | None
     described: JSONObject = {
         "podRef": {"name": labels[POD_NAME], "namespace": labels[POD_NAMESPACE], "uid": labels[POD_UID]},
         "startTime": (pod.get("status") or {}).get("startTime"),
-        "containers": [_container(one, pod) for one in linux.get("containers") or ()],
+        "containers": [_container(container, pod) for container in linux.get("containers") or ()],
         **_usage(linux),
     }
     if "network" in linux:
@@ -102,9 +102,9 @@ def _container(stats: JSONObject, pod: JSONObject) -> JSONObject:
 
 def _started(pod: JSONObject, name: str) -> str | None:
     status = pod.get("status") or {}
-    for one in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
-        if one["name"] == name:
-            found: str | None = ((one.get("state") or {}).get("running") or {}).get("startedAt")
+    for entry in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
+        if entry["name"] == name:
+            found: str | None = ((entry.get("state") or {}).get("running") or {}).get("startedAt")
             return found
     return None
 

@@ -64,10 +64,10 @@ class NodeMeasures:
 
 def _starts(document: JSONObject) -> dict[tuple[str, str, str], float]:
     return {
-        (pod["podRef"]["namespace"], pod["podRef"]["name"], one["name"]): parse_rfc3339(one["startTime"])
+        (pod["podRef"]["namespace"], pod["podRef"]["name"], container["name"]): parse_rfc3339(container["startTime"])
         for pod in document["pods"]
-        for one in pod["containers"]
-        if one.get("startTime")
+        for container in pod["containers"]
+        if container.get("startTime")
     }
 
 

@@ -143,7 +143,7 @@ class PodCertificates:
 
 
 def _projection(pod: Mapping[str, Any], place: tuple[str, int]) -> Mapping[str, Any]:
-    volume = next(one for one in pod["spec"]["volumes"] if one["name"] == place[0])
+    volume = next(volume for volume in pod["spec"]["volumes"] if volume["name"] == place[0])
     wanted: Mapping[str, Any] = volume["projected"]["sources"][place[1]]["podCertificate"]
     return wanted
 
@@ -158,4 +158,4 @@ def _signed_request(key: PrivateKey) -> bytes:
 def _clean(chain: str) -> bytes:
     """The certificates without what stands between them."""
     found = x509.load_pem_x509_certificates(chain.encode())
-    return b"".join(one.public_bytes(serialization.Encoding.PEM) for one in found)
+    return b"".join(certificate.public_bytes(serialization.Encoding.PEM) for certificate in found)

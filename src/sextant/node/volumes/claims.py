@@ -24,7 +24,9 @@ def read_only_claims(pod: JSONMapping) -> set[str]:
     """The names of the pod's volumes that no container may write, whatever its mounts say."""
     volumes = pod["spec"].get("volumes") or ()
     return {
-        one["name"] for one in volumes if (one.get("persistentVolumeClaim") or one.get("csi") or {}).get("readOnly")
+        volume["name"]
+        for volume in volumes
+        if (volume.get("persistentVolumeClaim") or volume.get("csi") or {}).get("readOnly")
     }
 
 

@@ -93,8 +93,8 @@ class CSIVolumes:
                 try:
                     driver = self._driver(note["driverName"])
                     await driver.call("NodeUnpublishVolume", request)
-                    others = (one for one in self._pods.glob(f"*/{_IN_POD}/*/{_NOTE}") if one != file)
-                    if note["staging"] and all(orjson.loads(one.read_bytes()) != note for one in others):
+                    others = (path for path in self._pods.glob(f"*/{_IN_POD}/*/{_NOTE}") if path != file)
+                    if note["staging"] and all(orjson.loads(path.read_bytes()) != note for path in others):
                         await driver.call("NodeUnstageVolume", request)
                         _remove_empty(Path(note["staging"]), Path(note["staging"]).parent)
                 except (GrpcError, VolumeSourceError) as error:
@@ -162,10 +162,12 @@ async def _pod_attributes(source: JSONMapping, context: Context, policy: JSONMap
         found["serviceAccount.name"] = context.pod["spec"].get("serviceAccountName", "")
         found["ephemeral"] = "false" if "volumeHandle" in source else "true"
     tokens = {
-        one["audience"]: {
-            "token": await context.objects.token(context.pod, one["audience"], one.get("expirationSeconds", 3600))
+        token_request["audience"]: {
+            "token": await context.objects.token(
+                context.pod, token_request["audience"], token_request.get("expirationSeconds", 3600)
+            )
         }
-        for one in policy.get("tokenRequests") or ()
+        for token_request in policy.get("tokenRequests") or ()
     }
     if tokens:
         found["serviceAccount.tokens"] = orjson.dumps(tokens).decode()

@@ -173,7 +173,10 @@ def _owned_file(data: bytes, mode: int, pod: JSONMapping, user: int | None) -> P
     """Closed to others where it is known who must read it: the one user of all containers, or the pod's group."""
     spec = pod["spec"]
     pod_level = spec.get("securityContext") or {}
-    contexts = [one.get("securityContext") or {} for one in (*spec["containers"], *(spec.get("initContainers") or ()))]
+    contexts = [
+        container.get("securityContext") or {}
+        for container in (*spec["containers"], *(spec.get("initContainers") or ()))
+    ]
     users = {context.get("runAsUser", pod_level.get("runAsUser")) for context in contexts}
     owner = user if user is not None else users.pop() if len(users) == 1 else None
     is_known = owner is not None or pod_level.get("fsGroup") is not None

@@ -41,7 +41,8 @@ def selected(
     """
     wanted = selector_from_label_selector(selector)
     return [
-        one
-        for one in bundles
-        if (one.get("spec") or {}).get("signerName") == signer and wanted.matches(one["metadata"].get("labels") or {})
+        bundle
+        for bundle in bundles
+        if (bundle.get("spec") or {}).get("signerName") == signer
+        and wanted.matches(bundle["metadata"].get("labels") or {})
     ]

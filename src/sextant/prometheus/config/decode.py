@@ -220,7 +220,7 @@ def load(text: str | bytes, kind: type[S], kinds: Kinds | None = None, *, is_str
         logging.getLogger(__name__).warning("line %d: only the first YAML document is read", _line(second))
     reader = Unmarshaler(kinds or {})
     found: S = reader.section(yaml.MappingNode(f"{_PREFIX}map", []) if node is None or _is_null(node) else node, kind)
-    if problems := [one for one in reader.problems if is_strict or _UNKNOWN_FIELD not in one]:
+    if problems := [problem for problem in reader.problems if is_strict or _UNKNOWN_FIELD not in problem]:
         raise SettingsError("\n  ".join(["yaml: unmarshal errors:", *problems]))
     return found
 

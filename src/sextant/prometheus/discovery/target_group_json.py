@@ -51,7 +51,9 @@ def _from_yaml(text: bytes) -> list[dict[str, object]] | None:
     groups = None if node is None else reader.value(node, list[_Written], "nil target group item found")
     if reader.problems:
         raise ListError("; ".join(reader.problems))
-    return [{"targets": one.targets, "labels": one.labels} for one in groups] if isinstance(groups, list) else None
+    return (
+        [{"targets": group.targets, "labels": group.labels} for group in groups] if isinstance(groups, list) else None
+    )
 
 
 def _group(item: Any, place: int, source: str, labels: dict[str, str]) -> TargetGroup:

@@ -243,7 +243,7 @@ class RuntimeService:
 
     async def ListPodSandboxMetrics(self, _: Message) -> Message:
         ready = [sandbox for sandbox in self._state.sandboxes.values() if sandbox.state == READY]
-        return {"podMetrics": await asyncio.to_thread(lambda: [self._stats.metrics(one) for one in ready])}
+        return {"podMetrics": await asyncio.to_thread(lambda: [self._stats.metrics(sandbox) for sandbox in ready])}
 
     def GetContainerEvents(self, write: Callable[[Message], None]) -> Callable[[], None]:
         """Write every event from now on; returns what ends it."""
@@ -260,7 +260,9 @@ class RuntimeService:
         return {"podSandboxStatus": messages.sandbox_status(sandbox), "containersStatuses": self._statuses(sandbox)}
 
     def _statuses(self, sandbox: Sandbox) -> list[Message]:
-        return [messages.container_status(one, self._images) for one in self._state.containers_of(sandbox.id)]
+        return [
+            messages.container_status(container, self._images) for container in self._state.containers_of(sandbox.id)
+        ]
 
     # --- beyond CRI -----------------------------------------------------------------------------------------------
 

@@ -97,13 +97,15 @@ class StatsService:
             {"name": link, **{name: {"value": counters[column]} for name, column in _INTERFACE_COUNTERS}}
             for link, counters in _links(sandbox).items()
         ]
-        default = next((one for one in interfaces if one["name"] == "eth0"), {"name": "eth0"})
+        default = next((interface for interface in interfaces if interface["name"] == "eth0"), {"name": "eth0"})
         return {"timestamp": self.now(), "defaultInterface": default, "interfaces": interfaces}
 
     def metrics(self, sandbox: Sandbox) -> dict[str, Any]:
         """Render a ``PodSandboxMetrics``."""
         containers = []
-        for container in (one for one in self._state.containers_of(sandbox.id) if one.state == RUNNING):
+        for container in (
+            container for container in self._state.containers_of(sandbox.id) if container.state == RUNNING
+        ):
             with contextlib.suppress(OSError):  # it has just ended
                 samples = [
                     ("last_seen", self.now() // 10**9),

@@ -153,7 +153,7 @@ def _with_docker_names(
 
 def _docker_entries(contents: _Contents) -> list[dict[str, Any]]:
     entries = orjson.loads(contents.documents["manifest.json"])
-    if not isinstance(entries, list) or not all(isinstance(one, dict) for one in entries):
+    if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
         raise ImageError("archive: manifest.json must be a list of objects")
     return entries
 

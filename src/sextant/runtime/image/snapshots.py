@@ -55,7 +55,7 @@ class Snapshotter:
         directory.mkdir(parents=True, exist_ok=True, mode=0o711)
         self._snapshots: dict[str, Snapshot] = {}
         self._load()
-        self._numbers = itertools.count(max((one.number for one in self.all()), default=0) + 1)
+        self._numbers = itertools.count(max((snapshot.number for snapshot in self.all()), default=0) + 1)
 
     def _load(self) -> None:
         for child in self.directory.iterdir():
@@ -64,7 +64,9 @@ class Snapshotter:
             else:
                 unmount(child / "rootfs")
                 shutil.rmtree(child)
-        while orphans := [one.key for one in self.all() if one.parent and one.parent not in self._snapshots]:
+        while orphans := [
+            snapshot.key for snapshot in self.all() if snapshot.parent and snapshot.parent not in self._snapshots
+        ]:
             for key in orphans:
                 self.remove(key)
 

@@ -142,7 +142,7 @@ class ImageStore:
         )
 
     def check_platform(self, config: ImageConfig) -> None:
-        if all((one.os, one.architecture) != (config.os, config.architecture) for one in self.foreign):
+        if all((platform.os, platform.architecture) != (config.os, config.architecture) for platform in self.foreign):
             check_config(config.os, config.architecture, config.variant, self._host)
 
     def add(self, manifest_digest: str, references: Iterable[str]) -> Image:

@@ -63,8 +63,8 @@ class Transfer:
         reference = parse_reference(text)
         async with AsyncExitStack() as stack:
             registries = self._registries(reference, Credentials.from_cri(auth))
-            for one in registries:
-                stack.push_async_callback(one.close)
+            for registry in registries:
+                stack.push_async_callback(registry.close)
             try:
                 async with self._references.hold(str(reference)):
                     return await self._pull(Repository(reference, registries), reference)
@@ -104,14 +104,14 @@ class Transfer:
             digest, document = chosen.digest, parse_manifest(data, chosen.media_type)
         if not isinstance(document, Manifest):
             raise UnavailableError(f'failed to pull image "{reference}": its index points at another index')
-        async with self._images.lease([digest, document.config.digest, *(one.digest for one in document.layers)]):
+        async with self._images.lease([digest, document.config.digest, *(layer.digest for layer in document.layers)]):
             limit = asyncio.Semaphore(_PARALLEL_BLOBS)
             await self._blob(repository, document.config, limit)
             config = parse_config(self._content.read(document.config.digest), len(document.layers))
             self._images.check_platform(config)
             async with self._images.lease(chain_ids(config.diff_ids)):
                 async with asyncio.TaskGroup() as group:
-                    for blob in {one.digest: one for one in document.layers}.values():
+                    for blob in {layer.digest: layer for layer in document.layers}.values():
                         group.create_task(self._blob(repository, blob, limit), name=f"fetch {blob.digest}")
                     group.create_task(self._unpack_early(document, config), name="unpack")
                 await self._images.unpack_layers(document, config)
@@ -131,7 +131,7 @@ class Transfer:
         try:
             return select(index.manifests, self._host)
         except CRIError:
-            foreign = {(one.os, one.architecture) for one in self._images.foreign}
+            foreign = {(platform.os, platform.architecture) for platform in self._images.foreign}
             for entry in index.manifests:
                 if (entry.platform.get("os"), entry.platform.get("architecture")) in foreign:
                     return entry

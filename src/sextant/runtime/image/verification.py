@@ -43,7 +43,9 @@ class Verifiers:
 
     def __bool__(self) -> bool:
         """Whether anybody must be asked. A verifier that ``is_idle`` spares a repeated pull the manifest."""
-        return bool(self.failures) or not all(getattr(one, "is_idle", False) for one in self.running.values())
+        return bool(self.failures) or not all(
+            getattr(candidate, "is_idle", False) for candidate in self.running.values()
+        )
 
     async def verify(self, reference: Reference, descriptor: Descriptor, fetcher: Fetcher) -> None:
         blocked = f"blocked pull of {reference} with digest {descriptor.digest} for reason"

@@ -55,7 +55,7 @@ class ImageVolumes:
             self._snapshotter.remove(key)
 
     def _keys(self, container_id: str) -> list[str]:
-        return [one.key for one in self._snapshotter.all() if one.key.startswith(f"{container_id}/")]
+        return [snapshot.key for snapshot in self._snapshotter.all() if snapshot.key.startswith(f"{container_id}/")]
 
 
 def owner_of(key: str) -> str:

@@ -96,7 +96,7 @@ class BridgeNetwork:
     async def set_pod_cidr(self, cidr: str) -> None:
         """Change the range for new pods, as a control plane may tell after the start."""
         try:
-            network = IPv4Network(next((one for one in cidr.split(",") if ":" not in one), cidr))
+            network = IPv4Network(next((part for part in cidr.split(",") if ":" not in part), cidr))
         except ValueError as problem:
             raise InvalidArgumentError(f"pod CIDR {cidr!r}: the built-in bridge needs an IPv4 range") from problem
         if network != self.pool.network:
@@ -140,7 +140,7 @@ class BridgeNetwork:
         ports = "\n".join(rule for rules in self._host_ports.values() for rule in rules)
         # a pod that calls its own host port would not answer its own address by way of the node
         served = filter(None, map(self.pool.address_of, self._host_ports))
-        hairpins = "\n".join(f"  ip saddr {one} ip daddr {one} masquerade" for one in served)
+        hairpins = "\n".join(f"  ip saddr {cidr} ip daddr {cidr} masquerade" for cidr in served)
         ruleset = f"""
 table ip {self.table}
 delete table ip {self.table}

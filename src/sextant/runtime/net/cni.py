@@ -140,9 +140,7 @@ def _version(network: JSONObject) -> str:
 def _addresses(result: JSONObject) -> list[str]:
     """Those of the pod's own interface: a chain may have made others."""
     names = {number: one.get("name") for number, one in enumerate(result.get("interfaces") or ())}
-    own = [
-        one["address"] for one in result.get("ips") or () if names.get(one.get("interface"), _INTERFACE) == _INTERFACE
-    ]
+    own = [ip["address"] for ip in result.get("ips") or () if names.get(ip.get("interface"), _INTERFACE) == _INTERFACE]
     return own or [result[key]["ip"] for key in ("ip4", "ip6") if key in result]
 
 

@@ -251,7 +251,7 @@ def loaders(config: RuntimeConfig, installed: Registry) -> dict[tuple[str, str],
         _plugin("runtime", name, partial(_configured_handler, name, one)) for name, one in config.handlers.items()
     ]
     own = Registry()
-    for factory in {(one.kind, one.type): one for one in (*BUILTIN, *configured)}.values():
+    for factory in {(factory.kind, factory.type): factory for factory in (*BUILTIN, *configured)}.values():
         own.add(factory)
     found: dict[tuple[str, str], Loader] = {}
     for registry in (own, installed):

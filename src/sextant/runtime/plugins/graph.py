@@ -80,7 +80,7 @@ class Plugins(dict[str, Any]):
         """
         found = [instance for name, instance in self.items() if id_ in ("", name)]
         if len(found) != 1:
-            states = "; ".join(f"{one.id}: {one.reason or one.status}" for one in self._members)
+            states = "; ".join(f"{member.id}: {member.reason or member.status}" for member in self._members)
             wanted = f"the {self._type} plug-in {id_!r}" if id_ else f"exactly one {self._type} plug-in"
             raise PluginError(f"{wanted} is needed ({states or 'none is registered'})")
         return found[0]

@@ -159,9 +159,11 @@ class ContainerService:
         if id_maps(container.config) not in (None, maps):
             raise InvalidArgumentError("user namespace config for sandbox is different from container")
         if maps:
-            volumes = [one for one in container.config.get("mounts") or () if not one.get("image")]
-            mapped = [one["containerPath"] for one in volumes if one.get("uidMappings")]
-            mapped += {"/etc/hostname", "/etc/hosts", "/etc/resolv.conf"} - {one["containerPath"] for one in volumes}
+            volumes = [mount for mount in container.config.get("mounts") or () if not mount.get("image")]
+            mapped = [volume["containerPath"] for volume in volumes if volume.get("uidMappings")]
+            mapped += {"/etc/hostname", "/etc/hosts", "/etc/resolv.conf"} - {
+                volume["containerPath"] for volume in volumes
+            }
             await asyncio.to_thread(
                 self._user_mounts.stage, container.id, spec, Path(sandbox.namespaces["user"]), maps, mapped
             )

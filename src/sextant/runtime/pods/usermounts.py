@@ -33,7 +33,7 @@ class UserMounts:
         self._snapshotter.mount_mapped(container, namespace, maps.root, own / "rootfs")
         spec["root"]["path"] = str(own / "rootfs")
         spec["linux"] |= {"uidMappings": maps.uids.to_oci(), "gidMappings": maps.gids.to_oci()}
-        for number, mount in enumerate(one for one in spec["mounts"] if one["type"] == "bind"):
+        for number, mount in enumerate(mount for mount in spec["mounts"] if mount["type"] == "bind"):
             source, place = Path(mount["source"]), own / str(number)
             (place.mkdir if source.is_dir() else place.touch)()
             bind(source, place, namespace if mount["destination"] in mapped else None)

@@ -246,9 +246,9 @@ def _requested_devices(request: dict[str, Any]) -> list[dict[str, Any]]:
     found = [host]
     if host.is_dir():
         found = sorted(
-            one for one in host.rglob("*") if stat.S_IFMT(one.lstat().st_mode) in (stat.S_IFCHR, stat.S_IFBLK)
+            path for path in host.rglob("*") if stat.S_IFMT(path.lstat().st_mode) in (stat.S_IFCHR, stat.S_IFBLK)
         )
-    return [device_node(str(one), str(target / one.relative_to(host))) for one in found]
+    return [device_node(str(path), str(target / path.relative_to(host))) for path in found]
 
 
 def device_node(host: str, path: str) -> dict[str, Any]:

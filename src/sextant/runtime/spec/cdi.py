@@ -16,7 +16,7 @@ def requested(config: JSONObject) -> list[str]:
     """The devices that a container's config names: in the field, or in the annotations that came before it."""
     notes = (config.get("annotations") or {}).items()
     annotated = [name for key, text in notes if key.startswith("cdi.k8s.io/") for name in text.split(",")]
-    return [*(one["name"] for one in config.get("CDIDevices") or ()), *annotated]
+    return [*(cdidevice["name"] for cdidevice in config.get("CDIDevices") or ()), *annotated]
 
 
 def inject(spec: JSONObject, names: Sequence[str], directories: Sequence[Path]) -> None:
@@ -51,7 +51,7 @@ def _edit(spec: JSONObject, edits: JSONObject) -> None:
         device = (
             {"minor": 0} if is_complete else device_node(node.get("hostPath") or node["path"], node["path"])
         ) | stated
-        linux["devices"] = [*(one for one in linux["devices"] if one["path"] != node["path"]), device]
+        linux["devices"] = [*(device for device in linux["devices"] if device["path"] != node["path"]), device]
         rule = {key: device[key] for key in ("type", "major", "minor")}
         if "resources" in linux:
             linux["resources"]["devices"].append({"allow": True, "access": node.get("permissions") or "rwm", **rule})

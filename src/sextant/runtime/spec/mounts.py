@@ -87,7 +87,7 @@ def writable_volumes(rootfs: Path, paths: Iterable[str], owner: tuple[int, int] 
             os.close(directory)
     finally:
         os.close(root)
-    return [_bind(f"/{one}", str(rootfs / one), ["rprivate", "rw"]) for one in sorted(sources) if one.parts]
+    return [_bind(f"/{source}", str(rootfs / source), ["rprivate", "rw"]) for source in sorted(sources) if source.parts]
 
 
 def _make_directory(owner: tuple[int, int], parent: int, name: str, _path: str) -> None:

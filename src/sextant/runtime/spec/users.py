@@ -64,7 +64,7 @@ def resolve_user(
     elif image_group:
         primary = _lookup_group(group, image_group)
     extra = dict.fromkeys([primary, *groups, *(() if is_strict else _memberships(group, name))])
-    if wrong := [one for one in (number, *extra) if not 0 <= one < 0xFFFFFFFF]:  # cut to 32 bits it could be root
+    if wrong := [gid for gid in (number, *extra) if not 0 <= gid < 0xFFFFFFFF]:  # cut to 32 bits it could be root
         raise InvalidArgumentError(f"user or group id {wrong[0]} is out of range")
     return User(number, primary, tuple(extra))
 

@@ -45,7 +45,9 @@ def bind(source: Path, target: Path, user_namespace: Path | None = None, *, recu
     """Show ``source`` at ``target``, with owners mapped into ``user_namespace``; unmounting it never reaches the source."""
 
     def call(number: int, *arguments: int | bytes) -> int:
-        words = (ctypes.c_long(one) if isinstance(one, int) else one for one in (number, *arguments))
+        words = (
+            ctypes.c_long(argument) if isinstance(argument, int) else argument for argument in (number, *arguments)
+        )
         result: int = _libc().syscall(*words)
         if result < 0:
             kind, code = "idmapped" if user_namespace else "bind", ctypes.get_errno()

@@ -40,7 +40,7 @@ class WasmHandler(Runc):
             "env": [
                 f"LD_LIBRARY_PATH={self._libraries}",
                 "PYTHONUTF8=1",
-                *(command.PREFIX + one for one in process["env"]),
+                *(command.PREFIX + variable for variable in process["env"]),
             ],
         }
         frozen = [*spec["linux"].get("readonlyPaths", ()), *(["/guest"] if spec["root"].get("readonly") else [])]

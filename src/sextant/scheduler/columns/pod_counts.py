@@ -46,9 +46,9 @@ class SelectorIndex(Generic[T]):
 
 def _demanded(selector: Selector) -> set[tuple[str, str]]:
     """Return labels of which a pod must have one to match; none if the selector demands no value."""
-    for one in selector.requirements:
-        if one.operator in ("=", "==", "in"):
-            return {(one.key, value) for value in one.values}
+    for requirement in selector.requirements:
+        if requirement.operator in ("=", "==", "in"):
+            return {(requirement.key, value) for value in requirement.values}
     return set()
 
 

@@ -252,7 +252,7 @@ class Columns:
         del slot.pods[uid]
         for port in pod.host_ports:
             slot.ports.remove(port)
-        self.lowest_priority[index] = min((one.priority for one in slot.pods.values()), default=np.inf)
+        self.lowest_priority[index] = min((pod.priority for pod in slot.pods.values()), default=np.inf)
 
     @contextmanager
     def trying(self, added: Iterable[tuple[PodInfo, str]] = (), removed: Iterable[PodInfo] = ()) -> Iterator[None]:

@@ -62,9 +62,9 @@ class ProfileConfig(Section, frozen=True):
     plugin_config: tuple[PluginConfig, ...] = ()
 
     def __post_init__(self) -> None:
-        _require_distinct("pluginConfig", (one.name for one in self.plugin_config))
+        _require_distinct("pluginConfig", (entry.name for entry in self.plugin_config))
         for point, plugins in self.plugins.items():
-            _require_distinct(f"plugins.{point}.enabled", (one.name for one in plugins.enabled))
+            _require_distinct(f"plugins.{point}.enabled", (plugin.name for plugin in plugins.enabled))
 
 
 class ExtenderTLS(Section, frozen=True):
@@ -149,10 +149,10 @@ class KubeSchedulerConfiguration(Section, frozen=True):
     delay_cache_until_active: bool = False
 
     def __post_init__(self) -> None:
-        _require_distinct("profiles", (one.scheduler_name for one in self.profiles))
+        _require_distinct("profiles", (profile.scheduler_name for profile in self.profiles))
         if self.pod_max_backoff_seconds < self.pod_initial_backoff_seconds:
             raise ValueError("podMaxBackoffSeconds must be greater than or equal to podInitialBackoffSeconds")
-        if (binders := sum(bool(one.bind_verb) for one in self.extenders)) > 1:
+        if (binders := sum(bool(extender.bind_verb) for extender in self.extenders)) > 1:
             raise ValueError(f"extenders: only one extender can implement bind, found {binders}")
 
 
@@ -179,7 +179,7 @@ def _without_nulls(value: Any) -> Any:
     """An empty section means its defaults."""
     if isinstance(value, dict):
         return {key: _without_nulls(one) for key, one in value.items() if one is not None}
-    return [_without_nulls(one) for one in value] if isinstance(value, list) else value
+    return [_without_nulls(element) for element in value] if isinstance(value, list) else value
 
 
 def _require_distinct(place: str, names: Iterable[str]) -> None:

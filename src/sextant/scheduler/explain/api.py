@@ -28,8 +28,8 @@ def api_group(profiles: Mapping[str, Profile], active: Callable[[], Placer | Non
         return [
             SchedulerProfile(
                 metadata={"name": name},
-                filters=[one.name for one in profile.filters],
-                scores={one.name: one.weight for one in profile.scores},
+                filters=[plugin.name for plugin in profile.filters],
+                scores={score.name: score.weight for score in profile.scores},
             )
             for name, profile in profiles.items()
         ]

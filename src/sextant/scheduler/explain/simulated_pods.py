@@ -35,11 +35,21 @@ from sextant.scheduler.volumes.storage import BIND_COMPLETED
 
 MAX_REPLICAS = 150_000
 _WORKLOADS = {
-    one.kind: one
-    for one in (PODS, DEPLOYMENTS, REPLICASETS, STATEFULSETS, DAEMONSETS, REPLICATIONCONTROLLERS, JOBS, CRONJOBS)
+    resource_type.kind: resource_type
+    for resource_type in (
+        PODS,
+        DEPLOYMENTS,
+        REPLICASETS,
+        STATEFULSETS,
+        DAEMONSETS,
+        REPLICATIONCONTROLLERS,
+        JOBS,
+        CRONJOBS,
+    )
 }
 _NEEDED_BY_PODS = {
-    one.kind: one for one in (PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, STORAGECLASSES, PODGROUPS, SERVICES)
+    resource_type.kind: resource_type
+    for resource_type in (PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, STORAGECLASSES, PODGROUPS, SERVICES)
 }
 _DAEMON_TOLERATIONS = [
     {"key": f"node.kubernetes.io/{state}", "operator": "Exists"}
@@ -129,9 +139,9 @@ class Rehearsal:
         priority = self._priorities.get(spec.get("priorityClassName", ""), {})
         if priority:
             del spec["priorityClassName"]
-        names = [one["metadata"]["name"] for one in claims]
+        names = [claim["metadata"]["name"] for claim in claims]
         spec["volumes"] = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in names] + [
-            one for one in spec.get("volumes") or () if one.get("name") not in names
+            volume for volume in spec.get("volumes") or () if volume.get("name") not in names
         ]
         meta = {**(template.get("metadata") or {}), "name": owner["name"], "namespace": owner["namespace"]}
         model = await self._admitted(PODS, {"metadata": meta, "spec": spec})
@@ -154,9 +164,9 @@ class Rehearsal:
     async def _add_claims(self, pod: JSONObject, templates: Sequence[JSONObject]) -> None:
         meta, volumes = pod["metadata"], pod["spec"].get("volumes", ())
         specs = {
-            f"{meta['name']}-{one['name']}": one["ephemeral"]["volumeClaimTemplate"]["spec"]
-            for one in volumes
-            if "ephemeral" in one
+            f"{meta['name']}-{volume['name']}": volume["ephemeral"]["volumeClaimTemplate"]["spec"]
+            for volume in volumes
+            if "ephemeral" in volume
         }
         for name in specs:
             self._snapshot.storage.claims.remove(f"{meta['namespace']}/{name}")

@@ -45,7 +45,7 @@ async def drain(picture: Picture, names: Sequence[str]) -> list[Move]:
         snapshot.columns.remove_pod(pod.uid)
     sources = {pod.uid: pod.node_name for pod in leaving}
     moves = await place_all(picture, [replace(pod, node_name="") for pod in leaving])
-    return [replace(one, source=sources[one.pod.uid]) for one in moves]
+    return [replace(move, source=sources[move.pod.uid]) for move in moves]
 
 
 async def add_nodes(picture: Picture, count: int, like: str = "") -> list[Move]:
@@ -54,7 +54,7 @@ async def add_nodes(picture: Picture, count: int, like: str = "") -> list[Move]:
     model = _node(picture, like or min(columns.slot_of, default=""))
     slot = columns.node(columns.slot_of[key_of(model)])
     taints = [
-        one for one in model.get("spec", {}).get("taints", ()) if not one["key"].startswith("node.kubernetes.io/")
+        taint for taint in model.get("spec", {}).get("taints", ()) if not taint["key"].startswith("node.kubernetes.io/")
     ]
     for name in (f"{slot.name}-new-{number + 1}" for number in range(count)):
         node = {
@@ -94,7 +94,7 @@ async def _place(placer: Placer, pods: Sequence[PodInfo]) -> list[Move]:
     group = placer.snapshot.group(pods[0].group)
     placements = await placer.place_gang(pods, group) if group else [await placer.place(pods[0])]
     moves = {pod.uid: Move(pod, "", one.node or "", "" if one.node else one.message) for pod, one in placements}
-    if pods[0].may_preempt and PREEMPTION in stages and not any(one.target for one in moves.values()):
+    if pods[0].may_preempt and PREEMPTION in stages and not any(move.target for move in moves.values()):
         room = (
             placer.gang_victims(pods, group)
             if group
@@ -105,7 +105,7 @@ async def _place(placer: Placer, pods: Sequence[PodInfo]) -> list[Move]:
                 for victim in victims.pods:
                     placer.snapshot.columns.remove_pod(victim.uid)
                 placer.snapshot.assume(pod, victims.node)
-                names = ", ".join(one.key for one in victims.pods)
+                names = ", ".join(pod.key for pod in victims.pods)
                 moves[pod.uid] = Move(pod, "", victims.node, names and f"preempts {names}")
     return list(moves.values())
 

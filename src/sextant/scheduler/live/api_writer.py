@@ -115,7 +115,9 @@ class Writer:
     def _news(self, resource: ResourceType, document: JSONObject, report: Report) -> JSONObject:
         """The part of the status that the report changes. What has been scheduled stays so."""
         kind, status = "PodScheduled" if resource is PODS else GROUP_SCHEDULED, document.get("status") or {}
-        old: JSONObject = next((one for one in status.get("conditions") or () if one["type"] == kind), {})
+        old: JSONObject = next(
+            (condition for condition in status.get("conditions") or () if condition["type"] == kind), {}
+        )
         told = (old.get("reason"), old.get("message", ""), status.get("nominatedNodeName", ""))
         if old.get("status") == "True" or document["spec"].get("nodeName") or told == report:
             return {}

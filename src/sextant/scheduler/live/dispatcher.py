@@ -183,8 +183,8 @@ class Dispatcher:
         members = list(self._queue.members(key))
         for member in members:
             self._queue.take(member)
-        placements = await self.placer.place_gang([one.pod for one in members], group)
-        left = [one for one in placements if not one.decision.node]
+        placements = await self.placer.place_gang([member.pod for member in members], group)
+        left = [placement for placement in placements if not placement.decision.node]
         if left and PREEMPTION in self._profiles[queued.pod.scheduler].stages and len(left) == len(members):
             self._make_room_for_gang(left, group)
         for member, (_, decision) in zip(members, placements, strict=True):
@@ -229,8 +229,8 @@ class Dispatcher:
         if slot is None or (decision.helpless is not None and decision.helpless[slot]):
             return ""
         if any(
-            one.priority < pod.priority and (one.is_preempted or one.uid in self._doomed)
-            for one in self._columns.node(slot).pods.values()
+            other.priority < pod.priority and (other.is_preempted or other.uid in self._doomed)
+            for other in self._columns.node(slot).pods.values()
         ):
             return "not eligible due to a terminating pod on the nominated node."
         return ""
@@ -246,12 +246,12 @@ class Dispatcher:
         return f"found a potential placement for pod on node {victims.node}, preempting {len(victims.pods)} victims"
 
     def _make_room_for_gang(self, failed: Sequence[Placement], group: PodGroup) -> None:
-        if any(self._ineligible(*one) for one in failed):
+        if any(self._ineligible(*failure) for failure in failed):
             return
         metrics.PREEMPTIONS.inc()
         for pod, _ in failed:
             self._nominations.remove(pod.uid)
-        for pod, victims in self.placer.gang_victims([one.pod for one in failed], group):
+        for pod, victims in self.placer.gang_victims([failure.pod for failure in failed], group):
             self._preempt(pod, victims)
 
     def _give_up_room(self, group: str) -> None:
@@ -270,10 +270,10 @@ class Dispatcher:
             self._wake_pod(other)
         self._nominations.add(pod, victims.node)
         leaving = list(victims.pods)
-        for key in {one.group for one in victims.pods}:
+        for key in {pod.group for pod in victims.pods}:
             if (group := self._snapshot.group(key)) and group.leaves_together:
-                leaving += (one for one in placed_members(key, self._columns) if one.priority < pod.priority)
-        metrics.VICTIMS.observe(len({one.uid for one in leaving}))
+                leaving += (member for member in placed_members(key, self._columns) if member.priority < pod.priority)
+        metrics.VICTIMS.observe(len({pod.uid for pod in leaving}))
         for victim in leaving:
             if victim.uid not in self._doomed:
                 self._doomed.add(victim.uid)
@@ -296,7 +296,14 @@ class Dispatcher:
         self._tasks.spawn(self._bind(queued, pod, node, began), name="bind")
 
     async def _bind(self, queued: QueuedPod, pod: PodInfo, node: str, began: float) -> None:
-        extender = next((one for one in self.placer.extenders if one.config.bind_verb and one.is_interested(pod)), None)
+        extender = next(
+            (
+                extender
+                for extender in self.placer.extenders
+                if extender.config.bind_verb and extender.is_interested(pod)
+            ),
+            None,
+        )
         if pod.uid not in self._queue:
             self._release(pod, node)
             return

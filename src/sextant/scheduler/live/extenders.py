@@ -55,7 +55,7 @@ class Extender:
 
     def is_interested(self, pod: PodInfo) -> bool:
         managed = self.config.managed_resources
-        return not managed or any(one.name in pod.requests for one in managed)
+        return not managed or any(resource.name in pod.requests for resource in managed)
 
     async def filter(self, pod: JSONObject, nodes: Mapping[str, JSONObject]) -> dict[str, Refusal]:
         """Return the nodes that it refuses."""
@@ -63,7 +63,7 @@ class Extender:
         def read(answer: Any) -> dict[str, Refusal]:
             result = _result(answer)
             items = _folded(result.get("nodes") or {}).get("items") or ()
-            passed = set(result.get("nodenames") or (one["metadata"]["name"] for one in items))
+            passed = set(result.get("nodenames") or (item["metadata"]["name"] for item in items))
             hopeless = result.get("failedandunresolvablenodes") or {}
             reasons = (result.get("failednodes") or {}) | hopeless
             return {
@@ -80,7 +80,7 @@ class Extender:
         return await self._post(
             self.config.prioritize_verb,
             self._arguments(pod, nodes),
-            lambda answer: {one["host"]: factor * int(one.get("score", 0)) for one in map(_folded, answer or ())},
+            lambda answer: {entry["host"]: factor * int(entry.get("score", 0)) for entry in map(_folded, answer or ())},
         )
 
     async def preempt(
@@ -89,17 +89,17 @@ class Extender:
         """Return the nodes that it accepts, with the UIDs of their victims."""
         is_brief = self.config.node_cache_capable
         victims = {
-            one.node: {
-                "Pods": [{"UID": victim.uid} if is_brief else document(victim) for victim in one.pods],
-                "NumPDBViolations": one.violations,
+            candidate.node: {
+                "Pods": [{"UID": victim.uid} if is_brief else document(victim) for victim in candidate.pods],
+                "NumPDBViolations": candidate.violations,
             }
-            for one in candidates
+            for candidate in candidates
         }
 
         def read(answer: Any) -> dict[str, list[str]]:
             accepted = _result(answer).get("nodenametometavictims") or {}
             return {
-                node: [str(_folded(one)["uid"]) for one in _folded(there).get("pods") or ()]
+                node: [str(_folded(pod)["uid"]) for pod in _folded(there).get("pods") or ()]
                 for node, there in accepted.items()
             }
 

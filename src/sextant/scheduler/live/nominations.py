@@ -31,4 +31,4 @@ class Nominations:
                 self._released(Change(Event.POD_DELETED, node, pod))
 
     def outranked_by(self, pod: PodInfo, node: str) -> list[PodInfo]:
-        return [one for one in self.by_node.get(node, {}).values() if one.priority < pod.priority]
+        return [other for other in self.by_node.get(node, {}).values() if other.priority < pod.priority]

@@ -43,7 +43,7 @@ class Placer:
     ) -> None:
         self.profiles = profiles
         self.plugins = [plugin for profile in profiles.values() for plugin in profile.plugins.values()]
-        self.extenders = [Extender(one, client.clock) for one in extenders]
+        self.extenders = [Extender(extender, client.clock) for extender in extenders]
         self.snapshot = Snapshot(client, listener, self.plugins, whole=bool(extenders))
         self.nominations = Nominations(listener.happened)
         self._columns, self._tie_break = self.snapshot.columns, tie_break
@@ -103,12 +103,12 @@ class Placer:
                     tried.append(one := await self.place(pod))
                     if one.decision.node:
                         undo.callback(self.unreserve, one.pod, one.decision.node)
-                failed = [one.decision for one in tried if not one.decision.node]
+                failed = [attempt.decision for attempt in tried if not attempt.decision.node]
                 fitting = len(tried) - len(failed)
                 if fitting >= max(group.min_count - placed, 1):
                     undo.pop_all()
                     return tried
-            plugins.update(*(one.plugins for one in failed))
+            plugins.update(*(failure.plugins for failure in failed))
             why = f"; for the others, {failed[0].message.rstrip('.')}" if failed else ""
             refusal = (
                 f"pod group is unschedulable: minCount is {group.min_count} and {placed + fitting} pod(s) fit{why}"
@@ -121,9 +121,9 @@ class Placer:
     async def consult(self, pod: PodInfo) -> list[Answer]:
         """Ask the extenders, in order, about the nodes that the filters and the earlier extenders leave."""
         extenders = [
-            one
-            for one in self.extenders
-            if one.is_interested(pod) and (one.config.filter_verb or one.config.prioritize_verb)
+            extender
+            for extender in self.extenders
+            if extender.is_interested(pod) and (extender.config.filter_verb or extender.config.prioritize_verb)
         ]
         if not extenders:
             return []
@@ -146,15 +146,15 @@ class Placer:
                         self.snapshot.document(pod), outcome.candidates, self.snapshot.document
                     )
                     outcome.candidates = [
-                        Victims(one.node, pods, one.violations)
-                        for one in outcome.candidates
-                        if (pods := self._counted(accepted.get(one.node, ()), one.node))
+                        Victims(candidate.node, pods, candidate.violations)
+                        for candidate in outcome.candidates
+                        if (pods := self._counted(accepted.get(candidate.node, ()), candidate.node))
                     ]
         return outcome
 
     def gang_victims(self, pods: Sequence[PodInfo], group: PodGroup) -> list[tuple[PodInfo, Victims]]:
         """Whom to preempt so that a gang reaches its minimum. Extenders cannot be asked about a state that is only tried."""
-        if any(one.is_interested(pod) for one in self.extenders for pod in pods):
+        if any(extender.is_interested(pod) for extender in self.extenders for pod in pods):
             return []
         needed = group.min_count - placed_count(pods[0].group, self._columns)
         for confined in confinements(pods, group.topology_key, self._columns):

@@ -100,7 +100,7 @@ class Snapshot:
             CSINODES: self._csi,
             VOLUMEATTACHMENTS: self._csi,
         }
-        followers |= {one.resource: self._volume for one in self.storage.informers}
+        followers |= {informer.resource: self._volume for informer in self.storage.informers}
         await self.informers.wait_synced()
         if await _is_served(self.informers.client, PODGROUPS):
             self.groups = self.informers.informer(PODGROUPS).store
@@ -145,11 +145,11 @@ class Snapshot:
         return PodGroup.of(document) if document else None
 
     def budgets(self) -> Iterator[Budget]:
-        for one in self._budgets.list():
-            status = one.get("status") or {}
+        for budget in self._budgets.list():
+            status = budget.get("status") or {}
             yield Budget(
-                one["metadata"]["namespace"],
-                label_selector(one["spec"].get("selector")),
+                budget["metadata"]["namespace"],
+                label_selector(budget["spec"].get("selector")),
                 status.get("disruptionsAllowed") or 0,
                 frozenset(status.get("disruptedPods") or ()),
             )
@@ -207,7 +207,7 @@ class Snapshot:
         if new and new["kind"] in (PERSISTENTVOLUMES.kind, PERSISTENTVOLUMECLAIMS.kind):
             namespace, name = split_key(claim_of(new) if new["kind"] == PERSISTENTVOLUMES.kind else key_of(new))
             for node in [self.columns.node(slot) for slot in self.columns.held.slots(("claim", namespace, name))]:
-                for pod in [one for one in node.pods.values() if name in one.claims]:
+                for pod in [pod for pod in node.pods.values() if name in pod.claims]:
                     self.columns.add_pod(self._with_attachments(pod), node.name)
         self._listener.happened(Change(Event.VOLUME))
 
@@ -229,11 +229,12 @@ class Snapshot:
     def _csi_state(self, node: str) -> CsiState:
         drivers = (self._csi_nodes.get(node) or {}).get("spec", {}).get("drivers") or ()
         volumes = (
-            one["spec"]["source"].get("persistentVolumeName", "") for one in self._attachments.by_index("node", node)
+            attachment["spec"]["source"].get("persistentVolumeName", "")
+            for attachment in self._attachments.by_index("node", node)
         )
         return CsiState(
-            tuple((one["name"], (one.get("allocatable") or {}).get("count", math.inf)) for one in drivers),
-            frozenset(one for name in volumes for one in self.storage.csi_volume(name)),
+            tuple((driver["name"], (driver.get("allocatable") or {}).get("count", math.inf)) for driver in drivers),
+            frozenset(volume for name in volumes for volume in self.storage.csi_volume(name)),
         )
 
     def _namespace(self, old: JSONObject | None, new: JSONObject | None) -> None:

@@ -18,7 +18,7 @@ class BalancedAllocation(Plugin):
     name = "NodeResourcesBalancedAllocation"
 
     def __init__(self, args: BalancedAllocationArgs | None = None) -> None:
-        self._resources = tuple(one.name for one in (args or BalancedAllocationArgs()).resources) or RESOURCES
+        self._resources = tuple(resource.name for resource in (args or BalancedAllocationArgs()).resources) or RESOURCES
 
     def score_scope(self, pod: PodInfo, columns: Columns) -> Scope:
         return Scope.LOCAL if any(map(pod.requests.get, self._resources)) else Scope.NONE

@@ -44,8 +44,8 @@ class NodeAffinity(Plugin):
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
         """The sum of the weights of matching preferred terms, scaled so that the best node has 100."""
         sums = np.zeros(columns.capacity)
-        for one in (*self._preferred, *(pod.node_affinity.get(PREFERRED) or ())):
-            sums += float(one["weight"]) * columns.matching((node_term(one.get("preference") or {}),))
+        for term in (*self._preferred, *(pod.node_affinity.get(PREFERRED) or ())):
+            sums += float(term["weight"]) * columns.matching((node_term(term.get("preference") or {}),))
         return normalized(sums, feasible)
 
 

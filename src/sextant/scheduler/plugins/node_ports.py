@@ -30,5 +30,5 @@ class NodePorts(Plugin):
 
     def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
         return change.pod is None or any(
-            one.conflicts(freed) for one in pod.host_ports for freed in change.pod.host_ports
+            host_port.conflicts(freed) for host_port in pod.host_ports for freed in change.pod.host_ports
         )

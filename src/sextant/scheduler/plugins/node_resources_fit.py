@@ -22,7 +22,9 @@ class NodeResourcesFit(Plugin):
         self._args = args or NodeResourcesFitArgs()
         strategy = self._args.scoring_strategy
         self._packs = strategy.type == "MostAllocated"
-        self._weights = {one.name: float(one.weight or 1) for one in strategy.resources or DEFAULT_RESOURCES}
+        self._weights = {
+            resource.name: float(resource.weight or 1) for resource in strategy.resources or DEFAULT_RESOURCES
+        }
         is_shaped = strategy.type == "RequestedToCapacityRatio"
         self._shape = shape_table(strategy.requested_to_capacity_ratio.shape) if is_shaped else None
 

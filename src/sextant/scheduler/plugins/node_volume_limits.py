@@ -22,11 +22,11 @@ class NodeVolumeLimits(Plugin):
     def filter(self, pod: PodInfo, columns: Columns) -> Sequence[Rejection]:
         rejections = []
         full = np.zeros(columns.capacity, dtype=np.bool_)
-        for driver in {one.driver for one in pod.volumes.attached}:
+        for driver in {volume.driver for volume in pod.volumes.attached}:
             limit = columns.volume_limits.judge(driver, partial(_limit, driver))
             if driver in pod.volumes.required_drivers:
                 rejections.append(Rejection(f"{driver} CSI driver is not installed on the node", limit == ABSENT))
-            new = sum(columns.held.per_node(one) == 0 for one in pod.volumes.attached if one.driver == driver)
+            new = sum(columns.held.per_node(volume) == 0 for volume in pod.volumes.attached if volume.driver == driver)
             full |= (limit != ABSENT) & (new > 0) & (columns.held.per_node(("driver", driver)) + new > limit)
         return (*rejections, Rejection("node(s) exceed max volume count", full))
 

@@ -36,18 +36,20 @@ class TopologySpread(Plugin):
         args = args or PodTopologySpreadArgs()
         self._has_system_defaults = args.defaulting_type == "System"
         defaults = SYSTEM_DEFAULTS if self._has_system_defaults else args.default_constraints
-        self._defaults = [spread_constraint(one, {}) for one in msgspec.to_builtins(defaults)]
+        self._defaults = [spread_constraint(constraint, {}) for constraint in msgspec.to_builtins(defaults)]
 
     def _constraints(self, pod: PodInfo, *, hard: bool) -> list[SpreadConstraint]:
         if pod.spread or not pod.siblings.requirements:
-            return [one for one in pod.spread if one.is_hard == hard]
-        return [one._replace(selector=pod.siblings) for one in self._defaults if one.is_hard == hard]
+            return [constraint for constraint in pod.spread if constraint.is_hard == hard]
+        return [default._replace(selector=pod.siblings) for default in self._defaults if default.is_hard == hard]
 
     def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
         other = change.pod
         if other is None or not pod.spread:
             return True
-        return other.namespace == pod.namespace and any(one.selector.matches(other.labels) for one in pod.spread)
+        return other.namespace == pod.namespace and any(
+            constraint.selector.matches(other.labels) for constraint in pod.spread
+        )
 
     def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
         return Scope.CLUSTER if self._constraints(pod, hard=True) else Scope.NONE

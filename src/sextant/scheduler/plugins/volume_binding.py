@@ -104,4 +104,4 @@ def _first_offer(offers: Sequence[Offer], columns: Columns, taken: dict[str, lis
 
 def _sizes(offers: Sequence[Offer]) -> Numbers:
     """By index; the last, for ``NO_OFFER``, is 0."""
-    return np.array([*(one.size for one in offers), 0], dtype=np.float64)
+    return np.array([*(offer.size for offer in offers), 0], dtype=np.float64)

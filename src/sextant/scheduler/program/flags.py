@@ -110,9 +110,9 @@ def kube_scheduler(arguments: Sequence[str], serve: Serve) -> int:
 
 def _configuration(flags: argparse.Namespace) -> KubeSchedulerConfiguration:
     document = msgspec.to_builtins(read_configuration(flags.config))
-    for one in msgspec.structs.fields(LeaderElection):
-        if (value := getattr(flags, one.name)) is not None:
-            document["leaderElection"][one.encode_name] = value
+    for field in msgspec.structs.fields(LeaderElection):
+        if (value := getattr(flags, field.name)) is not None:
+            document["leaderElection"][field.encode_name] = value
     document["clientConnection"]["kubeconfig"] = document["clientConnection"]["kubeconfig"] or flags.kubeconfig
     return parse_configuration(document)
 

@@ -49,10 +49,18 @@ class _NotNowError(Exception):
 class Storage:
     def __init__(self, informers: InformerFactory) -> None:
         self.informers = [
-            informers.informer(one)
-            for one in (PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, STORAGECLASSES, CSIDRIVERS, CSISTORAGECAPACITIES)
+            informers.informer(resource_type)
+            for resource_type in (
+                PERSISTENTVOLUMECLAIMS,
+                PERSISTENTVOLUMES,
+                STORAGECLASSES,
+                CSIDRIVERS,
+                CSISTORAGECAPACITIES,
+            )
         ]
-        self.claims, self.volumes, self._classes, self._drivers, self._pools = (one.store for one in self.informers)
+        self.claims, self.volumes, self._classes, self._drivers, self._pools = (
+            informer.store for informer in self.informers
+        )
         self.volumes.add_index("claim", lambda volume: [claim_of(volume)])
         self.promises: dict[str, dict[str, Promise]] = {}
         """By the UID of the pod and the key of the claim."""
@@ -61,8 +69,8 @@ class Storage:
         """Return the pod with what its claims ask of its node."""
         try:
             claims = [self._usable(pod, name) for name in dict.fromkeys(pod.claims)]
-            volumes = [self._volume_of(one) for one in claims if is_bound(one)]
-            unbound = tuple(self._unbound(one) for one in claims if not is_bound(one))
+            volumes = [self._volume_of(claim) for claim in claims if is_bound(claim)]
+            unbound = tuple(self._unbound(claim) for claim in claims if not is_bound(claim))
         except _NotNowError as why:
             return replace(pod, volumes=VolumeNeeds(refusal=str(why)))
         attached = self.attached(pod)
@@ -70,11 +78,13 @@ class Storage:
             zones=tuple(terms for volume in volumes for terms in _zones_of(volume)),
             unbound=unbound,
             exclusive=tuple(
-                one["metadata"]["name"] for one in claims if "ReadWriteOncePod" in one["spec"].get("accessModes", ())
+                claim["metadata"]["name"]
+                for claim in claims
+                if "ReadWriteOncePod" in claim["spec"].get("accessModes", ())
             ),
             attached=attached,
             required_drivers=tuple(
-                one.driver for one in attached if self._driver(one.driver).get("preventPodSchedulingIfMissing")
+                volume.driver for volume in attached if self._driver(volume.driver).get("preventPodSchedulingIfMissing")
             ),
         )
         return replace(pod, volumes=needs, volume_selectors=tuple(filter(None, map(node_affinity_of, volumes))))
@@ -125,14 +135,18 @@ class Storage:
         if own.node and not own.volume:
             return unbound((), (NodeTerm((), (Requirement("metadata.name", "in", (own.node,)),)),), None)
         reserved = [
-            one
-            for one in (self.volumes.get(own.volume), *self.volumes.by_index("claim", key))
-            if one and suits(one, claim)
+            volume
+            for volume in (self.volumes.get(own.volume), *self.volumes.by_index("claim", key))
+            if volume and suits(volume, claim)
         ]
         if reserved:
             return unbound(_offers(reserved[:1]), (), None)
-        taken = {one.volume for one in promised.values()}
-        free = (one for one in self.volumes.by_index("claim", "") if key_of(one) not in taken and suits(one, claim))
+        taken = {promise.volume for promise in promised.values()}
+        free = (
+            volume
+            for volume in self.volumes.by_index("claim", "")
+            if key_of(volume) not in taken and suits(volume, claim)
+        )
         return unbound(_offers(free), _provisionable(storage_class), self._pools_of(storage_class, size))
 
     def _pools_of(self, storage_class: JSONObject, size: int) -> tuple[Offer, ...] | None:
@@ -140,14 +154,14 @@ class Storage:
             return None
         return tuple(
             Offer(
-                key_of(one),
-                amount("storage", one.get("capacity", 0)),
-                (NodeTerm(label_selector(one["nodeTopology"]).requirements, _EVERY_NODE),),
+                key_of(capacity),
+                amount("storage", capacity.get("capacity", 0)),
+                (NodeTerm(label_selector(capacity["nodeTopology"]).requirements, _EVERY_NODE),),
             )
-            for one in self._pools.list()
-            if one["storageClassName"] == key_of(storage_class)
-            and "nodeTopology" in one
-            and amount("storage", one.get("maximumVolumeSize", one.get("capacity", 0))) >= size
+            for capacity in self._pools.list()
+            if capacity["storageClassName"] == key_of(storage_class)
+            and "nodeTopology" in capacity
+            and amount("storage", capacity.get("maximumVolumeSize", capacity.get("capacity", 0))) >= size
         )
 
 
@@ -208,7 +222,8 @@ def _wanted_size(claim: JSONObject) -> int:
 
 def _offers(volumes: Iterable[JSONObject]) -> tuple[Offer, ...]:
     return tuple(
-        Offer(key_of(one), _size(one), node_terms(node_affinity_of(one))) for one in sorted(volumes, key=_size)
+        Offer(key_of(volume), _size(volume), node_terms(node_affinity_of(volume)))
+        for volume in sorted(volumes, key=_size)
     )
 
 
@@ -220,7 +235,10 @@ def _provisionable(storage_class: JSONObject) -> Place:
 
 def _topology(term: JSONMapping) -> NodeTerm:
     expressions = term.get("matchLabelExpressions") or ()
-    return NodeTerm(tuple(Requirement(one["key"], "in", tuple(sorted(one["values"]))) for one in expressions), ())
+    return NodeTerm(
+        tuple(Requirement(expression["key"], "in", tuple(sorted(expression["values"]))) for expression in expressions),
+        (),
+    )
 
 
 def _zones_of(volume: JSONObject) -> Iterator[tuple[NodeTerm, ...]]:

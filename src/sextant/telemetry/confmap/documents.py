@@ -43,7 +43,9 @@ def _resolve(text: str, tag: str | None, *, is_plain: bool) -> Any:
 def read_document(text: str) -> Retrieved:
     """Read YAML; text that is none, or a single word, stays as it is."""
     try:
-        value, *others = [one for one in yamlio.load_all(text, resolve=_resolve) if one is not None] or [None]
+        value, *others = [document for document in yamlio.load_all(text, resolve=_resolve) if document is not None] or [
+            None
+        ]
     except yamlio.YAMLError as error:
         return Retrieved(text, text, f"assuming string type since contents are not valid YAML: {error}")
     if others:

@@ -88,7 +88,7 @@ def declare(
         def build(_: Environment, *arguments: Expression) -> Getter:
             return _caller(function, [argument.get for argument in arguments])
 
-        registry[name] = Function(name, tuple(Parameter(*one) for one in parameters), build, is_pure=True)
+        registry[name] = Function(name, tuple(Parameter(*parameter) for parameter in parameters), build, is_pure=True)
         return function
 
     return register
@@ -100,7 +100,7 @@ def declare_builder(
     """Register a function that makes its own closure, as it changes telemetry or needs the environment."""
 
     def register(build: Build) -> Build:
-        registry[name] = Function(name, tuple(Parameter(*one) for one in parameters), build, is_pure=False)
+        registry[name] = Function(name, tuple(Parameter(*parameter) for parameter in parameters), build, is_pure=False)
         return build
 
     return register

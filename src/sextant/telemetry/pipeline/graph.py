@@ -160,8 +160,8 @@ class Pipelines:
             if kind in ("receiver", "exporter"):
                 await asyncio.gather(*stopping)
             else:
-                for one in stopping:
-                    await one
+                for node in stopping:
+                    await node
         return errors
 
 

@@ -102,7 +102,7 @@ def _series(member: Member, direction: str, text: str) -> Series:
 def _counter(series: Sequence[Series]) -> Count:
     def count(payload: Payload) -> None:
         items = payload.item_count
-        for one in series:
-            one.value += items
+        for counter in series:
+            counter.value += items
 
     return count

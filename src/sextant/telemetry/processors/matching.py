@@ -109,17 +109,17 @@ def text_test(texts: Sequence[str], match_type: str) -> Callable[[str], bool]:
 def attributes_test(wanted: Iterable[AttributeMatch], match_type: str) -> Callable[[Any], bool]:
     """Return whether a list of attributes has all that are wanted."""
     tests: list[tuple[str, Callable[[Any], bool]]] = []
-    for one in wanted:
-        if not one.key:
+    for matcher in wanted:
+        if not matcher.key:
             raise ValueError("can't have empty key in the list of attributes")
-        if one.value is None:
-            tests.append((one.key, lambda _: True))
+        if matcher.value is None:
+            tests.append((matcher.key, lambda _: True))
         elif match_type == "strict":
-            tests.append((one.key, _equals(one.value)))
-        elif isinstance(one.value, str):
-            tests.append((one.key, _as_text(text_test([one.value], match_type))))
+            tests.append((matcher.key, _equals(matcher.value)))
+        elif isinstance(matcher.value, str):
+            tests.append((matcher.key, _as_text(text_test([matcher.value], match_type))))
         else:
-            raise ValueError(f'match_type=regexp for "{one.key}" only supports Str, but found {one.value}')
+            raise ValueError(f'match_type=regexp for "{matcher.key}" only supports Str, but found {matcher.value}')
 
     def matches(pairs: Any) -> bool:
         attributes = Map(pairs)
@@ -172,8 +172,11 @@ def _on(read: Callable[[Context], Any], test: Callable[[Any], bool]) -> Predicat
 
 def _library_test(wanted: Sequence[LibraryMatch], match_type: str) -> Callable[[Any], bool]:
     tests = [
-        (text_test([one.name], match_type), None if one.version is None else _version_test(one.version, match_type))
-        for one in wanted
+        (
+            text_test([matcher.name], match_type),
+            None if matcher.version is None else _version_test(matcher.version, match_type),
+        )
+        for matcher in wanted
     ]
     return lambda scope: any(
         name(scope.name) and (version is None or version(scope.version)) for name, version in tests

@@ -41,7 +41,7 @@ def _add_totals(total: Any, point: Any) -> None:
 def _add_buckets(total: Any, point: Any) -> None:
     scale = min(total.scale, point.scale)
     sides = {
-        name: [Buckets.of(getattr(one, name)).coarser(one.scale - scale) for one in (total, point)]
+        name: [Buckets.of(getattr(data_point, name)).coarser(data_point.scale - scale) for data_point in (total, point)]
         for name in ("positive", "negative")
     }
     steps = max(steps_to_fit(MOST_BUCKETS, parts) for parts in sides.values())

@@ -23,7 +23,7 @@ _TLS_KEYS: Final = {
 def resource_attributes(defaults: JSONMapping, resource: JSONMapping) -> dict[str, str]:
     """Lay a map, or a list of ``attributes``, over the defaults; null takes one out."""
     if isinstance(listed := resource.get("attributes"), list):
-        resource = {one.get("name", ""): one.get("value") for one in listed}
+        resource = {entry.get("name", ""): entry.get("value") for entry in listed}
     return {key: str(value) for key, value in {**defaults, **resource}.items() if value is not None}
 
 

@@ -36,9 +36,9 @@ async def log_outputs(config: LogsConfig, about: Mapping[str, str], settings: Se
             await sender.start(host)
             stack.push_async_callback(sender.stop)
             handlers.append(sender)
-        for one in handlers:
-            _LOGGER.addHandler(one)
-            stack.callback(_LOGGER.removeHandler, one)
+        for log_handler in handlers:
+            _LOGGER.addHandler(log_handler)
+            stack.callback(_LOGGER.removeHandler, log_handler)
         return stack.pop_all()
 
 

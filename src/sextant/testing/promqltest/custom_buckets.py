@@ -39,8 +39,8 @@ def native_forms(series: list[Series], step: int) -> list[Sample]:
 
     """
     found: dict[Labels, dict[int, _Classic]] = {}
-    for one in series:
-        values = dict(one.labels)
+    for timeseries in series:
+        values = dict(timeseries.labels)
         name = values.get(NAME, "")
         suffix = next((suffix for suffix in _SUFFIXES if name.endswith(suffix)), None)
         bound = _bound(values.pop("le", ""))
@@ -48,7 +48,7 @@ def native_forms(series: list[Series], step: int) -> list[Sample]:
             continue
         values[NAME] = name.removesuffix(suffix)
         by_time = found.setdefault(labels_of(values), {})
-        for position, value in enumerate(one.values):
+        for position, value in enumerate(timeseries.values):
             if isinstance(value.sample, float):
                 _take(by_time.setdefault(position * step, _Classic()), suffix, bound, value.sample)
     return [

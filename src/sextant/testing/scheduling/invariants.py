@@ -31,7 +31,9 @@ def _overfull(placed: Placed) -> Iterator[str]:
     used: Counter[tuple[str, str]] = Counter()
     for pod, node in placed:
         requests = (
-            pair for one in pod["spec"]["containers"] for pair in one.get("resources", {}).get("requests", {}).items()
+            pair
+            for container in pod["spec"]["containers"]
+            for pair in container.get("resources", {}).get("requests", {}).items()
         )
         for resource, quantity in (("pods", "1"), *requests):
             used[key_of(node), resource] += Quantity.parse(quantity).milli_value()
@@ -46,7 +48,10 @@ def _port_clashes(placed: Placed) -> Iterator[str]:
     held: defaultdict[tuple[str, str, int], set[str]] = defaultdict(set)
     for pod, node in placed:
         for port in (
-            port for one in pod["spec"]["containers"] for port in one.get("ports", ()) if port.get("hostPort")
+            port
+            for container in pod["spec"]["containers"]
+            for port in container.get("ports", ())
+            if port.get("hostPort")
         ):
             address, others = port.get("hostIP", ""), held[key_of(node), port.get("protocol", "TCP"), port["hostPort"]]
             if address in others or (others and {"", "0.0.0.0"} & {address, *others}):  # noqa: S104 - nothing is bound

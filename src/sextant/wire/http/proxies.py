@@ -30,7 +30,7 @@ def proxy_for(origin: Origin, environment: Mapping[str, str]) -> str:
     kind = "https_proxy" if origin.is_tls else "http_proxy"
     url = environment.get(kind.upper()) or environment.get(kind) or ""
     excepted = environment.get("NO_PROXY") or environment.get("no_proxy") or ""
-    if not url or is_loopback(origin.host) or any(_covers(one.strip(), origin) for one in excepted.split(",")):
+    if not url or is_loopback(origin.host) or any(_covers(host.strip(), origin) for host in excepted.split(",")):
         return ""
     return url if "://" in url else f"http://{url}"
 

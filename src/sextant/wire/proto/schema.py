@@ -58,8 +58,10 @@ class Schema:
     def methods(self, service: str) -> dict[str, Signature]:
         if service not in self._services:
             self._services[service] = {
-                one.name: Signature(one.input_type.full_name, one.output_type.full_name, one.server_streaming)
-                for one in self._pool.FindServiceByName(service).methods
+                method.name: Signature(
+                    method.input_type.full_name, method.output_type.full_name, method.server_streaming
+                )
+                for method in self._pool.FindServiceByName(service).methods
             }
         return self._services[service]
 
@@ -111,8 +113,8 @@ class Schema:
     def _plan(self, name: str) -> dict[str, _Field]:
         if name not in self._plans:
             self._plans[name] = {
-                one.json_name: _Field(one.name, one.has_presence, *self._field(one))
-                for one in self._class(name).DESCRIPTOR.fields
+                field.json_name: _Field(field.name, field.has_presence, *self._field(field))
+                for field in self._class(name).DESCRIPTOR.fields
             }
         return self._plans[name]
 
@@ -130,7 +132,7 @@ class Schema:
             name = field.message_type.full_name
             return lambda value: self._document(name, value), lambda value: self._arguments(name, value)
         if field.enum_type:
-            names = {one.number: one.name for one in field.enum_type.values}
+            names = {value.number: value.name for value in field.enum_type.values}
             return lambda number: names.get(number, number), lambda value: value or 0
         if field.full_name in self._texts:
             return lambda data: data.decode(errors="replace"), str.encode

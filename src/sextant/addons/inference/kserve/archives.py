@@ -43,7 +43,9 @@ def unpack(data: bytes, folder: Path, max_bytes: int) -> None:
 def _entries(data: bytes) -> Iterator[tuple[str, IO[bytes] | None]]:
     if data.startswith(_ZIP):
         with zipfile.ZipFile(io.BytesIO(data)) as zipped:
-            yield from ((one.filename, None if one.is_dir() else zipped.open(one)) for one in zipped.infolist())
+            yield from (
+                (member.filename, None if member.is_dir() else zipped.open(member)) for member in zipped.infolist()
+            )
     else:
         with tarfile.open(fileobj=io.BytesIO(data)) as tar:
-            yield from ((one.name, tar.extractfile(one) if one.isfile() else None) for one in tar)
+            yield from ((member.name, tar.extractfile(member) if member.isfile() else None) for member in tar)

@@ -36,7 +36,7 @@ async def download_objects(uri: str, folder: Path, max_bytes: int) -> list[Path]
     if listing.next_page_token:
         raise InferenceError(f"{uri} has more than {len(listing.items)} objects: name the model's own folder")
     files = []
-    for name in (one.name for one in listing.items):
+    for name in (item.name for item in listing.items):
         if name.endswith("/") or (prefix and not f"{name}/".startswith(f"{prefix}/")):
             continue
         if ".." in name.split("/"):

@@ -36,9 +36,9 @@ class InferenceServices:
         predictor, name = service.spec.predictor, model_name(service)
         spec = predictor.model or predictor.onnx or predictor.triton
         assert spec is not None, "the definition's rule asks for one"
-        known = [one for one in (status.latest_rolled_out, status.latest_ready) if one]
+        known = [revision for revision in (status.latest_rolled_out, status.latest_ready) if revision]
         fresh = Revision(service.metadata["generation"], spec.storage_uri)
-        latest = next((one for one in known if one.storage_uri == spec.storage_uri), fresh)
+        latest = next((revision for revision in known if revision.storage_uri == spec.storage_uri), fresh)
         percent = predictor.canary_traffic_percent
         if percent is None or status.latest_rolled_out in (None, latest):
             percent = 100
@@ -60,9 +60,9 @@ class InferenceServices:
             raise InferenceError(f"the model repository has a model named {name} already")
         loaded = self._loaded.get(name, {})
         self._loaded[name] = models = {
-            one: loaded.get(one)
-            or await load_model(one.storage_uri, self._client, service.namespace, self._image_policy)
-            for one in dict.fromkeys(revisions)
+            revision: loaded.get(revision)
+            or await load_model(revision.storage_uri, self._client, service.namespace, self._image_policy)
+            for revision in dict.fromkeys(revisions)
         }
         self._catalogue.serve(name, {str(one.version): model for one, model in models.items()}, percent)
 

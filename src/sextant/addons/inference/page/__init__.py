@@ -30,7 +30,7 @@ class Page:
 
     def _versions(self) -> Iterator[tuple[str, Version, int]]:
         for name, rollout in sorted(self._catalogue.rollouts.items()):
-            yield from ((name, one, rollout.share(one)) for one in reversed(rollout.versions))
+            yield from ((name, version, rollout.share(version)) for version in reversed(rollout.versions))
 
     def _metrics(self) -> list[str]:
         """The names are Triton's, for its dashboards."""

@@ -55,10 +55,10 @@ class Calls:
         model = self.catalogue.find(name, version).model
         return {
             "name": name,
-            "versions": [version] if version else [one.name for one in self.catalogue.rollouts[name].versions],
+            "versions": [version] if version else [version.name for version in self.catalogue.rollouts[name].versions],
             "platform": PLATFORM,
-            "inputs": [one._asdict() for one in model.inputs.values()],
-            "outputs": [one._asdict() for one in model.outputs.values()],
+            "inputs": [tensor._asdict() for tensor in model.inputs.values()],
+            "outputs": [output._asdict() for output in model.outputs.values()],
         }
 
     def config(self, name: str, version: str) -> JSONObject:
@@ -68,8 +68,8 @@ class Calls:
             "platform": PLATFORM,
             "backend": "onnxruntime",
             "max_batch_size": 0,
-            "input": [_configured(one) for one in model.inputs.values()],
-            "output": [_configured(one) for one in model.outputs.values()],
+            "input": [_configured(tensor) for tensor in model.inputs.values()],
+            "output": [_configured(output) for output in model.outputs.values()],
         }
 
     def statistics(self, name: str, version: str) -> JSONObject:
@@ -95,9 +95,9 @@ class Calls:
     def index(self, *, only_ready: bool) -> list[JSONObject]:
         rollouts, problems = self.catalogue.rollouts, self.catalogue.problems
         ready = [
-            {"name": name, "version": one.name, "state": "READY"}
+            {"name": name, "version": version.name, "state": "READY"}
             for name in sorted(rollouts)
-            for one in rollouts[name].versions
+            for version in rollouts[name].versions
         ]
         others = [] if only_ready else sorted({*problems, *self.repository.places()} - rollouts.keys())
         return ready + [

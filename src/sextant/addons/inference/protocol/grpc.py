@@ -77,7 +77,7 @@ def _response(method: str, fields: JSONObject) -> bytes:
 async def _infer(calls: Calls, asked: Any) -> JSONObject:
     if max(len(asked.inputs), len(asked.outputs)) > MAX_TENSORS:
         raise InferenceError(f"a request may name {MAX_TENSORS} inputs and outputs")
-    check_parameters(key for one in (*asked.inputs, *asked.outputs) for key in one.parameters)
+    check_parameters(key for tensor in (*asked.inputs, *asked.outputs) for key in tensor.parameters)
     raw = asked.raw_input_contents or [None] * len(asked.inputs)
     if len(raw) != len(asked.inputs):
         raise InferenceError(f"{len(asked.inputs)} inputs have {len(raw)} raw_input_contents")
@@ -87,7 +87,7 @@ async def _infer(calls: Calls, asked: Any) -> JSONObject:
         asked.model_name,
         asked.model_version,
         inputs,
-        [one.name for one in asked.outputs],
+        [output.name for output in asked.outputs],
         timeout.int64_param or timeout.uint64_param,
     )
     return {

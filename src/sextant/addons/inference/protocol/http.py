@@ -127,7 +127,7 @@ class HttpProtocol:
             raise InferenceError(f"Inference-Header-Content-Length is {length!r:.40}, the body has {len(body)} bytes")
         asked = _parse(body[: int(length)], _Infer)
         parameters = asked.parameters or _Parameters()
-        wishes = {one.name: one.parameters or {} for one in asked.outputs or ()}
+        wishes = {output.name: output.parameters or {} for output in asked.outputs or ()}
         check_parameters(key for wish in wishes.values() for key in wish)
         inputs = _inputs(asked.inputs, memoryview(body)[int(length) :])
         prediction = await self._calls.infer(name, version, inputs, list(wishes), parameters.timeout)
@@ -151,16 +151,16 @@ def _parse(text: bytes, kind: type[T]) -> T:
 
 def _inputs(given: list[_Input], raw: memoryview) -> list[tuple[str, Tensor]]:
     tensors = []
-    for one in given:
-        check_parameters(one.parameters or ())
-        declared = TensorType(one.name, one.datatype, one.shape)
-        size = (one.parameters or {}).get("binary_data_size")
-        if (size is None) == (one.data is None):
+    for tensor in given:
+        check_parameters(tensor.parameters or ())
+        declared = TensorType(tensor.name, tensor.datatype, tensor.shape)
+        size = (tensor.parameters or {}).get("binary_data_size")
+        if (size is None) == (tensor.data is None):
             raise declared.refusal("it must have either data or a binary_data_size")
-        if one.data is not None:
-            tensors.append((one.name, from_values(declared, one.data)))
+        if tensor.data is not None:
+            tensors.append((tensor.name, from_values(declared, tensor.data)))
         elif type(size) is int and 0 <= size <= len(raw):
-            tensors.append((one.name, from_raw(declared, raw[:size])))
+            tensors.append((tensor.name, from_raw(declared, raw[:size])))
             raw = raw[size:]
         else:
             raise declared.refusal(f"binary_data_size is {size!r:.40}, {len(raw)} bytes are left in the body")

@@ -30,9 +30,9 @@ def built_images(run: JSONObject) -> list[Reference]:
         elif name.endswith("ARTIFACT_OUTPUTS") and isinstance(value, dict) and value.get("isBuildArtifact") == "true":
             names.append(f"{value.get('uri', '').removeprefix('oci://')}@{value.get('digest')}")
     images = [parse_reference(name) for name in names]
-    if len(images) > MAX_IMAGES or not all(one.digest for one in images):
+    if len(images) > MAX_IMAGES or not all(image.digest for image in images):
         raise InvalidArgumentError(f"the results must name at most {MAX_IMAGES} images, each with its digest")
-    return list(dict.fromkeys(one.with_digest(one.digest) for one in images))
+    return list(dict.fromkeys(image.with_digest(image.digest) for image in images))
 
 
 def builder_id(run: JSONObject) -> str:
@@ -46,13 +46,13 @@ def builder_id(run: JSONObject) -> str:
 
 def provenance(run: JSONObject, whole: JSONObject, parts: list[JSONObject]) -> Statement:
     """Describe ``run``. ``whole`` is its PipelineRun or the run itself, ``parts`` the finished children of that."""
-    status, found = run["status"], (one for part in (whole, *parts) for one in _dependencies(part))
+    status, found = run["status"], (dependency for part in (whole, *parts) for dependency in _dependencies(part))
     predicate = {
         "buildDefinition": {
             "buildType": BUILD_TYPE,
             "externalParameters": {"runSpec": whole["spec"]},
             "internalParameters": {} if run is whole else {"taskRunSpec": run["spec"]},
-            "resolvedDependencies": list({str(one): one for one in found}.values()),
+            "resolvedDependencies": list({str(dependency): dependency for dependency in found}.values()),
         },
         "runDetails": {
             "builder": {"id": builder_id(whole)},
@@ -64,7 +64,7 @@ def provenance(run: JSONObject, whole: JSONObject, parts: list[JSONObject]) -> S
         },
     }
     return Statement(
-        subject=[Subject.of(one) for one in built_images(run)],
+        subject=[Subject.of(image) for image in built_images(run)],
         predicate_type=PREDICATE_TYPES["slsaprovenance1"],
         predicate=without_credentials(predicate),
     )
@@ -99,7 +99,7 @@ def _declared_params(run: JSONObject) -> dict[str, Value]:
     """A run may bring any further parameter. It has no effect on the build, so it is no evidence of the source."""
     status, given = run["status"], values_of(run["spec"].get("params"))
     declared = (status.get("taskSpec") or status["pipelineSpec"]).get("params", ())
-    return {one["name"]: given.get(one["name"], as_value(one.get("default", ""))) for one in declared}
+    return {param["name"]: given.get(param["name"], as_value(param.get("default", ""))) for param in declared}
 
 
 def _digest_set(digest: str) -> dict[str, str]:

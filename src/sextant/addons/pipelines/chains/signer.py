@@ -72,10 +72,14 @@ class Signer:
         if whole["kind"] == PIPELINERUNS.kind:
             plan = Plan(copy.deepcopy(whole), self._cluster.children_of(whole), self._cluster.now())
             planned = plan.planned_children()
-            if others := [one["metadata"]["name"] for one in self._members(whole) if one not in planned]:
+            if others := [child["metadata"]["name"] for child in self._members(whole) if child not in planned]:
                 raise VerificationError(f"the run {others[0]!r} is not what its pipeline asks for")
         ended = run["status"]["completionTime"]
-        parts = [one for one in self._members(whole) if has_succeeded(one) and one["status"]["completionTime"] <= ended]
+        parts = [
+            child
+            for child in self._members(whole)
+            if has_succeeded(child) and child["status"]["completionTime"] <= ended
+        ]
         statement, access = provenance(run, whole, parts), await self._cluster.access_of(run)
         for image in built_images(run):
             async with self._attaching, access.open(image) as repository:
@@ -88,11 +92,13 @@ class Signer:
         parent = self._cluster.caches[PIPELINERUNS].store.get(
             f"{run['metadata']['namespace']}/{owner_of(run).get('name')}"
         )
-        members = {one["metadata"]["uid"] for one in self._members(parent)} if parent else set()
+        members = {child["metadata"]["uid"] for child in self._members(parent)} if parent else set()
         return parent if run["kind"] == TASKRUNS.kind and run["metadata"]["uid"] in members else None
 
     def _members(self, run: JSONObject) -> list[JSONObject]:
-        children = {one["metadata"]["name"]: one for one in self._cluster.children_of(run)}
+        children = {child["metadata"]["name"]: child for child in self._cluster.children_of(run)}
         return [
-            children[one["name"]] for one in run.get("status", {}).get("childReferences", ()) if one["name"] in children
+            children[child_reference["name"]]
+            for child_reference in run.get("status", {}).get("childReferences", ())
+            if child_reference["name"] in children
         ]

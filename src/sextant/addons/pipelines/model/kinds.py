@@ -9,7 +9,7 @@ TASKRUNS = ResourceType(GROUP, "v1", "taskruns", "TaskRun")
 PIPELINES = ResourceType(GROUP, "v1", "pipelines", "Pipeline")
 PIPELINERUNS = ResourceType(GROUP, "v1", "pipelineruns", "PipelineRun")
 STEPACTIONS = ResourceType(GROUP, "v1beta1", "stepactions", "StepAction")
-KINDS = {one.kind: one for one in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS, STEPACTIONS)}
+KINDS = {resource_type.kind: resource_type for resource_type in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS, STEPACTIONS)}
 MANAGED_BY, MANAGER = "app.kubernetes.io/managed-by", "sextant-pipelines"
 VOLUME_SOURCES = ("configMap", "csi", "emptyDir", "persistentVolumeClaim", "projected", "secret", "volumeClaimTemplate")
 

@@ -31,7 +31,7 @@ def declared_type(declared: JSONObject) -> str:
 
 
 def values_of(pairs: Iterable[JSONObject] | None) -> dict[str, Value]:
-    return {one["name"]: as_value(one["value"]) for one in pairs or ()}
+    return {pair["name"]: as_value(pair["value"]) for pair in pairs or ()}
 
 
 def as_pairs(values: Variables) -> list[JSONObject]:
@@ -41,22 +41,22 @@ def as_pairs(values: Variables) -> list[JSONObject]:
 def bind(declared: Iterable[JSONObject], given: Variables, context: Variables) -> dict[str, Value]:
     """Return ``context`` and the ``params.…``. Values may use the context, and defaults other parameters as well."""
     variables = {**context, **{f"params.{name}": substitute_value(value, context) for name, value in given.items()}}
-    for one in _in_order(declared, given):
-        name, key = one["name"], f"params.{one['name']}"
-        default = substitute_value(as_value(one["default"]), variables) if "default" in one else None
+    for param in _in_order(declared, given):
+        name, key = param["name"], f"params.{param['name']}"
+        default = substitute_value(as_value(param["default"]), variables) if "default" in param else None
         if (value := variables.get(key, default)) is None:
             raise RunError(f"missing value for param {name!r}, which has no default", "ParameterMissing")
         variables[key] = value = default | value if isinstance(default, dict) and isinstance(value, dict) else value
-        if type_of(value) != declared_type(one):
+        if type_of(value) != declared_type(param):
             raise RunError(
-                f"param {name!r} is of type {declared_type(one)}, but its value is of type {type_of(value)}",
+                f"param {name!r} is of type {declared_type(param)}, but its value is of type {type_of(value)}",
                 "ParameterTypeMismatch",
             )
-        if missing := [part for part in one.get("properties", ()) if part not in value]:
+        if missing := [part for part in param.get("properties", ()) if part not in value]:
             raise RunError(f"param {name!r} lacks the keys {missing}", "ObjectParameterMissKeys")
-        if one.get("enum") and value not in one["enum"]:
+        if param.get("enum") and value not in param["enum"]:
             raise RunError(
-                f"param {name!r} is {value!r}, which is not in the enum list {one['enum']}", "InvalidParamValue"
+                f"param {name!r} is {value!r}, which is not in the enum list {param['enum']}", "InvalidParamValue"
             )
     return variables
 
@@ -66,7 +66,7 @@ def _in_order(declared: Iterable[JSONObject], given: Variables) -> list[JSONObje
 
     The default of a step action may name its task's parameter of the same name, which is no circle.
     """
-    named = {f"params.{one['name']}": one for one in declared}
+    named = {f"params.{param['name']}": param for param in declared}
     waiting = {key for key, one in named.items() if one["name"] not in given}
     graph = {
         key: sorted(
@@ -99,7 +99,7 @@ def _escaped(value: Any) -> Any:
     if isinstance(value, str):
         return json.dumps(value, ensure_ascii=False)[1:-1].replace("'", "\\'")
     return (
-        [_escaped(one) for one in value]
+        [_escaped(element) for element in value]
         if isinstance(value, list)
         else {key: _escaped(one) for key, one in value.items()}
     )

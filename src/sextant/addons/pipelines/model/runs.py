@@ -56,7 +56,10 @@ def check_storable(run: JSONObject, reason: str) -> None:
     if (size := len(orjson.dumps(run))) <= MAX_RUN_BYTES:
         return
     status = run["status"]
-    for part in (status, *(one for key in ("steps", "childReferences", "skippedTasks") for one in status.get(key, ()))):
+    for part in (
+        status,
+        *(entry for key in ("steps", "childReferences", "skippedTasks") for entry in status.get(key, ())),
+    ):
         part.pop("results", None)
         part.pop("whenExpressions", None)
     raise RunError(f"with its results the run has {size} bytes, the limit is {MAX_RUN_BYTES}", reason)
@@ -84,7 +87,7 @@ def deadline(start: str, seconds: float) -> float:
 
 
 def by_name(items: list[JSONObject] | None) -> dict[str, JSONObject]:
-    return {one["name"]: one for one in items or ()}
+    return {item["name"]: item for item in items or ()}
 
 
 def child_name(name: str) -> str:
@@ -112,12 +115,19 @@ def child_metadata(run: JSONObject, name: str, *additions: JSONObject) -> JSONOb
 
 def owner_of(child: JSONObject) -> JSONObject:
     """Return the reference to an object's controller, empty without one."""
-    return next((one for one in child["metadata"].get("ownerReferences") or () if one.get("controller")), {})
+    return next(
+        (
+            owner_reference
+            for owner_reference in child["metadata"].get("ownerReferences") or ()
+            if owner_reference.get("controller")
+        ),
+        {},
+    )
 
 
 def with_claims(run: JSONObject, bindings: list[JSONObject]) -> tuple[list[JSONObject], list[JSONObject]]:
     """Return workspace bindings in which each claim template has become a claim, and the claims to create."""
-    bound, claims = [dict(one) for one in bindings], []
+    bound, claims = [dict(binding) for binding in bindings], []
     for binding in bound:
         if template := binding.pop("volumeClaimTemplate", None):
             given = template.get("metadata", {})

@@ -29,7 +29,7 @@ def check_task(spec: JSONObject, inherited: Collection[str] = ()) -> None:
     _check_declarations(spec)
     _check_params_known(spec, [*by_name(spec.get("params")), *inherited])
     for group, containers in (("steps", steps), ("sidecars", sidecars)):
-        _check_names((one for one in containers if one.get("name")), group, _LABEL)
+        _check_names((container for container in containers if container.get("name")), group, _LABEL)
         for index, one in enumerate(containers):
             _check_step(one, f"{group}[{index}]", spec.get("stepTemplate", {}) if group == "steps" else {})
 
@@ -88,7 +88,7 @@ def check_pipeline(spec: JSONObject, inherited: Collection[str] = ()) -> None:
             raise RunError(f"{place}: no runAfter is allowed under finally")
         if task["name"] in tasks and any(name.count(".") < 3 for name in task_variables(task)):
             raise RunError(f"{place}: only tasks under finally can use the status of others")
-    if empty := [one["name"] for one in spec.get("results", ()) if "value" not in one]:
+    if empty := [result["name"] for result in spec.get("results", ()) if "value" not in result]:
         raise RunError(f"result {empty[0]!r} has no value")
     in_order(spec["tasks"])
 
@@ -122,7 +122,7 @@ def passed_params(task: JSONObject) -> set[str]:
 
 def _passed(task: JSONObject) -> list[JSONObject]:
     matrix = task.get("matrix", {})
-    return [one for part in (task, matrix, *matrix.get("include", ())) for one in part.get("params", ())]
+    return [param for part in (task, matrix, *matrix.get("include", ())) for param in part.get("params", ())]
 
 
 def task_variables(task: JSONObject) -> list[str]:
@@ -141,7 +141,7 @@ def in_order(tasks: list[JSONObject]) -> list[JSONObject]:
         return [
             named[name]
             for name in graphlib.TopologicalSorter(
-                {one["name"]: sorted(dependencies(one)) for one in tasks}
+                {task["name"]: sorted(dependencies(task)) for task in tasks}
             ).static_order()
         ]
     except graphlib.CycleError as problem:
@@ -154,7 +154,7 @@ def _check_declarations(spec: JSONObject) -> None:
 
 
 def _check_names(items: Iterable[JSONObject], place: str, form: re.Pattern[str] = _NAME) -> None:
-    for name, count in Counter(one["name"] for one in items).items():
+    for name, count in Counter(item["name"] for item in items).items():
         if count > 1:
             raise RunError(f"{place}: the name {name!r} appears more than once")
         if not form.fullmatch(name):

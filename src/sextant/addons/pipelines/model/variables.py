@@ -65,7 +65,7 @@ class _Substitution:
         if isinstance(node, dict):
             return {key: self._field(key, value) for key, value in node.items()}
         if isinstance(node, list):
-            return [one for item in node for one in self._spread(item)]
+            return [element for item in node for element in self._spread(item)]
         if not isinstance(node, str):
             return node
         alone = VARIABLE.fullmatch(node) if takes_structure else None

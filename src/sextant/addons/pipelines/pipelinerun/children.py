@@ -27,7 +27,12 @@ def children_of(run: JSONObject, task: JSONObject, variables: Variables) -> list
         {key: value for key, value in task.items() if key not in ("taskSpec", "pipelineSpec", "displayName")}, variables
     )
     override: JSONObject = next(
-        (one for one in run["spec"].get("taskRunSpecs", ()) if one["pipelineTaskName"] == task["name"]), {}
+        (
+            task_run_spec
+            for task_run_spec in run["spec"].get("taskRunSpecs", ())
+            if task_run_spec["pipelineTaskName"] == task["name"]
+        ),
+        {},
     )
     definition = _definition(task, filled, variables)
     own = definition.get("taskSpec", {}).pop("metadata", {})

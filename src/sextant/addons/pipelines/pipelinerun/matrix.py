@@ -17,7 +17,7 @@ def combinations(matrix: JSONObject) -> list[dict[str, Value]]:
     """
     axes, included = (
         values_of(matrix.get("params")),
-        [values_of(one.get("params")) for one in matrix.get("include", ())],
+        [values_of(entry.get("params")) for entry in matrix.get("include", ())],
     )
     if wrong := [name for name, values in axes.items() if not isinstance(values, list)]:
         raise RunError(f"matrix param {wrong[0]!r} is not an array", "InvalidMatrixParameterTypes")
@@ -29,12 +29,12 @@ def combinations(matrix: JSONObject) -> list[dict[str, Value]]:
         return []
     found: list[dict[str, Value]] = [{}]
     for name, values in axes.items():
-        found = [one | {name: value} for value in values for one in found]
+        found = [combination | {name: value} for value in values for combination in found]
     for extra in included:
-        for one in found:
-            if all(one.get(name, value) == value for name, value in extra.items()):
-                one.update(extra)
+        for combination in found:
+            if all(combination.get(name, value) == value for name, value in extra.items()):
+                combination.update(extra)
     for extra in filter(None, included):
-        if not any(one.get(name) == value for one in found for name, value in extra.items()):
+        if not any(combination.get(name) == value for combination in found for name, value in extra.items()):
             found.append(extra)
     return found

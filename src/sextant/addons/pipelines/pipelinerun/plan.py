@@ -67,8 +67,8 @@ class _Task:
 
     @property
     def absent(self) -> list[JSONObject]:
-        names = {one["metadata"]["name"] for one in self.present}
-        return [one for one in self.wanted if one["metadata"]["name"] not in names]
+        names = {child["metadata"]["name"] for child in self.present}
+        return [child for child in self.wanted if child["metadata"]["name"] not in names]
 
 
 def pipeline_variables(run: JSONObject, pipeline: JSONObject) -> dict[str, Value]:
@@ -95,14 +95,16 @@ class Plan:
         owned = defaultdict(list)
         for child in children:
             owned[(child["metadata"].get("labels") or {}).get("tekton.dev/pipelineTask")].append(child)
-        self._main = {one["name"]: _Task(one, owned[one["name"]]) for one in in_order(self._pipeline["tasks"])}
-        self._final = {one["name"]: _Task(one, owned[one["name"]]) for one in self._pipeline.get("finally", ())}
+        self._main = {task["name"]: _Task(task, owned[task["name"]]) for task in in_order(self._pipeline["tasks"])}
+        self._final = {task["name"]: _Task(task, owned[task["name"]]) for task in self._pipeline.get("finally", ())}
         self._is_late = self._has_expired("pipeline", "startTime", "completionTime")
         self._are_tasks_late = self._has_expired("tasks", "startTime", "finallyStartTime")
         self._plan_tasks()
         self._plan_finally()
         self._report()
-        names = Counter((one["kind"], one["name"]) for one in self._status["childReferences"])
+        names = Counter(
+            (child_reference["kind"], child_reference["name"]) for child_reference in self._status["childReferences"]
+        )
         if shared := [name for (_, name), count in names.items() if count > 1]:
             raise RunError(f"two tasks would have a run named {shared[0]!r}: rename one of them")
         check_storable(run, "CouldntGetPipelineResult")
@@ -111,11 +113,13 @@ class Plan:
         """Return the children that this plan would have made itself. Anybody can name a PipelineRun as an owner."""
         planned = []
         for name, task in (self._main | self._final).items():
-            parents = {self._main[one].state for one in dependencies(task.spec) if name in self._main}
+            parents = {self._main[dependency].state for dependency in dependencies(task.spec) if name in self._main}
             if task.present and Phase.INCOMPLETE not in parents and not self._skip(task.spec, parents):
-                specs = {one["metadata"]["name"]: one["spec"] for one in task.wanted}
+                specs = {child["metadata"]["name"]: child["spec"] for child in task.wanted}
                 planned += [
-                    one for one in task.present if is_same_work(one["spec"], specs.get(one["metadata"]["name"], {}))
+                    child
+                    for child in task.present
+                    if is_same_work(child["spec"], specs.get(child["metadata"]["name"], {}))
                 ]
         return planned
 
@@ -137,7 +141,9 @@ class Plan:
             parents = {self._main[name].state for name in dependencies(task.spec)}
             if task.present or Phase.INCOMPLETE not in parents:
                 self._examine(task, parents)
-        stopping = [one for one in self._main.values() if one.state in (Phase.FAILED, Phase.CANCELLED, Phase.INVALID)]
+        stopping = [
+            task for task in self._main.values() if task.state in (Phase.FAILED, Phase.CANCELLED, Phase.INVALID)
+        ]
         halt = _REQUESTED.get(self._request) or (Skip.STOPPING if stopping else None)
         cause = BY_CANCELLATION if self._request.startswith("Cancelled") else ""
         if self._is_late or self._are_tasks_late:
@@ -205,40 +211,40 @@ class Plan:
         return bool(substitute(spec.get("onError"), self._variables) == "continue")
 
     def _outcome(self, task: _Task) -> Phase:
-        failed = [one for one in task.present if not has_succeeded(one)]
+        failed = [child for child in task.present if not has_succeeded(child)]
         if not failed:
             return Phase.CANCELLED if task.absent else Phase.SUCCEEDED
-        if any(one["spec"].get("statusMessage") == BY_TIMEOUT for one in failed):
+        if any(child["spec"].get("statusMessage") == BY_TIMEOUT for child in failed):
             return Phase.FAILED
-        if any(condition_of(one)["reason"].endswith("Cancelled") for one in failed):
+        if any(condition_of(child)["reason"].endswith("Cancelled") for child in failed):
             return Phase.CANCELLED
         return Phase.IGNORED if self._continues(task.spec) else Phase.FAILED
 
     def _publish(self, task: _Task) -> None:
         """The string results of a matrix become arrays, in the order of its combinations."""
-        present = {one["metadata"]["name"]: values_of(one["status"].get("results")) for one in task.present}
-        results = [present[one["metadata"]["name"]] for one in task.wanted]
+        present = {child["metadata"]["name"]: values_of(child["status"].get("results")) for child in task.present}
+        results = [present[child["metadata"]["name"]] for child in task.wanted]
         found = {f"results.{name}": value for name, value in results[0].items()}
         if task.spec.get("matrix"):
             found = {"matrix.length": str(len(results))}
-            for name in {name for one in results for name in one}:
-                values = [value for one in results if isinstance(value := one.get(name), str)]
+            for name in {name for result in results for name in result}:
+                values = [value for result in results if isinstance(value := result.get(name), str)]
                 found |= {f"results.{name}": values, f"matrix.{name}.length": str(len(values))}
         for group in ("tasks", "finally") if task.spec["name"] in self._final else ("tasks",):
             self._variables |= {f"{group}.{task.spec['name']}.{name}": value for name, value in found.items()}
 
     def _act(self, tasks: dict[str, _Task], halt: Skip | None, cause: str) -> None:
         """Start what is ready or, with ``halt``, skip what has not started; with a ``cause``, cancel what runs."""
-        for task in (one for one in tasks.values() if one.state == Phase.INCOMPLETE):
-            running = [one for one in task.present if not is_done(one)]
+        for task in (task for task in tasks.values() if task.state == Phase.INCOMPLETE):
+            running = [child for child in task.present if not is_done(child)]
             if halt is None:
-                self.create += [{key: one[key] for key in ("kind", "metadata", "spec")} for one in task.absent]
+                self.create += [{key: child[key] for key in ("kind", "metadata", "spec")} for child in task.absent]
                 continue
             if not running:
                 task.state = self._outcome(task) if task.present else halt
             absent = task.absent
-            task.wanted = [one for one in task.wanted if one not in absent]
-            self.cancel += [(one, cause) for one in running if cause]
+            task.wanted = [child for child in task.wanted if child not in absent]
+            self.cancel += [(child, cause) for child in running if cause]
 
     def _report(self) -> None:
         tasks = self._main | self._final
@@ -312,5 +318,5 @@ def _summary(count: Counter[Phase | Skip]) -> str:
     failed, cancelled = count[Phase.FAILED] + count[Phase.IGNORED], count[Phase.CANCELLED]
     ignored = f" (Ignored: {count[Phase.IGNORED]})" if count[Phase.IGNORED] else ""
     incomplete = f", Incomplete: {count[Phase.INCOMPLETE]}" if count[Phase.INCOMPLETE] else ""
-    completed, skipped = count[Phase.SUCCEEDED] + failed + cancelled, sum(count[one] for one in Skip)
+    completed, skipped = count[Phase.SUCCEEDED] + failed + cancelled, sum(count[reason] for reason in Skip)
     return f"Tasks Completed: {completed} (Failed: {failed}{ignored}, Cancelled {cancelled}){incomplete}, Skipped: {skipped}"

@@ -79,7 +79,9 @@ class PipelineRuns:
             name: await self._definition(run, one, variables) for name, one in tasks.items() if not is_pipeline(one)
         }
         for name, task in tasks.items():
-            for _, producer, _, result in (one.split(".", 3) for one in task_variables(task) if _RESULT.match(one)):
+            for _, producer, _, result in (
+                variable.split(".", 3) for variable in task_variables(task) if _RESULT.match(variable)
+            ):
                 declared = by_name(definitions.get(producer, {}).get("results"))
                 if producer in definitions and not {result, result.rpartition(".")[0]} & declared.keys():
                     raise RunError(
@@ -94,7 +96,9 @@ class PipelineRuns:
             spec = (
                 await resolve(self._cluster, run, TASKS, substitute(task["taskRef"], variables), "CouldntGetTask")
             ).document["spec"]
-            if missing := {one["name"] for one in spec.get("params", ()) if "default" not in one} - passed_params(task):
+            if missing := {param["name"] for param in spec.get("params", ()) if "default" not in param} - passed_params(
+                task
+            ):
                 raise RunError(
                     f"task {task['name']!r}: missing values for the params {sorted(missing)}, which have no default"
                 )
@@ -109,9 +113,9 @@ def _check_bindings(run: JSONObject, pipeline: JSONObject, tasks: dict[str, JSON
             raise RunError(
                 f"pipeline requires workspace with name {name!r} be provided by pipelinerun", "InvalidWorkspaceBindings"
             )
-    for one in run["spec"].get("taskRunSpecs", ()):
-        if one["pipelineTaskName"] not in tasks:
+    for task_run_spec in run["spec"].get("taskRunSpecs", ()):
+        if task_run_spec["pipelineTaskName"] not in tasks:
             raise RunError(
-                f"taskRunSpecs name {one['pipelineTaskName']!r}, which the pipeline does not have",
+                f"taskRunSpecs name {task_run_spec['pipelineTaskName']!r}, which the pipeline does not have",
                 "InvalidTaskRunSpecs",
             )

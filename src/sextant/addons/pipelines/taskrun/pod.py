@@ -56,7 +56,9 @@ class PodBuilder:
         self._scripts: dict[str, str] = {}
         self._numbers = {step["name"]: number for number, step in enumerate(attempt.all_steps)}
         self._isolated = {
-            use["name"] for one in (*attempt.all_steps, *attempt.sidecars) for use in one.get("workspaces", ())
+            use["name"]
+            for container in (*attempt.all_steps, *attempt.sidecars)
+            for use in container.get("workspaces", ())
         }
         text = str(attempt.steps)
         self.wrapped = {
@@ -100,7 +102,7 @@ class PodBuilder:
             container["command"] = [self._script(f"script-{number}", script_text(step))]
         if step["name"] in self.wrapped:
             # results of a failed task can be collected only if every later step knows how to skip itself
-            defers = bool(self._collector) and all(one["name"] in self.wrapped for one in later)
+            defers = bool(self._collector) and all(container["name"] in self.wrapped for container in later)
             words = [*container["command"], *container.get("args", ())]
             self._wrap(
                 container,

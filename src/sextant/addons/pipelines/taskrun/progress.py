@@ -29,8 +29,13 @@ class Progress:
             if self._containers.get(name, {}).get("lastState") and not self.ending(name):
                 self._containers[name] = self._containers[name] | {"state": self._containers[name]["lastState"]}
         running = by_name(attempt.steps)
-        self.steps = [self._step(one) if one["name"] in running else _skipped(one) for one in attempt.all_steps]
-        self.sidecars = [self._state(one["name"], child_name(f"sidecar-{one['name']}")) for one in attempt.sidecars]
+        self.steps = [
+            self._step(all_step) if all_step["name"] in running else _skipped(all_step)
+            for all_step in attempt.all_steps
+        ]
+        self.sidecars = [
+            self._state(sidecar["name"], child_name(f"sidecar-{sidecar['name']}")) for sidecar in attempt.sidecars
+        ]
         # sidecars may take their time to stop, so the pod's phase is not waited for
         codes = [self.ending(name).get("exitCode") for name in main]
         self.is_over = self._status.get("phase") == "Failed" or any(codes) or None not in codes
@@ -48,9 +53,13 @@ class Progress:
                     f"container {name!r} of image {one.get('image')!r} cannot start: {waiting.get('message', '')}",
                     reason,
                 )
-        if any("waiting" not in one and one.get("terminationReason") != "Skipped" for one in self.steps):
+        if any("waiting" not in step and step.get("terminationReason") != "Skipped" for step in self.steps):
             return "Running", "Not all Steps in the Task have finished executing"
-        hindrances = (one.get("message") for one in self._status.get("conditions") or () if one["status"] == "False")
+        hindrances = (
+            condition.get("message")
+            for condition in self._status.get("conditions") or ()
+            if condition["status"] == "False"
+        )
         return "Pending", next(filter(None, hindrances), "Pending")
 
     def step_deadline(self) -> tuple[float, str]:

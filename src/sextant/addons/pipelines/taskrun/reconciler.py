@@ -112,7 +112,7 @@ class TaskRuns:
         except CodedError as problem:
             raise RunError(str(problem), _NO_POD) from problem
         builder = PodBuilder(attempt, credentials, self._shell_image)
-        for step in (one for one in attempt.steps if not (one.get("script") or one.get("command"))):
+        for step in (step for step in attempt.steps if not (step.get("script") or step.get("command"))):
             if (is_wrapped := step["name"] in builder.wrapped) or step.get("args"):
                 step["command"] = await self._entrypoint(attempt.run, step, is_needed=is_wrapped)
         for claim in attempt.claims:

@@ -20,8 +20,8 @@ _SHAPES = {"array": list[str], "object": dict[str, str]}
 
 def collector(attempt: Attempt) -> str:
     """Return the script that prints the results, "" if there are none. It fails the pod if a step has failed."""
-    files = [f"{RESULTS}/{one['name']}" for one in attempt.results if "value" not in one]
-    files += [_step_file(step, one) for step in attempt.steps for one in step.get("results", ())]
+    files = [f"{RESULTS}/{result['name']}" for result in attempt.results if "value" not in result]
+    files += [_step_file(step, result) for step in attempt.steps for result in step.get("results", ())]
     if not files:
         return ""
     return (

@@ -35,7 +35,7 @@ def merged(base: JSONObject, over: JSONObject) -> JSONObject:
     whole = base | over
     for key in base.keys() & over.keys():
         if key in _MERGED_BY and isinstance(base[key], list):
-            whole[key] = list({one.get(_MERGED_BY[key]): one for one in (*base[key], *over[key])}.values())
+            whole[key] = list({entry.get(_MERGED_BY[key]): entry for entry in (*base[key], *over[key])}.values())
         elif isinstance(base[key], dict) and isinstance(over[key], dict):
             whole[key] = merged(base[key], over[key])
     return whole
@@ -83,16 +83,18 @@ class Attempt:
         self.pod_template: JSONObject = substitute(spec.get("podTemplate", {}), variables)
         self.volumes: list[JSONObject] = substitute(task.get("volumes", []), variables)
         self.sidecars = [
-            self._filled(one, variables)
-            for one in _overridden(_named(task.get("sidecars", [])), spec.get("sidecarSpecs"))
+            self._filled(container, variables)
+            for container in _overridden(_named(task.get("sidecars", [])), spec.get("sidecarSpecs"))
         ]
         self.all_steps = _overridden(
-            [merged(task.get("stepTemplate", {}), one) for one in steps], spec.get("stepSpecs")
+            [merged(task.get("stepTemplate", {}), step) for step in steps], spec.get("stepSpecs")
         )
         self.steps = [
-            self._filled(one | {"when": [when for when in one.get("when", ()) if step_results_in(when)]}, variables)
-            for one in self.all_steps
-            if all(holds(when, variables) for when in one.get("when", ()) if not step_results_in(when))
+            self._filled(
+                all_step | {"when": [when for when in all_step.get("when", ()) if step_results_in(when)]}, variables
+            )
+            for all_step in self.all_steps
+            if all(holds(when, variables) for when in all_step.get("when", ()) if not step_results_in(when))
         ]
 
     def volume_name(self, workspace: str) -> str:
@@ -103,8 +105,10 @@ class Attempt:
     def _context(self, steps: list[JSONObject]) -> dict[str, Value]:
         return {
             **{f"context.taskRun.{key}": self.run["metadata"][key] for key in ("name", "namespace", "uid")},
-            **{f"results.{one['name']}.path": f"{RESULTS}/{one['name']}" for one in self.results},
-            **{f"steps.step-{one['name']}.exitCode.path": f"{step_directory(one['name'])}/exitCode" for one in steps},
+            **{f"results.{result['name']}.path": f"{RESULTS}/{result['name']}" for result in self.results},
+            **{
+                f"steps.step-{step['name']}.exitCode.path": f"{step_directory(step['name'])}/exitCode" for step in steps
+            },
             "context.task.name": definition_name(self.run),
             "context.task.retry-count": str(self.number),
             "credentials.path": CREDENTIALS,
@@ -156,4 +160,4 @@ def _overridden(containers: list[JSONObject], overrides: list[JSONObject] | None
     named = by_name(overrides)
     if unknown := sorted(named.keys() - by_name(containers).keys()):
         raise RunError(f"stepSpecs or sidecarSpecs name {unknown[0]!r}, which the task does not have")
-    return [merged(one, named.get(one["name"], {})) for one in containers]
+    return [merged(container, named.get(container["name"], {})) for container in containers]

@@ -86,10 +86,10 @@ class _Script:
     def word(self, text: str) -> str:
         """Add the lines that read the step results in ``text``, and return it as an argument for ``call``."""
         pieces, end = "", 0
-        for use in (one for one in VARIABLE.finditer(text) if step_results_in(one[0])):
+        for use in (match for match in VARIABLE.finditer(text) if step_results_in(match[0])):
             _, step, _, result, *key = name_of(use).split(".")
             file, variable = quote(f"{step_directory(step)}/results/{result}"), f"tekton_{len(self.lines)}"
-            part = f"[{use[2]}]" if use[2] else "".join(f".{one}" for one in key)
+            part = f"[{use[2]}]" if use[2] else "".join(f".{part}" for part in key)
             if part == "[*]":
                 if use[0] != text:
                     raise RunError(f"variable type invalid in {text!r}: {use[0]} is not a string")

@@ -36,8 +36,8 @@ def total(many: list[Any]) -> Any:
     if not many:
         return 0
     found = many[0]
-    for one in many[1:]:
-        found = add(found, one)
+    for element in many[1:]:
+        found = add(found, element)
     return found
 
 
@@ -74,7 +74,7 @@ def last_index_of(many: list[Any], value: Any) -> int:
 
 @define("(dyn).includes(dyn) bool", cost=each)
 def includes(many: Any, value: Any) -> bool:
-    return any(equal(one, value) for one in many) if isinstance(many, list) else equal(many, value)
+    return any(equal(element, value) for element in many) if isinstance(many, list) else equal(many, value)
 
 
 # ------------------------------------------------------------------------------------------------------------------- shape
@@ -94,20 +94,20 @@ def flatten(many: list[Any], depth: int = 1) -> list[Any]:
     if depth < 0:
         raise EvaluationError("level must be non-negative")
     found: list[Any] = []
-    for one in many:
-        if isinstance(one, list) and depth:
-            found += flatten(one, depth - 1)
+    for element in many:
+        if isinstance(element, list) and depth:
+            found += flatten(element, depth - 1)
         else:
-            found.append(one)
+            found.append(element)
     return found
 
 
 @define("(list<A>).distinct() list<A>", cost=lambda many: 1 + len(many) ** 2)
 def distinct(many: list[Any]) -> list[Any]:
     found: list[Any] = []
-    for one in many:
-        if not any(equal(one, other) for other in found):
-            found.append(one)
+    for element in many:
+        if not any(equal(element, other) for other in found):
+            found.append(element)
     return found
 
 
@@ -147,7 +147,7 @@ def _end(many: list[Any], place: int) -> Any:
 # -------------------------------------------------------------------------------------------------------------------- sets
 @define("sets.contains(list<A>,list<A>) bool", cost=product)
 def has_all(many: list[Any], wanted: list[Any]) -> bool:
-    return all(any(equal(one, other) for other in many) for one in wanted)
+    return all(any(equal(element, other) for other in many) for element in wanted)
 
 
 @define("sets.equivalent(list<A>,list<A>) bool", cost=lambda one, other: 2 * product(one, other))
@@ -157,4 +157,4 @@ def equivalent(many: list[Any], other: list[Any]) -> bool:
 
 @define("sets.intersects(list<A>,list<A>) bool", cost=product)
 def intersects(many: list[Any], other: list[Any]) -> bool:
-    return any(any(equal(one, two) for two in many) for one in other)
+    return any(any(equal(element, two) for two in many) for element in other)

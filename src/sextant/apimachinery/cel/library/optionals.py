@@ -59,4 +59,4 @@ def or_value(value: Optional, other: Any) -> Any:
 
 @define("optional.unwrap(list<optional<A>>) list<A>", "(list<optional<A>>).unwrapOpt() list<A>")
 def unwrap(values: list[Optional]) -> list[Any]:
-    return [one.value for one in values if one.has_value]
+    return [value.value for value in values if value.has_value]

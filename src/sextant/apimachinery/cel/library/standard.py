@@ -176,8 +176,8 @@ def different(left: Any, right: Any) -> bool:
 _ORDERED: Final = (str, bytes, bool, Duration, Timestamp)
 _NUMBERS: Final = ("int", "uint", "double")
 _COMPARED: Final = [
-    *((one, other) for one in _NUMBERS for other in _NUMBERS),
-    *((one, one) for one in ("string", "bytes", "bool", "duration", "timestamp")),
+    *((number, other) for number in _NUMBERS for other in _NUMBERS),
+    *((type_name, type_name) for type_name in ("string", "bytes", "bool", "duration", "timestamp")),
 ]
 
 
@@ -224,14 +224,14 @@ def contained(value: Any, many: Any) -> bool:
         return key_in(many, value)
     if not isinstance(many, list):
         raise no_overload("@in", value, many)
-    return any(equal(value, one) for one in many)
+    return any(equal(value, element) for element in many)
 
 
 def key_in(many: Mapping[Any, Any], key: Any) -> bool:
     """Whether a map has a key; numbers are the same whatever their type, but true is not 1."""
     if isinstance(key, list | dict):
         raise no_overload("@in", key, many)
-    return key in many and (type(key) is str or any(equal(key, one) for one in many))
+    return key in many and (type(key) is str or any(equal(key, element) for element in many))
 
 
 # --------------------------------------------------------------------------------------------------------- text and regexes
@@ -317,7 +317,10 @@ def to_double(value: Any) -> float:
 
 
 @define(
-    *(f"string({one}) string" for one in ("string", "int", "uint", "double", "bool", "bytes", "timestamp", "duration"))
+    *(
+        f"string({type_name}) string"
+        for type_name in ("string", "int", "uint", "double", "bool", "bytes", "timestamp", "duration")
+    )
 )
 def to_string(value: Any) -> str:
     if isinstance(value, bytes):

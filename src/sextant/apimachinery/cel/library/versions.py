@@ -26,7 +26,7 @@ class VersionValue:
     def __init__(self, numbers: tuple[int, int, int], label: str) -> None:
         self.numbers = numbers
         # a release comes after what leads to it, numbers before words, and numbers by value
-        parts = [(0, int(one), "") if one.isdecimal() else (1, 0, one) for one in label.split(".")] if label else []
+        parts = [(0, int(part), "") if part.isdecimal() else (1, 0, part) for part in label.split(".")] if label else []
         self.key: tuple[Any, ...] = (*numbers, not label, parts)
 
     def __eq__(self, other: object) -> bool:
@@ -39,7 +39,7 @@ class VersionValue:
 def _parse(text: str, normalize: bool) -> VersionValue | None:
     if normalize:
         main, mark, rest = re.fullmatch(r"v?([\d.]*)([-+]?)(.*)", text, re.DOTALL).groups()  # type: ignore[union-attr]
-        numbers = [one.lstrip("0") or ("0" if one else "") for one in main.split(".")]
+        numbers = [part.lstrip("0") or ("0" if part else "") for part in main.split(".")]
         text = ".".join([*numbers, "0", "0"][: max(len(numbers), 3)]) + mark + rest
     match = _VERSION.fullmatch(text)
     if match is None:

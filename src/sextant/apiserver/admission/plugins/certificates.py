@@ -88,4 +88,6 @@ def _asks_for_everything(obj: JSONObject) -> bool:
         wanted = x509.load_pem_x509_csr(base64.b64decode(spec.get("request") or ""))
     except ValueError:
         return False  # validation refuses it, and nobody could sign it
-    return any(one.value == MASTERS for one in wanted.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME))
+    return any(
+        attribute.value == MASTERS for attribute in wanted.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
+    )

@@ -66,7 +66,7 @@ class OwnerReferencesPermissionEnforcement(PassivePlugin):
             asked = Attributes(request.user, "delete", *request.registered.key, "", request.namespace, request.name)
             await self._require(request, asked, "cannot set an ownerRef on a resource you can't delete")
         blocked = {owner["uid"] for owner in old if owner.get("blockOwnerDeletion")}
-        for owner in (one for one in new if one.get("blockOwnerDeletion") and one["uid"] not in blocked):
+        for owner in (other for other in new if other.get("blockOwnerDeletion") and other["uid"] not in blocked):
             kind = self._registry.by_kind(*parse_api_version(owner["apiVersion"]), owner["kind"])
             key = kind.key if kind else ("*", "*", "*")
             namespace = request.namespace if kind and kind.resource.namespaced else ""

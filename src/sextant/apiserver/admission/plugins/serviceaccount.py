@@ -58,7 +58,9 @@ class ServiceAccount(PassivePlugin):
         if meta.annotations(account).get(_ENFORCE_ANNOTATION, "").lower() not in {"true", "t", "1"}:
             return
         listed = {
-            (kind, one.get("name")) for kind in ("secret", "imagePullSecret") for one in account.get(f"{kind}s") or ()
+            (kind, entry.get("name"))
+            for kind in ("secret", "imagePullSecret")
+            for entry in account.get(f"{kind}s") or ()
         }
         for kind, place, secret in uses:
             if (kind, secret) not in listed:
@@ -94,10 +96,10 @@ def _secrets_of_pod(spec: dict[str, Any]) -> Iterator[tuple[str, str, str]]:
 def _secrets_of(containers: list[dict[str, Any]] | None, label: str) -> Iterator[tuple[str, str, str]]:
     for container in containers or ():
         sources = [
-            (f"envVar {one.get('name')}", (one.get("valueFrom") or {}).get("secretKeyRef"))
-            for one in container.get("env") or ()
+            (f"envVar {variable.get('name')}", (variable.get("valueFrom") or {}).get("secretKeyRef"))
+            for variable in container.get("env") or ()
         ]
-        sources += [("envFrom", one.get("secretRef")) for one in container.get("envFrom") or ()]
+        sources += [("envFrom", source.get("secretRef")) for source in container.get("envFrom") or ()]
         for way, source in sources:
             if source:
                 place = f"{label} {container.get('name')} with {way} referencing secret.secretName"

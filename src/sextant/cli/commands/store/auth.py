@@ -291,9 +291,9 @@ def role_lines(name: str, permissions: Sequence[Permission]) -> Iterator[Line]:
         permissions = [Permission(PermissionType.READWRITE, b"", TO_THE_END)]
     for title, kind in (("KV Read:", PermissionType.READ), ("KV Write:", PermissionType.WRITE)):
         yield title
-        for one in permissions:
-            if one.type in {kind, PermissionType.READWRITE}:
-                yield b"\t" + _range_text(one.key, one.range_end)
+        for permission in permissions:
+            if permission.type in {kind, PermissionType.READWRITE}:
+                yield b"\t" + _range_text(permission.key, permission.range_end)
 
 
 def _range_text(key: bytes, range_end: bytes) -> bytes:

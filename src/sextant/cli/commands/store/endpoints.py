@@ -112,14 +112,16 @@ def health(settings: Settings) -> int:
             *(_examine(settings.client(target, options=options), target) for target in targets)
         )
         if settings.write_out == "simple":
-            for one in found:
-                state = f"unhealthy: failed to commit proposal: {one.error}" if one.error else f"healthy: successfully committed proposal: took = {one.took}"  # fmt: skip
-                click.echo(f"{one.target} is {state}", err=bool(one.error))
+            for answer in found:
+                state = f"unhealthy: failed to commit proposal: {answer.error}" if answer.error else f"healthy: successfully committed proposal: took = {answer.took}"  # fmt: skip
+                click.echo(f"{answer.target} is {state}", err=bool(answer.error))
         else:
             header = ["endpoint", "health", "took", "error"]
-            lines = [line for one in found for line in one.field_lines]
-            settings.output.show_rows(header, [one.row for one in found], [one.document for one in found], lines)
-        if any(one.error for one in found):
+            lines = [line for answer in found for line in answer.field_lines]
+            settings.output.show_rows(
+                header, [answer.row for answer in found], [answer.document for answer in found], lines
+            )
+        if any(answer.error for answer in found):
             raise CommandError("unhealthy cluster")
 
     return settings.run(work)
@@ -186,9 +188,9 @@ def status(settings: Settings) -> int:
         answers = await ask_each(settings, client, lambda one: one.status())
         found = [answer for answer in answers if not answer.error]
         message = SCHEMA["StatusResponse"]
-        documents = [{"Endpoint": one.target, "Status": json_of(message, one.reply)} for one in found]
-        lines = [line for one in found for line in _status_fields(one)]
-        settings.output.show_rows(STATUS_HEADER, [_status_row(one) for one in found], documents, lines)
+        documents = [{"Endpoint": answer.target, "Status": json_of(message, answer.reply)} for answer in found]
+        lines = [line for answer in found for line in _status_fields(answer)]
+        settings.output.show_rows(STATUS_HEADER, [_status_row(answer) for answer in found], documents, lines)
         return told_failures(answers, "status")
 
     return settings.run(work)
@@ -264,9 +266,11 @@ def hashkv(settings: Settings, rev: int) -> int:
         answers = await ask_each(settings, client, lambda one: one.hash_kv(rev))
         found = [answer for answer in answers if not answer.error]
         message = SCHEMA["HashKVResponse"]
-        documents = [{"Endpoint": one.target, "HashKV": json_of(message, one.reply)} for one in found]
-        rows = [[one.target, *(str(one.reply.get(name, 0)) for name in ("hash", "hash_revision"))] for one in found]
-        lines = [line for one in found for line in _hash_fields(one)]
+        documents = [{"Endpoint": answer.target, "HashKV": json_of(message, answer.reply)} for answer in found]
+        rows = [
+            [answer.target, *(str(answer.reply.get(name, 0)) for name in ("hash", "hash_revision"))] for answer in found
+        ]
+        lines = [line for answer in found for line in _hash_fields(answer)]
         settings.output.show_rows(["endpoint", "hash", "hash_revision"], rows, documents, lines)
         return told_failures(answers, "hash")
 

@@ -97,7 +97,7 @@ def list_leases(settings: Settings) -> int:
 
     async def work(client: Client) -> None:
         found = await client.leases()
-        lines = [f"found {len(found)} leases", *(f"{one:016x}" for one in found)]
+        lines = [f"found {len(found)} leases", *(f"{lease_id:016x}" for lease_id in found)]
         settings.show(client, lines, document=document)
 
     return settings.run(work)

@@ -39,7 +39,7 @@ def list_members(settings: Settings, consistency: str) -> int:
 
     async def work(client: Client) -> None:
         found = await client.members(linearizable=consistency == "l")
-        rows = [_row(one) for one in found]
+        rows = [_row(member) for member in found]
         if settings.write_out == "table":
             settings.output.show_rows(HEADER, rows, None, ())
         else:
@@ -74,9 +74,9 @@ def add(settings: Settings, name: str, peer_urls: str, learner: bool) -> int:
 
 def _environment(name: str, peer_urls: str, new_id: int, members: Sequence[Fields]) -> list[str]:
     known = [
-        f"{name if one['ID'] == new_id else one.get('name', '')}={url}"
-        for one in members
-        for url in one.get("peerURLs", ())
+        f"{name if member['ID'] == new_id else member.get('name', '')}={url}"
+        for member in members
+        for url in member.get("peerURLs", ())
     ]
     values = {
         "ETCD_NAME": name,

@@ -124,9 +124,9 @@ def field_lines(message: Message, fields: Fields, prefix: str = "", *, is_hex: b
         value = fields.get(field.name)
         if field.message is not None:
             inner = (value or []) if field.is_repeated else [] if value is None else [value]
-            for one in inner:
+            for element in inner:
                 yield from field_lines(
-                    field.message, one, "Prev" if field.name.startswith("prev_") else prefix, is_hex=is_hex
+                    field.message, element, "Prev" if field.name.startswith("prev_") else prefix, is_hex=is_hex
                 )
                 if field.message.name in {"Member", "AlarmMember"}:
                     yield ""

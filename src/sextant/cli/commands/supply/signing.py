@@ -119,7 +119,7 @@ async def verify(name: str, policy: tuple[Path, ...], output: str, access: "Acce
 
     if bool(policy) == any(value is not None for value in demands.values()):
         raise click.UsageError("give either --policy, or --key, or a --certificate-identity with its issuer")
-    policies = [one for file in policy for one in load_policies(file)] if policy else [_policy_of(demands)]
+    policies = [loaded for file in policy for loaded in load_policies(file)] if policy else [_policy_of(demands)]
     async with access.open(parse_reference(name)) as repository:
         image = repository.reference.with_digest((await repository.resolve()).digest)
         verdict = await verify_image(image, repository, policies, must_be_covered=True)
@@ -145,8 +145,8 @@ def _policy_of(demands: dict[str, Any]) -> "Policy":
     if "" in demands.values():
         raise click.UsageError("an option is empty, and would demand nothing")
     names = [
-        demands[f"certificate_{one}"] or ""
-        for one in ("oidc_issuer", "identity", "oidc_issuer_regexp", "identity_regexp")
+        demands[f"certificate_{option}"] or ""
+        for option in ("oidc_issuer", "identity", "oidc_issuer_regexp", "identity_regexp")
     ]
     file, root, kind, builder = demands["key"], demands["trusted_root"], demands["kind"], demands["builder_id"]
     if bool(file) == any(names) or (file and root):
@@ -154,7 +154,7 @@ def _policy_of(demands: dict[str, Any]) -> "Policy":
     try:
         wanted = (Attestation(kind or "slsaprovenance1", builder=builder or ""),) if kind or builder else ()
         if file:
-            key = Key("".join(one.pem().decode() for one in load_public_keys(file.read_bytes(), str(file))))
+            key = Key("".join(key.pem().decode() for key in load_public_keys(file.read_bytes(), str(file))))
             return Policy.trusting(Authority(key=key, attestations=wanted), "--key")
         keyless = Keyless((Identity(*names),), trusted_root=as_utf8(root.read_bytes()).decode() if root else "")
         return Policy.trusting(Authority(keyless=keyless, attestations=wanted), "--certificate-identity")

@@ -99,7 +99,12 @@ def _environment(lines: Lines, container: JSONObject, level: int) -> None:
                 sources.append(f"{source[key]['name']}\t{kind}\tOptional: {bool(source[key].get('optional'))}")
     if sources:
         _listed(lines, "Environment Variables from", sources, level)
-    _listed(lines, "Environment", [f"{one['name']}:\t{_variable(one)}" for one in container.get("env") or ()], level)
+    _listed(
+        lines,
+        "Environment",
+        [f"{variable['name']}:\t{_variable(variable)}" for variable in container.get("env") or ()],
+        level,
+    )
 
 
 def _variable(variable: JSONObject) -> str:

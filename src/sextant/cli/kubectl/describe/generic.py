@@ -90,7 +90,7 @@ def conditions(lines: Lines, found: Sequence[JSONObject] | None, *columns: str) 
         return
     lines.put("Conditions:")
     titles = {"type": "Type", "status": "Status", "reason": "Reason", "message": "Message"}
-    rows = [[one.get(column) or "" for column in columns] for one in found]
+    rows = [[event.get(column) or "" for column in columns] for event in found]
     lines.table([titles.get(column, title(column).replace(" ", "")) for column in columns], rows)
 
 

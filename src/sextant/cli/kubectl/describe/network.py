@@ -31,10 +31,10 @@ def describe_service(lines: Lines, service: JSONObject, slices: list[JSONObject]
 def _endpoints(slices: list[JSONObject], port_name: str) -> str:
     found = [
         f"{address}:{port['port']}"
-        for one in slices
-        for port in one.get("ports") or ()
+        for endpoint_slice in slices
+        for port in endpoint_slice.get("ports") or ()
         if (port.get("name") or "") == port_name
-        for endpoint in one.get("endpoints") or ()
+        for endpoint in endpoint_slice.get("endpoints") or ()
         if (endpoint.get("conditions") or {}).get("ready", True)
         for address in endpoint["addresses"]
     ]

@@ -32,7 +32,9 @@ def describe_pod(lines: Lines, pod: JSONObject) -> None:
     volumes(lines, spec.get("volumes"))
     lines.field("QoS Class", status.get("qosClass"))
     lines.pairs("Node-Selectors", spec.get("nodeSelector"))
-    lines.field("Tolerations", "\n".join(toleration(one) for one in spec.get("tolerations") or ()))
+    lines.field(
+        "Tolerations", "\n".join(toleration(wanted_toleration) for wanted_toleration in spec.get("tolerations") or ())
+    )
 
 
 def _state(lines: Lines, metadata: JSONObject, status: JSONObject) -> None:

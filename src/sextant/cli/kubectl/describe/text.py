@@ -55,9 +55,9 @@ def align(lines: Sequence[str]) -> str:
             if index < len(rows) and column < len(rows[index]) - 1:
                 block.append(index)
                 continue
-            width = max((len(rows[one][column]) for one in block), default=0) + PADDING
-            for one in block:
-                widths[one][column] = width
+            width = max((len(rows[line_index][column]) for line_index in block), default=0) + PADDING
+            for line_index in block:
+                widths[line_index][column] = width
             block = []
     drawn = [
         "".join(cell.ljust(width) for cell, width in zip(row, [*width_row, 0], strict=True)).rstrip()

@@ -37,10 +37,16 @@ def describe_deployment(lines: Lines, deployment: JSONObject, replica_sets: list
     pod_template(lines, spec["template"])
     conditions(lines, status.get("conditions"), "type", "status", "reason")
     revision = (metadata.get("annotations") or {}).get(REVISION)
-    newest = [one for one in replica_sets if (one["metadata"].get("annotations") or {}).get(REVISION) == revision]
-    old = [one for one in replica_sets if one not in newest and one["spec"].get("replicas")]
-    lines.field("OldReplicaSets", ", ".join(_replicas(one) for one in old))
-    lines.field("NewReplicaSet", ", ".join(_replicas(one) for one in newest))
+    newest = [
+        replica_set
+        for replica_set in replica_sets
+        if (replica_set["metadata"].get("annotations") or {}).get(REVISION) == revision
+    ]
+    old = [
+        replica_set for replica_set in replica_sets if replica_set not in newest and replica_set["spec"].get("replicas")
+    ]
+    lines.field("OldReplicaSets", ", ".join(_replicas(replica_set) for replica_set in old))
+    lines.field("NewReplicaSet", ", ".join(_replicas(replica_set) for replica_set in newest))
 
 
 def _replicas(replica_set: JSONObject) -> str:

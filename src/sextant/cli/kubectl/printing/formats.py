@@ -52,7 +52,7 @@ def _with_argument(name: str, argument: str, *, headers: bool) -> Printer:
     except jsonpath.JSONPathError as error:
         raise click.ClickException(f"error parsing {name} {argument}, {error}") from error
     if name == "jsonpath-as-json":
-        return lambda document: _json([one for found in template.results(document) for one in found])
+        return lambda document: _json([obj for found in template.results(document) for obj in found])
     return lambda document: _render(template, document, argument)
 
 
@@ -77,7 +77,7 @@ def _yaml(document: JSONObject) -> str:
 
 
 def _name(document: JSONObject) -> str:
-    return "".join(f"{_qualified(one)}\n" for one in items_of(document))
+    return "".join(f"{_qualified(obj)}\n" for obj in items_of(document))
 
 
 def _qualified(obj: JSONObject) -> str:

@@ -86,7 +86,7 @@ def table_of(document: JSONObject, now: float) -> JSONObject:
         return document
     items = document.get("items", [document])
     columns = [{"name": "Name"}, {"name": "Age"}]
-    rows = [{"cells": [one["metadata"]["name"], _age(one, now)], "object": one} for one in items]
+    rows = [{"cells": [item["metadata"]["name"], _age(item, now)], "object": item} for item in items]
     return {"kind": "Table", "metadata": document["metadata"], "columnDefinitions": columns, "rows": rows}
 
 

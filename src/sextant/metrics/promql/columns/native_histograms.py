@@ -39,21 +39,24 @@ class Table:
             return None
         positive, negative = (
             sorted(set().union(*sides))
-            for sides in ([one.positive for one in histograms], [one.negative for one in histograms])
+            for sides in (
+                [histogram.positive for histogram in histograms],
+                [histogram.negative for histogram in histograms],
+            )
         )
-        used = sum(_TOTALS + len(one.positive) + len(one.negative) for one in histograms)
+        used = sum(_TOTALS + len(histogram.positive) + len(histogram.negative) for histogram in histograms)
         if len(histograms) * (_TOTALS + len(positive) + len(negative)) > _MOST_EMPTY * used:
             return None
         numbers = np.array(
             [
                 (
-                    one.count,
-                    one.sum,
-                    one.zero_count,
-                    *(one.positive.get(index, 0.0) for index in positive),
-                    *(one.negative.get(index, 0.0) for index in negative),
+                    histogram.count,
+                    histogram.sum,
+                    histogram.zero_count,
+                    *(histogram.positive.get(index, 0.0) for index in positive),
+                    *(histogram.negative.get(index, 0.0) for index in negative),
                 )
-                for one in histograms
+                for histogram in histograms
             ]
         )
         resets = np.concatenate(([0], np.cumsum(_resets(histograms, numbers))))
@@ -122,6 +125,6 @@ def _resets(histograms: list[Histogram], numbers: Floats) -> Bools:
     """Return before which samples but the first one the counter began anew."""
     falls = numbers[1:] < numbers[:-1]
     falls[:, 1] = False  # the sum may fall
-    hints = np.fromiter((one.reset_hint for one in histograms[1:]), np.int64, len(histograms) - 1)
+    hints = np.fromiter((histogram.reset_hint for histogram in histograms[1:]), np.int64, len(histograms) - 1)
     result: Bools = (hints == ResetHint.RESET) | (falls.any(axis=1) & (hints != ResetHint.NO_RESET))
     return result

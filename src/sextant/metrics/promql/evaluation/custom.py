@@ -44,8 +44,11 @@ def of_range(body: Body, samples: Samples, windows: Range) -> Frame:
         for row, labels in enumerate(block.labels):
             count = None if block.counts is None else block.counts[row]
             series[labels] = block.times[0 if block.is_shared else row, :count], block.values[row, :count]
-    for one in samples.mixed:
-        floats = [place for place, value in enumerate(one.values) if not isinstance(value, Histogram)]
-        series[one.labels] = np.array(one.times)[floats], np.array([one.values[place] for place in floats])
+    for timeseries in samples.mixed:
+        floats = [place for place, value in enumerate(timeseries.values) if not isinstance(value, Histogram)]
+        series[timeseries.labels] = (
+            np.array(timeseries.times)[floats],
+            np.array([timeseries.values[place] for place in floats]),
+        )
     values = body(RangeInput(list(series.values()), windows.moments, windows.length, windows.parameters), windows.check)
     return Frame(list(series), values, ~np.isnan(values)).without_empty_rows()

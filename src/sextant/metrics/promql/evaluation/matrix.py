@@ -25,7 +25,7 @@ def samples_in(batches: Iterable[Samples], windows: Range, notes: Annotations) -
     start = end - windows.length
     found: list[tuple[Labels, list[tuple[int, Sample]]]] = []
     for samples in batches:
-        for series in (*samples.mixed, *(one for block in samples.blocks for one in series_of(block))):
+        for series in (*samples.mixed, *(timeseries for block in samples.blocks for timeseries in series_of(block))):
             window = window_of(series, start - before, end + behind, windows.span, notes)
             window.start, window.end = start, end
             window.lookback, window.extension = windows.lookback, windows.extension

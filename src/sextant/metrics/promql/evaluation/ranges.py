@@ -154,5 +154,5 @@ def _by_sample(name: str, series: list[MixedSeries], windows: Range, notes: Anno
                 histograms[row, column] = found
             else:
                 values[row, column] = found
-    drops = np.fromiter((one.drops_name for one in series), np.bool_, len(series))
-    return Frame([one.labels for one in series], values, present, histograms, drops)
+    drops = np.fromiter((timeseries.drops_name for timeseries in series), np.bool_, len(series))
+    return Frame([timeseries.labels for timeseries in series], values, present, histograms, drops)

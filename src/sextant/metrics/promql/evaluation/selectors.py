@@ -85,7 +85,7 @@ def _mixed_lookup(series: list[MixedSeries], moments: Ints, lookback: int) -> Lo
             present[row, column] = True
             times[row, column] = one.times[index]
             starts[row, column] = one.start_times[index] if one.start_times else 0
-    return Lookup(Frame([one.labels for one in series], values, present, histograms), times, starts)
+    return Lookup(Frame([timeseries.labels for timeseries in series], values, present, histograms), times, starts)
 
 
 def smoothed_samples(samples: Samples, moments: Ints, lookback: int, span: Span, notes: Annotations) -> Frame:

@@ -263,7 +263,7 @@ class _Parser(TokenReader):
     def _call(self) -> Call:
         name = self.take()
         arguments, end = self._arguments()
-        own = (one for one in self._dialect.functions if one.name == name.text)
+        own = (function for function in self._dialect.functions if function.name == name.text)
         function = FUNCTIONS.get(name.text) or next(own, None)
         if function is None:
             self.note(name.span, f"unknown function with name {quote(name.text)}")

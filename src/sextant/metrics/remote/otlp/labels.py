@@ -65,7 +65,9 @@ class LabelMaker:
     def scope(self, message: Any, schema_url: str) -> Mapping[str, str]:
         if not self._settings.promote_scope_metadata or not message.name:
             return {}
-        attributes = {self.name(f"otel_scope_{one.key}"): text_of(one.value) for one in message.attributes}
+        attributes = {
+            self.name(f"otel_scope_{attribute.key}"): text_of(attribute.value) for attribute in message.attributes
+        }
         return {
             **attributes,
             "otel_scope_name": message.name,

@@ -59,7 +59,7 @@ def _head(
     report: Report,
 ) -> Head:
     head = Head()
-    head.index.resolve([one.labels for one in series])
+    head.index.resolve([timeseries.labels for timeseries in series])
     chunks: list[Chunk] = []
     for ref, one in enumerate(series):
         for place in one.chunks:

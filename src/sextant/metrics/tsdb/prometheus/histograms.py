@@ -117,7 +117,7 @@ class _Reader:
         numbers: Sequence[_Xored] | Sequence[_Counted],
         total: _Xored,
     ) -> Histogram:
-        values = [_float(one.value) if isinstance(one, _Xored) else float(one.value) for one in numbers]
+        values = [_float(number.value) if isinstance(number, _Xored) else float(number.value) for number in numbers]
         middle = 2 + len(self.positive)
         sides = [values[2:middle], values[middle:]]
         if not self.is_float:

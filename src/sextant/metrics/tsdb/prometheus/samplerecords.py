@@ -23,7 +23,9 @@ def decode_samples(records: Sequence[bytes]) -> tuple[NDArray[np.int64], Times, 
     starts, counts = _starts(data, (ends - [len(record) for record in records]).tolist(), ends.tolist())
     lanes = Lanes(data, starts * 8)
     everyone = np.arange(len(starts))
-    bases = np.array([[int.from_bytes(one[1:9], "big"), int.from_bytes(one[9:17], "big")] for one in records]).T
+    bases = np.array(
+        [[int.from_bytes(record[1:9], "big"), int.from_bytes(record[9:17], "big")] for record in records]
+    ).T
     refs = lanes.varint(everyone) + np.repeat(bases[0].astype(np.int64), counts)
     times = lanes.varint(everyone) + np.repeat(bases[1].astype(np.int64), counts)
     return refs, times, lanes.take(everyone, 64).view(np.float64)

@@ -70,5 +70,5 @@ class CountConfig(Config, frozen=True):
                     raise ValueError(f'{kind} condition: metric "{name}": {error}') from error
                 if kind == "metrics" and info.attributes:
                     raise ValueError(f'metrics attributes not supported: metric "{name}"')
-                if any(not one.key for one in info.attributes):
+                if any(not attribute.key for attribute in info.attributes):
                     raise ValueError(f'{kind} attributes: metric "{name}": attribute key missing')

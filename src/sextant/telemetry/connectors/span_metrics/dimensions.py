@@ -59,19 +59,19 @@ def check(dimensions: Sequence[Dimension]) -> None:
         ValueError: there are such, or one is neither name nor glob.
 
     """
-    names, globs = set(OWN), {one.glob: glob(one.glob) for one in dimensions if one.glob}
-    for one in dimensions:
-        if one.name and one.glob:
+    names, globs = set(OWN), {dimension.glob: glob(dimension.glob) for dimension in dimensions if dimension.glob}
+    for dimension in dimensions:
+        if dimension.name and dimension.glob:
             raise ValueError(
-                f'dimension entry must set only one of `name` or `glob`, got both: name="{one.name}" glob="{one.glob}"'
+                f'dimension entry must set only one of `name` or `glob`, got both: name="{dimension.name}" glob="{dimension.glob}"'
             )
-        if not one.name and not one.glob:
+        if not dimension.name and not dimension.glob:
             raise ValueError("dimension entry must set one of `name` or `glob`")
-        if one.glob and one.default is not None:
-            raise ValueError(f'`default` is not supported on `glob` dimension "{one.glob}"')
-        if one.name in names:
-            raise ValueError(f'duplicate dimension name "{one.name}"')
-        names |= {one.name} - {""}
+        if dimension.glob and dimension.default is not None:
+            raise ValueError(f'`default` is not supported on `glob` dimension "{dimension.glob}"')
+        if dimension.name in names:
+            raise ValueError(f'duplicate dimension name "{dimension.name}"')
+        names |= {dimension.name} - {""}
     for name in sorted(names):
         for text, pattern in globs.items():
             if pattern.fullmatch(name):
@@ -83,11 +83,11 @@ class Dimensions:
 
     def __init__(self, dimensions: Sequence[Dimension]) -> None:
         self._named = [
-            (one.name, None if one.default is None else AnyValue(string_value=one.default))
-            for one in dimensions
-            if one.name
+            (dimension.name, None if dimension.default is None else AnyValue(string_value=dimension.default))
+            for dimension in dimensions
+            if dimension.name
         ]
-        self._globs = [glob(one.glob) for one in dimensions if one.glob]
+        self._globs = [glob(dimension.glob) for dimension in dimensions if dimension.glob]
 
     def __bool__(self) -> bool:
         return bool(self._named or self._globs)

@@ -198,9 +198,9 @@ class SpanMetrics(Connector):
                 metric = scope.metrics.add(name=f"{self._config.namespace}.{name}".lstrip("."), unit=unit)
                 told |= self._write(metric, table, key, now)
             if self._config.is_delta:
-                for one in told:
-                    self._last_times[key, one] = now
-                    self._last_times.move_to_end((key, one))
+                for data_point in told:
+                    self._last_times[key, data_point] = now
+                    self._last_times.move_to_end((key, data_point))
         while len(self._last_times) > self._config.timestamps:
             self._last_times.popitem(last=False)
         return message

@@ -55,7 +55,7 @@ async def _by_endpoint_slices(config: KubernetesConfig, host: Host) -> AsyncIter
     domain = f"{name}.{namespace}" if config.return_hostnames else ""
     while True:
         changed.clear()
-        hosts = {found for one in slices.store.list() for found in _ready_hosts(one, domain)}
+        hosts = {found for endpoint_slice in slices.store.list() for found in _ready_hosts(endpoint_slice, domain)}
         yield [joined(found, port) for found in hosts for port in config.ports]
         await changed.wait()
 

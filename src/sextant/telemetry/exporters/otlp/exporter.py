@@ -70,7 +70,9 @@ class OTLPClient:
         known: list[str] = []
         while True:
             try:
-                found = [f"{url.scheme}://{one}" for one in await addresses(url.hostname or "", url.port or 443)]
+                found = [
+                    f"{url.scheme}://{address}" for address in await addresses(url.hostname or "", url.port or 443)
+                ]
             except OSError as error:
                 self._settings.logger.warning("failed to resolve %s: %s", url.hostname, error)
                 found = known

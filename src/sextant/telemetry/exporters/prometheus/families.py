@@ -38,11 +38,11 @@ class Families:
         given = list(series)
         for labels in self._targets(given):
             self._add(families, seen, self._names.target_info, GAUGE, "Target metadata", labels).gauge.value = 1
-        for one in given:
+        for timeseries in given:
             try:
-                self._add_series(families, seen, one, now)
+                self._add_series(families, seen, timeseries, now)
             except (TranslationError, DuplicateLabelError) as error:
-                self._logger.warning("failed to convert metric %s: %s", one.metric.name, error)
+                self._logger.warning("failed to convert metric %s: %s", timeseries.metric.name, error)
         limit = now - self._config.metric_expiration
         self._known = {name: known for name, known in self._known.items() if known[2] >= limit}
         for family in families.values():
@@ -55,8 +55,8 @@ class Families:
         """Return the labels of ``target_info`` for each job and instance."""
         seen = set()
         last = None
-        for one in series:
-            resource = one.origin.resource
+        for entry in series:
+            resource = entry.origin.resource
             if resource is last:
                 continue
             last = resource

@@ -27,7 +27,9 @@ def write_point(metric: Any, kind: int, data: str, point: Any) -> None:
     elif kind == SUMMARY:
         metric.summary.sample_count = point.count
         metric.summary.sample_sum = point.sum
-        for quantile, value in sorted({one.quantile: one.value for one in point.quantile_values}.items()):
+        for quantile, value in sorted(
+            {quantile_value.quantile: quantile_value.value for quantile_value in point.quantile_values}.items()
+        ):
             metric.summary.quantile.add(quantile=quantile, value=value)
         _write_time(metric.summary, "created_timestamp", point.start_time_unix_nano)
     else:

@@ -48,8 +48,8 @@ class TextForm:
     def _metric(self, name: str, kind: int, metric: Any, pairs: Pairs) -> Iterator[str]:
         if kind == SUMMARY:
             summary = metric.summary
-            for one in summary.quantile:
-                yield self._line(name, [*pairs, ("quantile", self._number(one.quantile))], one.value, metric)
+            for quantile in summary.quantile:
+                yield self._line(name, [*pairs, ("quantile", self._number(quantile.quantile))], quantile.value, metric)
             yield self._line(f"{name}_sum", pairs, summary.sample_sum, metric)
             yield self._line(f"{name}_count", pairs, summary.sample_count, metric)
         elif kind == HISTOGRAM:

@@ -97,7 +97,7 @@ class PrometheusRemoteWriteConfig(RemoteClientConfig, frozen=True):
     @property
     def attempt_seconds(self) -> float:
         """How long one attempt may take."""
-        times = [one for one in (self.timeout, self.client.timeout) if one > 0]
+        times = [timeout for timeout in (self.timeout, self.client.timeout) if timeout > 0]
         if self.http is not None and self.timeout == RemoteClientConfig().timeout:
             return self.http.timeout
         return min(times, default=0.0)

@@ -64,7 +64,7 @@ def requests_v1(series: AllSeries, most_bytes: int, *, has_metadata: bool) -> It
 def _metadata(series: AllSeries, most_bytes: int) -> Iterator[bytes]:
     batch = _V1["WriteRequest"]()
     size = 0
-    for one in dict.fromkeys(one.description for one in series.values()):
+    for one in dict.fromkeys(timeseries.description for timeseries in series.values()):
         entry = _V1["MetricMetadata"](type=one.type, metric_family_name=one.name, help=one.help, unit=one.unit)
         if size and size + entry.ByteSize() >= most_bytes:
             yield batch.SerializeToString()

@@ -132,8 +132,8 @@ class _Point:
     def add_summary(self) -> None:
         self._add("_sum", self._point.sum)
         self._add("_count", self._point.count)
-        for one in self._point.quantile_values:
-            self._add("", one.value, quantile=_plain(one.quantile))
+        for quantile_value in self._point.quantile_values:
+            self._add("", quantile_value.value, quantile=_plain(quantile_value.quantile))
 
     def add_buckets(self) -> None:
         point = self._point
@@ -183,10 +183,12 @@ def _plain(number: float) -> str:
 
 
 def _exemplars(point: Any) -> Iterator[Exemplar]:
-    for one in point.exemplars:
-        ids = [(name, getattr(one, name).hex()) for name in ("trace_id", "span_id") if any(getattr(one, name))]
-        more = list(texts(one.filtered_attributes).items())
+    for exemplar in point.exemplars:
+        ids = [
+            (name, getattr(exemplar, name).hex()) for name in ("trace_id", "span_id") if any(getattr(exemplar, name))
+        ]
+        more = list(texts(exemplar.filtered_attributes).items())
         if sum(len(name) + len(value) for name, value in ids + more) <= _MOST_EXEMPLAR_CHARACTERS:
             ids += more
-        value = float(getattr(one, one.WhichOneof("value") or "as_int"))
-        yield Exemplar(tuple(ids), value, one.time_unix_nano // _MILLISECOND)
+        value = float(getattr(exemplar, exemplar.WhichOneof("value") or "as_int"))
+        yield Exemplar(tuple(ids), value, exemplar.time_unix_nano // _MILLISECOND)

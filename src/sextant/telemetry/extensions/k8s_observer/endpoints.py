@@ -24,7 +24,7 @@ def of_pod(pod: JSONObject) -> Iterator[Endpoint]:
     host = status.get("podIP", "")
     yield _endpoint("pod", about["uid"], host) | about
     states = [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
-    ids = {one["name"]: one.get("containerID", "") for one in states if "running" in one.get("state", ())}
+    ids = {state["name"]: state.get("containerID", "") for state in states if "running" in state.get("state", ())}
     for container in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]):
         name = container["name"]
         if name not in ids:
@@ -50,7 +50,7 @@ def of_pod(pod: JSONObject) -> Iterator[Endpoint]:
 
 def of_node(node: JSONObject) -> Iterator[Endpoint]:
     status, about = node.get("status") or {}, _about(node)
-    given = {one["type"]: one["address"] for one in reversed(status.get("addresses", ()))}
+    given = {address["type"]: address["address"] for address in reversed(status.get("addresses", ()))}
     addresses = {name: given.get(kind, "") for kind, name in _ADDRESSES.items()}
     about["kubelet_endpoint_port"] = status.get("daemonEndpoints", {}).get("kubeletEndpoint", {}).get("Port", 0)
     yield _endpoint("k8s.node", about["uid"], next(filter(None, addresses.values()), "")) | about | addresses

@@ -70,7 +70,7 @@ class KubernetesObserver:
     async def endpoints(self) -> AsyncIterator[Sequence[Endpoint]]:
         while True:
             changed = self._changed
-            yield [one for found in self._by_uid.values() for one in found]
+            yield [endpoint for found in self._by_uid.values() for endpoint in found]
             await changed.wait()
 
     def _on_node(self, field: str) -> Selection:

@@ -27,7 +27,7 @@ def build_has_value(_: Environment, key: Expression, value: Expression) -> Gette
         name, wanted = key.get(context), value.get(context)
         found = (Map(point.attributes).find(name) for point in points_of(context.metric))
         # as in the Collector, the first point that has the key decides
-        return next((one.string_value == wanted for one in found if one is not None), False)
+        return next((element.string_value == wanted for element in found if element is not None), False)
 
     return run
 

@@ -99,10 +99,10 @@ class PodFilter(Config, frozen=True):
 
     def label_selector(self) -> str:
         forms = {"not-equals": "{0}!={1}", "exists": "{0}", "does-not-exist": "!{0}"}
-        return ",".join(forms.get(one.op, "{0}={1}").format(one.key, one.value) for one in self.labels)
+        return ",".join(forms.get(label.op, "{0}={1}").format(label.key, label.value) for label in self.labels)
 
     def field_selector(self) -> str:
-        parts = [f"{one.key}{'!=' if one.op == 'not-equals' else '='}{one.value}" for one in self.fields]
+        parts = [f"{field.key}{'!=' if field.op == 'not-equals' else '='}{field.value}" for field in self.fields]
         return ",".join([*parts, *([f"spec.nodeName={self.node_name}"] if self.node_name else [])])
 
     @property

@@ -11,15 +11,19 @@ _IMAGE: Final = Regex(r"(?P<name>(?:[^/\s]+/)*[^:@/\s]+)(?::(?P<tag>[^@\s]+))?(?
 
 def add_container(attributes: Map, pod: Mapping[str, Any], wanted: frozenset[str]) -> None:
     """Add what is known of the container that a resource names, or of the only one."""
-    specs = {one["name"]: one for key in ("initContainers", "containers") for one in pod["spec"].get(key) or ()}
+    specs = {
+        container["name"]: container
+        for key in ("initContainers", "containers")
+        for container in pod["spec"].get(key) or ()
+    }
     statuses = [
-        one
+        entry
         for key in ("containerStatuses", "initContainerStatuses")
-        for one in (pod.get("status") or {}).get(key) or ()
+        for entry in (pod.get("status") or {}).get(key) or ()
     ]
     name, id_ = attributes.get("k8s.container.name"), attributes.get("container.id")
     if not name and id_:
-        name = next((one["name"] for one in statuses if plain_id(one) == id_), None)
+        name = next((status["name"] for status in statuses if plain_id(status) == id_), None)
     elif not name and len(specs) == 1:
         name = next(iter(specs))
     if not isinstance(name, str) or name not in specs:
@@ -27,7 +31,7 @@ def add_container(attributes: Map, pod: Mapping[str, Any], wanted: frozenset[str
     for key, value in _described(pod, specs[name]).items():
         if key in wanted and value:
             add_missing(attributes, key, value)
-    runs = {int(one.get("restartCount", 0)): one for one in statuses if one["name"] == name}
+    runs = {int(status.get("restartCount", 0)): status for status in statuses if status["name"] == name}
     run = attributes.get("k8s.container.restart_count")
     status = runs.get(int(str(run)) if str(run).isdigit() else max(runs, default=-1))
     if status is not None and "container.id" in wanted and plain_id(status):

@@ -18,8 +18,10 @@ class FieldRules:
 
     def __init__(self, kind: str, extract: Extract) -> None:
         annotations = [*extract.annotations, *([_OTEL_ANNOTATION] if extract.otel_annotations else [])]
-        self.labels = [_reader(one, f"k8s.{kind}.label.") for one in extract.labels if _is_of(one, kind)]
-        self.annotations = [_reader(one, f"k8s.{kind}.annotation.") for one in annotations if _is_of(one, kind)]
+        self.labels = [_reader(label, f"k8s.{kind}.label.") for label in extract.labels if _is_of(label, kind)]
+        self.annotations = [
+            _reader(annotation, f"k8s.{kind}.annotation.") for annotation in annotations if _is_of(annotation, kind)
+        ]
 
     def __bool__(self) -> bool:
         return bool(self.labels or self.annotations)
@@ -59,7 +61,7 @@ def _reader(rule: FieldRule, prefix: str) -> Reader:
 def owner(found: Object, kind: str) -> Object | None:
     """Return the reference to the owner of a kind."""
     references = found["metadata"].get("ownerReferences") or ()
-    return next((one for one in references if one.get("kind") == kind), None)
+    return next((reference for reference in references if reference.get("kind") == kind), None)
 
 
 def deployment_name(replicaset: str, pod: Object) -> str:

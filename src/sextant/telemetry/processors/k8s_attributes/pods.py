@@ -62,7 +62,7 @@ class ClusterView:
         self._config = config
         self._clock = clock
         self.wanted = config.extract.wanted
-        self._excluded = [Regex(one.name) for one in config.exclude.pods if one.name]
+        self._excluded = [Regex(pod.name) for pod in config.exclude.pods if pod.name]
         self._pod_rules = FieldRules("pod", config.extract)
         self.rules = {kind: FieldRules(kind, config.extract) for kind in _KINDS}
         self._pods: dict[Identifier, Object] = {}
@@ -152,13 +152,13 @@ class ClusterView:
             "k8s.pod.ip": status.get("podIP") or "",
         }
         containers = [
-            one.get("containerID", "").rpartition("://")[2]
+            entry.get("containerID", "").rpartition("://")[2]
             for key in ("containerStatuses", "initContainerStatuses")
-            for one in status.get(key) or ()
+            for entry in status.get(key) or ()
         ]
         names = [
-            ["" if source.from_ == "connection" else source.name for source in one.sources]
-            for one in self._config.pod_association
+            ["" if source.from_ == "connection" else source.name for source in entry.sources]
+            for entry in self._config.pod_association
         ]
         for keys in [*names, ["k8s.pod.uid"], [""], ["k8s.pod.ip"]]:
             for container in containers if "container.id" in keys else [""]:

@@ -61,8 +61,8 @@ class FileMatcher:
     """Finds files."""
 
     def __init__(self, criteria: Criteria) -> None:
-        self._include = [one for text in criteria.include for one in expanded(text)]
-        self._excluded = [path_pattern(one) for text in criteria.exclude for one in expanded(text)]
+        self._include = [pattern for text in criteria.include for pattern in expanded(text)]
+        self._excluded = [path_pattern(pattern) for text in criteria.exclude for pattern in expanded(text)]
         self._older_than = criteria.older_than
         ordering = criteria.ordering
         try:

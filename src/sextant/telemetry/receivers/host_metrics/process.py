@@ -150,7 +150,7 @@ class ProcessScraper:
         for pid in self._files.processes():
             try:
                 stat = Stat.read(self._files, pid)
-                arguments = [one for one in self._files.text(f"/proc/{pid}/cmdline").split("\0") if one]
+                arguments = [argument for argument in self._files.text(f"/proc/{pid}/cmdline").split("\0") if argument]
             except (OSError, ValueError):
                 continue  # it ended meanwhile
             name = _full_name(stat.name, arguments)

@@ -36,7 +36,7 @@ class ScrapersConfig(Config, frozen=True):
     @property
     def given(self) -> list[ScraperConfig]:
         found = [getattr(self, name) for name in self.__struct_fields__]
-        return [one for one in found if one is not None]
+        return [error for error in found if error is not None]
 
 
 class HostMetricsConfig(IntervalConfig, frozen=True):
@@ -64,10 +64,10 @@ class HostMetrics(Controller):
         self._files = HostFiles(config.root_path)
         self._scrapers: list[tuple[Scraper, MetricsBuilder]] = [
             (
-                one.scraper(self._files, settings.clock),
-                MetricsBuilder(one.catalog, one.metrics, getattr(one, "resource_attributes", None)),
+                scraper.scraper(self._files, settings.clock),
+                MetricsBuilder(scraper.catalog, scraper.metrics, getattr(scraper, "resource_attributes", None)),
             )
-            for one in config.scrapers.given
+            for scraper in config.scrapers.given
         ]
 
     async def _measure(self) -> Payload:

@@ -77,7 +77,8 @@ def spans_of_protobuf(data: bytes) -> Iterator[JaegerSpan]:
     common = _process(batch.process)
     for span in batch.spans:
         references = [
-            Reference(_id(one.trace_id, 16), _id(one.span_id, 8), not one.ref_type) for one in span.references
+            Reference(_id(reference.trace_id, 16), _id(reference.span_id, 8), not reference.ref_type)
+            for reference in span.references
         ]
         trace_id = _id(span.trace_id, 16)
         yield JaegerSpan(
@@ -96,8 +97,8 @@ def spans_of_protobuf(data: bytes) -> Iterator[JaegerSpan]:
 
 def _parent(trace_id: bytes, references: list[Reference]) -> bytes:
     """Return the parent of the same trace, or else the span that this one followed."""
-    same = [one for one in references if one.trace_id == trace_id]
-    found = next((one for one in same if one.is_parent), same[0] if same else None)
+    same = [reference for reference in references if reference.trace_id == trace_id]
+    found = next((reference for reference in same if reference.is_parent), same[0] if same else None)
     return found.span_id if found is not None else b""
 
 
@@ -142,8 +143,12 @@ def spans_of_thrift(batch: Fields) -> Iterator[JaegerSpan]:
 
 def _thrift_span(span: Fields, process: Process) -> JaegerSpan:
     references = [
-        Reference(_number(one.get(3), 8) + _number(one.get(2), 8), _number(one.get(4), 8), not one.get(1, 0))
-        for one in span.get(6, ())
+        Reference(
+            _number(reference.get(3), 8) + _number(reference.get(2), 8),
+            _number(reference.get(4), 8),
+            not reference.get(1, 0),
+        )
+        for reference in span.get(6, ())
     ]
     trace_id = _number(span.get(2), 8) + _number(span.get(1), 8)
     return JaegerSpan(

@@ -52,6 +52,6 @@ class K8sCluster(Controller):
         now = round(self._settings.clock.now() * 1e9)
         if self._factory is not None:
             for resource, namespace in self._followed:
-                for one in self._factory.informer(resource, namespace).store.list():
-                    self._metrics.add(message, resource.plural, one, now)
+                for obj in self._factory.informer(resource, namespace).store.list():
+                    self._metrics.add(message, resource.plural, obj, now)
         return Payload.of(Signal.METRICS, message)

@@ -70,12 +70,12 @@ class K8sObjectsConfig(ClusterAccess, frozen=True):
     def __post_init__(self) -> None:
         if self.interval < 0:
             raise ValueError("interval must not be negative")
-        for one in self.objects:
-            if one.mode == "pull" and 0 < self.interval_of(one) <= one.initial_delay:
+        for watched in self.objects:
+            if watched.mode == "pull" and 0 < self.interval_of(watched) <= watched.initial_delay:
                 raise ValueError("initial_delay must be less than interval")
-            if one.mode == "pull" and self.include_initial_state:
+            if watched.mode == "pull" and self.include_initial_state:
                 raise ValueError("include_initial_state can only be used with watch mode")
-            if self.storage is not None and one.resource_version:
+            if self.storage is not None and watched.resource_version:
                 raise ValueError(
                     "resource_version cannot be set on an object when storage is configured for persistence"
                 )

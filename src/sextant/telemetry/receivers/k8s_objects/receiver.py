@@ -53,7 +53,11 @@ class K8sObjects:
             self._store = storage.directory("receiver", str(self._settings.id)) / "versions.json"
             self._versions = await asyncio.to_thread(_load, self._store)
         client = self._client = self._config.client(self._settings.clock)
-        found = [(one, resource) for one in self._config.objects if (resource := await self._resource(client, one))]
+        found = [
+            (watched, resource)
+            for watched in self._config.objects
+            if (resource := await self._resource(client, watched))
+        ]
         if not found:
             raise NoObjectsError("no valid Kubernetes objects found to watch")
         for one, resource in found:

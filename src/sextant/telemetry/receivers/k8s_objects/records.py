@@ -15,8 +15,8 @@ def records(objects: Iterable[Mapping[str, Any]], resource: str, now: int, chang
     """Return a record for each object by its namespace; with ``change``, what happened to them."""
     message = LogsData()
     scopes: dict[str, Any] = {}
-    for one in objects:
-        metadata = one.get("metadata") or {}
+    for obj in objects:
+        metadata = obj.get("metadata") or {}
         namespace = metadata.get("namespace", "")
         if namespace not in scopes:
             owner = message.resource_logs.add()
@@ -30,5 +30,5 @@ def records(objects: Iterable[Mapping[str, Any]], resource: str, now: int, chang
             attributes |= {"event.domain": "k8s", "event.name": metadata["name"]}
         for key, value in attributes.items():
             record.attributes.add(key=key).value.string_value = value
-        set_value(record.body, fitting({"type": change, "object": one} if change else dict(one)))
+        set_value(record.body, fitting({"type": change, "object": obj} if change else dict(obj)))
     return message

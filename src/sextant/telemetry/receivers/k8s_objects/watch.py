@@ -55,8 +55,8 @@ class Following:
         selection = Selection(labels=self._labels, fields=self._fields)
         if has_initial_state:
             async for page in self._client.list_pages(self._resource, self._namespace, selection=selection):
-                for one in page.get("items") or ():
-                    await self._changed("ADDED", one)
+                for item in page.get("items") or ():
+                    await self._changed("ADDED", item)
                 self.version = page["metadata"]["resourceVersion"]
         else:
             page = await self._client.list(self._resource, self._namespace, selection=selection, limit=1)

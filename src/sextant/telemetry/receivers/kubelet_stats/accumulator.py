@@ -159,11 +159,11 @@ class Collection:
 
     def _add_network(self, name: str, stats: Stats, *, has_all: bool) -> None:
         network = stats.get("network") or {}
-        for one in network.get("interfaces") or () if has_all else (network,):
+        for interface in network.get("interfaces") or () if has_all else (network,):
             for metric, suffix in (("io", "Bytes"), ("errors", "Errors")):
                 for direction, prefix in (("receive", "rx"), ("transmit", "tx")):
-                    where = {"interface": one.get("name", ""), "direction": direction}
-                    self._add(f"{name}.network.{metric}", one.get(f"{prefix}{suffix}"), **where)
+                    where = {"interface": interface.get("name", ""), "direction": direction}
+                    self._add(f"{name}.network.{metric}", interface.get(f"{prefix}{suffix}"), **where)
 
     def _add(self, name: str, value: int | None, **attributes: str) -> None:
         if value is not None:

@@ -55,12 +55,12 @@ def facts_of(pods: Iterable[Mapping[str, Any]], node: Size) -> Facts:
             values = {
                 name: sum(amounts) if all(amounts) else 0.0
                 for name in Allowance.__dataclass_fields__
-                if (amounts := [getattr(one, name) for one in allowances])
+                if (amounts := [getattr(allowance, name) for allowance in allowances])
             }
             facts.pods[uid] = Allowance(**values)
         for key in ("initContainerStatuses", "containerStatuses"):
-            for one in status.get(key) or ():
-                facts.ids[uid, one["name"]] = plain_id(one)
+            for entry in status.get(key) or ():
+                facts.ids[uid, entry["name"]] = plain_id(entry)
         for volume in spec.get("volumes") or ():
             facts.volumes[uid, volume["name"]] = volume
     return facts

@@ -87,7 +87,7 @@ class ReceiverCreator:
         served: dict[str, _Served] = {}
         async with asyncio.TaskGroup() as group:
             async for endpoints in observer.endpoints():
-                for gone in served.keys() - {one["id"] for one in endpoints}:
+                for gone in served.keys() - {endpoint["id"] for endpoint in endpoints}:
                     await self._change(served.pop(gone), [], group)
                 for endpoint in endpoints:
                     known = served.setdefault(endpoint["id"], _Served({}))
@@ -104,7 +104,8 @@ class ReceiverCreator:
         clock, logger = self._settings.clock, self._settings.logger
         served.wanted = wanted
         served.tasks = [
-            group.create_task(guard(str(one.id), partial(self._run, one), clock, Backoff(), logger)) for one in wanted
+            group.create_task(guard(str(subreceiver.id), partial(self._run, subreceiver), clock, Backoff(), logger))
+            for subreceiver in wanted
         ]
 
     async def _run(self, wanted: _Wanted) -> None:

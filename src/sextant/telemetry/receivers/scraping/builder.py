@@ -97,7 +97,9 @@ class MetricsBuilder:
 
     def emit(self, message: Any, now: int, start: int = 0, resource: Mapping[str, str | int] | None = None) -> None:
         """Write what was added since the last time to ``message``, as metrics of one resource; times are nanoseconds."""
-        metrics = [found for found in (one.take(start, now) for one in self._metrics.values()) if found is not None]
+        metrics = [
+            found for found in (metric.take(start, now) for metric in self._metrics.values()) if found is not None
+        ]
         given = resource or {}
         if not metrics or not self._is_wanted(given):
             return
@@ -123,8 +125,8 @@ class MetricsBuilder:
 
 def _matchers(filters: list[dict[str, Any]]) -> list[str | Regex]:
     """Read ``{strict: value}`` and ``{regexp: pattern}``."""
-    return [Regex(one["regexp"]) if "regexp" in one else str(one.get("strict", "")) for one in filters]
+    return [Regex(rule["regexp"]) if "regexp" in rule else str(rule.get("strict", "")) for rule in filters]
 
 
 def _matches(value: str, matchers: list[str | Regex]) -> bool:
-    return any(one == value if isinstance(one, str) else one.fullmatch(value) for one in matchers)
+    return any(matcher == value if isinstance(matcher, str) else matcher.fullmatch(value) for matcher in matchers)

@@ -124,10 +124,10 @@ def _built(index: int, raw: Any, logger: logging.Logger) -> Operator:
     try:
         config: OperatorConfig = decode(raw, config_type)
     except (DecodingError, InvalidError) as error:
-        raise ValueError(f"operators[{index}]: {'; '.join(str(one) for one in _problems(error))}") from error
+        raise ValueError(f"operators[{index}]: {'; '.join(str(problem) for problem in _problems(error))}") from error
     built: Operator = operator_type(config, logger)
     return built
 
 
 def _problems(error: DecodingError | InvalidError) -> list[str]:
-    return [" ".join(map(str, one)) if isinstance(one, tuple) else str(one) for one in error.problems]
+    return [" ".join(map(str, problem)) if isinstance(problem, tuple) else str(problem) for problem in error.problems]

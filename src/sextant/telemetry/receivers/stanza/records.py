@@ -24,7 +24,8 @@ def log_records(entries: Iterable[Entry]) -> LogsData:
         return _message(given)
     except (ValueError, EvalError):
         return _message(
-            replace(one, **{name: fitting(getattr(one, name)) for name in _WRITTEN_BY_OTHERS}) for one in given
+            replace(log_entry, **{name: fitting(getattr(log_entry, name)) for name in _WRITTEN_BY_OTHERS})
+            for log_entry in given
         )
 
 

@@ -46,7 +46,10 @@ class Aggregator:
             self._mappings["ms" if mapping.statsd_type in ("timing", "timer") else "h"] = mapping
         self._mappings["d"] = self._mappings["h"]
         self._bounds = {
-            type_: [(Regex(one.matcher_pattern), one.buckets) for one in mapping.histogram.explicit_buckets]
+            type_: [
+                (Regex(explicit_bucket.matcher_pattern), explicit_bucket.buckets)
+                for explicit_bucket in mapping.histogram.explicit_buckets
+            ]
             for type_, mapping in self._mappings.items()
         }
 

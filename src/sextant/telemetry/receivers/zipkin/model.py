@@ -80,7 +80,7 @@ def loaded(data: bytes) -> list[dict[str, Any]]:
         found = orjson.loads(data)
     except orjson.JSONDecodeError as error:
         raise SpanError(str(error)) from error
-    if not isinstance(found, list) or not all(isinstance(one, dict) for one in found):
+    if not isinstance(found, list) or not all(isinstance(entry, dict) for entry in found):
         raise SpanError("json: cannot unmarshal into a list of spans")
     return found
 
@@ -92,22 +92,22 @@ def spans_of_json(data: bytes) -> Iterator[ZipkinSpan]:
         SpanError: it is malformed.
 
     """
-    for one in loaded(data):
-        parent = one.get("parentId")
-        tags = one.get("tags") or {}
-        annotations = one.get("annotations") or []
+    for entry in loaded(data):
+        parent = entry.get("parentId")
+        tags = entry.get("tags") or {}
+        annotations = entry.get("annotations") or []
         if not isinstance(tags, dict) or not isinstance(annotations, list):
             raise SpanError("json: cannot unmarshal tags or annotations of a span")
         yield ZipkinSpan(
-            hex_id(one.get("traceId"), 16, "traceId"),
-            hex_id(one.get("id"), 8, "span id"),
+            hex_id(entry.get("traceId"), 16, "traceId"),
+            hex_id(entry.get("id"), 8, "span id"),
             hex_id(parent, 8, "parentId") if parent else b"",
-            str(one.get("name") or ""),
-            str(one.get("kind") or "").upper(),
-            microseconds(one.get("timestamp")),
-            microseconds(one.get("duration")),
-            _endpoint(one.get("localEndpoint")),
-            _endpoint(one.get("remoteEndpoint")),
+            str(entry.get("name") or ""),
+            str(entry.get("kind") or "").upper(),
+            microseconds(entry.get("timestamp")),
+            microseconds(entry.get("duration")),
+            _endpoint(entry.get("localEndpoint")),
+            _endpoint(entry.get("remoteEndpoint")),
             [(microseconds(item.get("timestamp")), str(item.get("value", ""))) for item in annotations],
             {
                 str(key): value if isinstance(value, str) else orjson.dumps(value).decode()
@@ -144,21 +144,21 @@ def spans_of_protobuf(data: bytes) -> Iterator[ZipkinSpan]:
         found = _PROTO["ListOfSpans"].FromString(data)
     except DecodeError as error:
         raise SpanError(str(error)) from error
-    for one in found.spans:
-        if len(one.trace_id) not in (8, 16) or len(one.id) != 8 or len(one.parent_id) not in (0, 8):
+    for span in found.spans:
+        if len(span.trace_id) not in (8, 16) or len(span.id) != 8 or len(span.parent_id) not in (0, 8):
             raise SpanError("invalid length of a trace id or a span id")
         yield ZipkinSpan(
-            one.trace_id.rjust(16, b"\0"),
-            one.id,
-            one.parent_id,
-            one.name,
-            _KINDS[one.kind] if 0 <= one.kind < len(_KINDS) else "",
-            one.timestamp * _MICROSECOND,
-            one.duration * _MICROSECOND,
-            _packed_endpoint(one.local_endpoint),
-            _packed_endpoint(one.remote_endpoint),
-            [(item.timestamp * _MICROSECOND, item.value) for item in one.annotations],
-            {tag.key: tag.value for tag in one.tags},
+            span.trace_id.rjust(16, b"\0"),
+            span.id,
+            span.parent_id,
+            span.name,
+            _KINDS[span.kind] if 0 <= span.kind < len(_KINDS) else "",
+            span.timestamp * _MICROSECOND,
+            span.duration * _MICROSECOND,
+            _packed_endpoint(span.local_endpoint),
+            _packed_endpoint(span.remote_endpoint),
+            [(item.timestamp * _MICROSECOND, item.value) for item in span.annotations],
+            {tag.key: tag.value for tag in span.tags},
         )
 
 

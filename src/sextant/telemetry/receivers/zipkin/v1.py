@@ -76,24 +76,24 @@ def _traces(spans: Iterable[Mapping[str, Any]], now: int, *, parses_tags: bool) 
 
 
 def _objects(given: Any) -> list[Mapping[str, Any]]:
-    return [one for one in given if isinstance(one, Mapping)] if isinstance(given, list) else []
+    return [entry for entry in given if isinstance(entry, Mapping)] if isinstance(given, list) else []
 
 
 def _read_annotations(span: Any, annotations: Iterable[Mapping[str, Any]]) -> Mapping[str, Any]:
     """Write kind, times and events, and return who the span belongs to."""
     owner: Mapping[str, Any] = {}
     times = []
-    for one in annotations:
-        text = str(one.get("value") or "")
+    for annotation in annotations:
+        text = str(annotation.get("value") or "")
         if not text:
             continue
-        time = microseconds(one.get("timestamp"))
+        time = microseconds(annotation.get("timestamp"))
         times.append(time)
         kind = _KINDS.get(text)
         if kind is None:
             span.events.add(name=text, time_unix_nano=time)
             continue
-        endpoint = one.get("endpoint")
+        endpoint = annotation.get("endpoint")
         if not owner and isinstance(endpoint, Mapping) and endpoint.get("serviceName"):
             owner = endpoint
         span.kind = span.kind or kind
@@ -106,11 +106,11 @@ def _read_tags(span: Any, annotations: Iterable[Mapping[str, Any]], *, parses_ta
     """Write attributes and status, and return a service that one of them names."""
     service = component = ""
     attributes: dict[str, Any] = {}
-    for one in annotations:
-        endpoint = one.get("endpoint")
+    for annotation in annotations:
+        endpoint = annotation.get("endpoint")
         if isinstance(endpoint, Mapping) and endpoint.get("serviceName"):
             service = str(endpoint["serviceName"])
-        key, value = str(one.get("key") or ""), one.get("value")
+        key, value = str(annotation.get("key") or ""), annotation.get("value")
         if key == "lc":
             key, component = "component", str(value)
         attributes[key] = parsed(value) if parses_tags and isinstance(value, str) else value
@@ -131,22 +131,26 @@ def _plain_span(fields: Fields) -> dict[str, Any]:
         "timestamp": fields.get(10, 0),
         "duration": fields.get(11, 0),
         "annotations": [
-            {"timestamp": one.get(1, 0), "value": _text(one.get(2)), "endpoint": _plain_endpoint(one.get(3))}
-            for one in fields.get(6, ())
+            {
+                "timestamp": annotation.get(1, 0),
+                "value": _text(annotation.get(2)),
+                "endpoint": _plain_endpoint(annotation.get(3)),
+            }
+            for annotation in fields.get(6, ())
         ],
         "binaryAnnotations": list(_plain_tags(fields.get(8, ()))),
     }
 
 
 def _plain_tags(annotations: Iterable[Fields]) -> Iterator[dict[str, Any]]:
-    for one in annotations:
-        data, kind = one.get(2, b""), one.get(3, 6)
+    for annotation in annotations:
+        data, kind = annotation.get(2, b""), annotation.get(3, 6)
         value: Any = _text(data)
         if kind == 0:
             value = data == b"\x01"
         elif kind in _NUMBERS and len(data) == struct.calcsize(_NUMBERS[kind]):
             value = struct.unpack(_NUMBERS[kind], data)[0]
-        yield {"key": _text(one.get(1)), "value": value, "endpoint": _plain_endpoint(one.get(4))}
+        yield {"key": _text(annotation.get(1)), "value": value, "endpoint": _plain_endpoint(annotation.get(4))}
 
 
 def _plain_endpoint(fields: Fields | None) -> dict[str, Any] | None:

@@ -52,8 +52,8 @@ class Router(Operator):
     def __init__(self, config: RouterConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
         self.routes = [
-            (condition(one.expr), {key: template(value) for key, value in one.attributes.items()}, one.output)
-            for one in config.routes
+            (condition(route.expr), {key: template(value) for key, value in route.attributes.items()}, route.output)
+            for route in config.routes
         ]
         if config.default:
             self.routes.append((lambda _: True, {}, config.default))
