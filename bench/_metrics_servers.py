@@ -81,7 +81,10 @@ class Targets:
         self._count = count
         self._port = free_port()
         heads = [
-            f'service_{n // 25 % 40}_requests_total{{code="{200 + n % 25}",handler="/api/v1/things/{n // 1000}",method="GET"}} '
+            (
+                f'service_{n // 25 % 40}_requests_total{{code="{200 + n % 25}",handler="/api/v1/things/{n // 1000}",'
+                f'method="GET"}} '
+            )
             for n in range(series)
         ]
         values = np.random.default_rng(1).poisson(500, (17, series)).cumsum(axis=0) * (np.arange(series) % 5 < 3)

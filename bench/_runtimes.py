@@ -40,7 +40,10 @@ _PLUGINS = [
     {"type": "bridge", "isGateway": True, "ipam": _ADDRESSES},
     {"type": "portmap", "capabilities": {"portMappings": True}},
 ]
-_BOOT = 'mount -t tmpfs -o size=2g run /run && mount -t tmpfs lib /var/lib && mount --make-rshared / && ip link set lo up && "$@"; exit'
+_BOOT = (
+    "mount -t tmpfs -o size=2g run /run && mount -t tmpfs lib /var/lib && mount --make-rshared / && ip link set lo "
+    'up && "$@"; exit'
+)
 APART = ["unshare", "--net", "--ipc", "--uts", "--pid", "--mount-proc", "--kill-child", "bash", "-c", _BOOT, "init"]
 
 

@@ -55,7 +55,10 @@ def cycle() -> Iterator[Result]:
     for shape in (shapes.TEMPLATES, shapes.DIFFERENT, *shapes.SHAPES):
         if CHOSEN.search(shape.name):
             seconds = sorted(_decide(shape, nodes))
-            how = f"{shape.name}, {len(nodes):,} nodes, processor time; p99 {seconds[len(seconds) * 99 // 100] * 1e3:.2f} ms"
+            how = (
+                f"{shape.name}, {len(nodes):,} nodes, processor time; p99 "
+                f"{seconds[len(seconds) * 99 // 100] * 1e3:.2f} ms"
+            )
             yield Result("scheduler.cycle", len(seconds) / sum(seconds), "pods/s", how, cpu_seconds_ours=sum(seconds))
 
 

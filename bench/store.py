@@ -68,7 +68,10 @@ def put(name: str, clients: int, size: int, count: int) -> Iterator[Result]:
             raise RuntimeError(f"{count} puts were answered, {written} written")
         return rate
 
-    how = f"{size} bytes to one key by {LOADED_BY} on {min(clients, MAX_CONNECTIONS)} connection(s); both sync before they answer"
+    how = (
+        f"{size} bytes to one key by {LOADED_BY} on {min(clients, MAX_CONNECTIONS)} connection(s); both sync before "
+        f"they answer"
+    )
     with both() as servers:
         yield _compared(name, "puts/s", how, servers, measure)
 

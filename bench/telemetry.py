@@ -41,7 +41,10 @@ PROCESSORS = {
     "attributes": "{attributes: {actions: [{key: bench, value: 1, action: upsert}]}}",
     "filter": '{filter: {traces: {span: [\'attributes["http.attribute0"] == "nothing"\']}}}',
     "transform": '{transform: {trace_statements: [\'set(span.attributes["bench"], Concat([span.name, "x"], "-"))\']}}',
-    "tail_sampling": "{tail_sampling: {decision_wait: 1s, num_traces: 400000, policies: [{name: all, type: status_code, status_code: {status_codes: [UNSET]}}]}}",
+    "tail_sampling": (
+        "{tail_sampling: {decision_wait: 1s, num_traces: 400000, policies: [{name: all, type: status_code, "
+        "status_code: {status_codes: [UNSET]}}]}}"
+    ),
 }
 SPAN_METRICS = """
 connectors: {span_metrics: {metrics_flush_interval: 1h}}

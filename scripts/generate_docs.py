@@ -100,7 +100,10 @@ def layers_picture() -> str:
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
     layers = next(one["layers"] for one in contracts if one["name"] == "Layers")
     lines = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 968 {len(layers) * 44 + 8}" role="img" font-family="sans-serif">',
+        (
+            f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 968 {len(layers) * 44 + 8}" role="img" '
+            f'font-family="sans-serif">'
+        ),
         "<title>The layers of Sextant: a package imports only from layers below its own</title>",
     ]
     for row, layer in enumerate(layers):
@@ -110,7 +113,10 @@ def layers_picture() -> str:
             x, y = 8 + column * width, 8 + row * 44
             lines += [
                 f'<rect x="{x}" y="{y}" width="{width - 8}" height="36" rx="6" fill="#e8f0fb" stroke="#4a6fa5"/>',
-                f'<text x="{x + width // 2 - 4}" y="{y + 23}" text-anchor="middle" font-size="14" font-weight="bold" fill="#1d2f4a">{name}</text>',
+                (
+                    f'<text x="{x + width // 2 - 4}" y="{y + 23}" text-anchor="middle" font-size="14" '
+                    f'font-weight="bold" fill="#1d2f4a">{name}</text>'
+                ),
             ]
     return "\n".join([*lines, "</svg>\n"])
 

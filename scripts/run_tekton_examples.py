@@ -24,7 +24,8 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 
 ONLINE = re.compile(
-    r"resolver: (git|http|hub|bundles)|git-init|git-clone|/crane|library/docker|apk (add|update)|apt(-get)? |curl |wget |git clone"
+    r"resolver: (git|http|hub|bundles)|git-init|git-clone|/crane|library/docker|apk (add|update)|apt(-get)? |curl "
+    r"|wget |git clone"
 )
 STRICT = WriteOptions(field_validation="Strict")
 

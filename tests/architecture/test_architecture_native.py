@@ -66,7 +66,10 @@ def mistakes(function: Function) -> Iterator[str]:
                 yield "whoever waits in `except` shows its exception to others"
             kind = ast.unparse(node.type) if node.type else ""
             if node.name and caught.setdefault(node.name, kind) != kind:
-                yield f"`{node.name}` has the type of the first exception that is caught by this name: {caught[node.name]}"
+                yield (
+                    f"`{node.name}` has the type of the first exception that is caught by this name: "
+                    f"{caught[node.name]}"
+                )
 
 
 @pytest.mark.parametrize("module", MODULES)

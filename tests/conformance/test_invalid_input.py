@@ -60,12 +60,18 @@ BAD_OBJECTS = [
     ),
     (
         "duplicate",
-        "apiVersion: v1\nkind: Pod\nmetadata: {name: x}\nspec: {containers: [{name: c, image: i}, {name: c, image: i}]}\n",
+        (
+            "apiVersion: v1\nkind: Pod\nmetadata: {name: x}\nspec: {containers: [{name: c, image: i}, {name: c, "
+            "image: i}]}\n"
+        ),
         'spec.containers[1].name: Duplicate value: "c"',
     ),
     (
         "enum",
-        "apiVersion: v1\nkind: Pod\nmetadata: {name: x}\nspec: {restartPolicy: Maybe, containers: [{name: c, image: i}]}\n",
+        (
+            "apiVersion: v1\nkind: Pod\nmetadata: {name: x}\nspec: {restartPolicy: Maybe, containers: [{name: c, "
+            "image: i}]}\n"
+        ),
         'spec.restartPolicy: Unsupported value: "Maybe": supported values: "Always", "OnFailure", "Never"',
     ),
     (
@@ -75,18 +81,27 @@ BAD_OBJECTS = [
     ),
     (
         "quantity",
-        "apiVersion: v1\nkind: Pod\nmetadata: {name: x}\nspec: {containers: [{name: c, image: i, resources: {limits: {cpu: much}}}]}\n",
+        (
+            "apiVersion: v1\nkind: Pod\nmetadata: {name: x}\nspec: {containers: [{name: c, image: i, resources: "
+            "{limits: {cpu: much}}}]}\n"
+        ),
         "quantities must match the regular expression",
     ),
     (
         "selector",
-        "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: x}\nspec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: c}}, spec: {containers: [{name: c, image: i}]}}}\n",
+        (
+            "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: x}\nspec: {selector: {matchLabels: {a: b}}, "
+            "template: {metadata: {labels: {a: c}}, spec: {containers: [{name: c, image: i}]}}}\n"
+        ),
         "`selector` does not match template `labels`",
     ),
     ("kind", "apiVersion: v1\nkind: Nothing\nmetadata: {name: x}\n", 'no matches for kind "Nothing" in version "v1"'),
     (
         "schedule",
-        "apiVersion: batch/v1\nkind: CronJob\nmetadata: {name: x}\nspec: {schedule: often, jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}}\n",
+        (
+            "apiVersion: batch/v1\nkind: CronJob\nmetadata: {name: x}\nspec: {schedule: often, jobTemplate: {spec: "
+            "{template: {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}}\n"
+        ),
         "spec.schedule: Invalid value",
     ),
 ]

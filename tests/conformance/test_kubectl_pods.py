@@ -141,7 +141,8 @@ def test_attach(pods: Kubectl) -> None:
     command = ["sh", "-c", "while read line; do echo said $line; done"]
     pods.apply(
         "apiVersion: v1\nkind: Pod\nmetadata: {name: parrot}\n"
-        f"spec: {{terminationGracePeriodSeconds: 0, containers: [{{name: c, image: '{IMAGE}', stdin: true, command: {command}}}]}}\n"
+        f"spec: {{terminationGracePeriodSeconds: 0, containers: [{{name: c, image: '{IMAGE}', stdin: true, command: "
+        f"{command}}}]}}\n"
     )
     pods.ok("wait --for=condition=Ready pod/parrot --timeout=35s")
     with pods.running("attach -i parrot") as attached:
@@ -202,7 +203,8 @@ def test_port_forward_to_a_service(talker: Kubectl) -> None:
         assert "Hello from talker" in fetched.out
 
 
-# --------------------------------------------------------------------------------------------------------- the API server's proxy
+# --------------------------------------------------------------------------------------------------------- the API
+# server's proxy
 def test_raw_access_to_pods_services_and_the_node(talker: Kubectl) -> None:
     namespace = talker.namespace
     talker.ok("expose pod talker --port=80 --target-port=8080 --name=front")

@@ -33,7 +33,10 @@ def test_top_and_autoscale(pods: Kubectl) -> None:
     name, cpu, _ = until(lambda: pods("top pods -l app=busy --no-headers").out, 60, "usage").split()
     assert 0 < int(cpu.removesuffix("m")) < 500
     assert re.fullmatch(r"\S+ +\d+m +\d+% +[1-9]\d*Mi +\d+%\s*", pods.ok("top nodes --no-headers"))
-    explain = f"/apis/scheduler.sextant.dev/v1/schedulerprofiles/default-scheduler/explain?namespace={pods.namespace}&pod={name}"
+    explain = (
+        f"/apis/scheduler.sextant.dev/v1/schedulerprofiles/default-scheduler/explain?namespace={pods.namespace}&"
+        f"pod={name}"
+    )
     assert '"summary":"is on ' in pods.ok("get --raw", explain)
     pods.ok("autoscale deployment busy --cpu-percent=2 --max=2")
     until(lambda: pods.path("hpa busy", "{.status.desiredReplicas}") == "2", 60, "a second replica")

@@ -50,7 +50,10 @@ def machines(tmp_path: Path) -> Iterator[list[Cluster]]:
         for number in (1, 2, 3):
             machine = Cluster(tmp_path / str(number), stack.enter_context(network_namespace()))
             machine.root.mkdir()
-            cable = f"ip link add port{number} master lan up type veth peer name eth0 netns {machine.prefix[1].split('/')[2]}"
+            cable = (
+                f"ip link add port{number} master lan up type veth peer name eth0 netns "
+                f"{machine.prefix[1].split('/')[2]}"
+            )
             subprocess.run([*switch, *cable.split()], check=True)
             assert (
                 machine.run(["sh", "-c", f"ip address add 192.0.2.{number}/24 dev eth0 && ip link set eth0 up"]).code

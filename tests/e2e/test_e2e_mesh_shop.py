@@ -27,7 +27,10 @@ pytestmark = [
 longer = pytest.mark.skipif(not os.environ.get("SEXTANT_MESH_SHOP"), reason="set SEXTANT_MESH_SHOP=1")
 EXAMPLE = CHECKOUT / "examples" / "mesh-shop"
 PATIENCE = 90
-FETCH = "import ssl, sys, urllib.request as r; print(r.urlopen(sys.argv[1], context=ssl.create_default_context(cadata=sys.argv[2]) if sys.argv[2] else None).read().decode())"
+FETCH = (
+    "import ssl, sys, urllib.request as r; print(r.urlopen(sys.argv[1], "
+    "context=ssl.create_default_context(cadata=sys.argv[2]) if sys.argv[2] else None).read().decode())"
+)
 LOAD = """
 import concurrent.futures, http.client, json, select, sys, time
 RATE, CLIENTS, start = 200, 10, time.monotonic()
@@ -120,7 +123,10 @@ def test_canary_strict_mtls_and_authorization(shop):
 @longer
 def test_faults_retries_mirrors_and_circuit_breaking(shop):
     to = "route: [{destination: {host: cart}}]"
-    rules = f"{{match: [{{uri: {{exact: /abort}}}}], fault: {{abort: {{httpStatus: 418, percentage: {{value: 100}}}}}}, {to}}}, {{retries: {{attempts: 2, retryOn: '500'}}, mirror: {{host: catalog}}, {to}}}"
+    rules = (
+        f"{{match: [{{uri: {{exact: /abort}}}}], fault: {{abort: {{httpStatus: 418, percentage: {{value: 100}}}}}}, "
+        f"{to}}}, {{retries: {{attempts: 2, retryOn: '500'}}, mirror: {{host: catalog}}, {to}}}"
+    )
     with applied(shop, obj("VirtualService", f"hosts: [cart], http: [{rules}]")):
         until(lambda: "418" in call(shop, "cart/abort"), PATIENCE)
         assert call(shop, "cart/?marked", "x-status: 500") == {"500": 1}
@@ -132,7 +138,10 @@ def test_faults_retries_mirrors_and_circuit_breaking(shop):
         shop,
         obj(
             "DestinationRule",
-            "host: cart, trafficPolicy: {connectionPool: {tcp: {maxConnections: 1}, http: {http1MaxPendingRequests: 1}}}",
+            (
+                "host: cart, trafficPolicy: {connectionPool: {tcp: {maxConnections: 1}, http: "
+                "{http1MaxPendingRequests: 1}}}"
+            ),
         ),
     ):
         until(lambda: call(shop, "cart", "x-delay: 1", 6, "&").keys() == {"cart", "503"}, PATIENCE)
@@ -168,7 +177,10 @@ def test_ingress_with_tls(shop):
     authority, address = Authority.create("tests", SystemClock().now()), door(shop)
     pair = authority.issue([address], SystemClock().now())
     shop.apply(json.dumps(obj("Secret") | {"stringData": {"tls.crt": pair.chain, "tls.key": pair.key}}))
-    listeners = "{name: http, port: 80, protocol: HTTP}, {name: https, port: 443, protocol: HTTPS, tls: {certificateRefs: [{name: it}]}}"
+    listeners = (
+        "{name: http, port: 80, protocol: HTTP}, {name: https, port: 443, protocol: HTTPS, tls: {certificateRefs: "
+        "[{name: it}]}}"
+    )
     shop.apply(json.dumps(obj("KubernetesGateway", f"gatewayClassName: istio, listeners: [{listeners}]", "door")))
     until(lambda: "frontend" in fetch(shop, f"https://{address}/", authority.roots).out, PATIENCE)
 
@@ -178,14 +190,20 @@ def test_egress_is_open_then_closed_then_led_through_a_gateway(shop, tmp_path):
     (tmp_path / "index.html").write_text("outside\n")
     entry = obj(
         "ServiceEntry",
-        "hosts: [bank.test], ports: [{number: 80, targetPort: 8099, name: http, protocol: HTTP}], resolution: STATIC, endpoints: [{address: 10.88.0.1}]",
+        (
+            "hosts: [bank.test], ports: [{number: 80, targetPort: 8099, name: http, protocol: HTTP}], resolution: "
+            "STATIC, endpoints: [{address: 10.88.0.1}]"
+        ),
     )
     inward = obj(
         "VirtualService", "hosts: [bank.test], http: [{route: [{destination: {host: door-istio, port: {number: 80}}}]}]"
     )
     outward = obj(
         "HTTPRoute",
-        "parentRefs: [{name: door}], hostnames: [bank.test], rules: [{backendRefs: [{group: networking.istio.io, kind: Hostname, name: bank.test, port: 80}]}]",
+        (
+            "parentRefs: [{name: door}], hostnames: [bank.test], rules: [{backendRefs: [{group: networking.istio.io, "
+            "kind: Hostname, name: bank.test, port: 80}]}]"
+        ),
     )
     with shop.cluster.running(["/bin/busybox", "httpd", "-f", "-p", "10.88.0.1:8099", "-h", str(tmp_path)]):
         until(lambda: "outside" in call(shop, "10.88.0.1:8099"), PATIENCE)

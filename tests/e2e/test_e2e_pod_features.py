@@ -74,14 +74,18 @@ def test_network_policies_let_through_only_what_they_name(pods: Kubectl) -> None
 
     def policy(name: str, spec: str) -> None:
         pods.apply(
-            f"---\n{{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {{name: {name}}}, spec: {{{spec}}}}}"
+            f"---\n{{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {{name: {name}}}, spec: "
+            f"{{{spec}}}}}"
         )
 
     if not Path("/proc/sys/net/bridge").exists():
         pytest.skip("the kernel module br_netfilter is not loaded")
     policy(
         "in",
-        "podSelector: {matchLabels: {app: web}}, ingress: [{from: [{podSelector: {matchLabels: {app: friend}}}], ports: [{port: http}]}]",
+        (
+            "podSelector: {matchLabels: {app: web}}, ingress: [{from: [{podSelector: {matchLabels: {app: friend}}}], "
+            "ports: [{port: http}]}]"
+        ),
     )
     for name in ("web", "friend"):
         start(pods, name, {"ports": [{"name": "http", "containerPort": 8080}]})
@@ -92,7 +96,10 @@ def test_network_policies_let_through_only_what_they_name(pods: Kubectl) -> None
     until(lambda: not reaches("friend", web), 60)
     policy(
         "out",
-        f"podSelector: {{}}, policyTypes: [Egress], egress: [{{to: [{{ipBlock: {{cidr: 10.88.0.0/16, except: [{friend}/32]}}}}], ports: [{{port: 8000, endPort: 9000}}]}}]",
+        (
+            f"podSelector: {{}}, policyTypes: [Egress], egress: [{{to: [{{ipBlock: {{cidr: 10.88.0.0/16, except: "
+            f"[{friend}/32]}}}}], ports: [{{port: 8000, endPort: 9000}}]}}]"
+        ),
     )
     pods.ok("delete networkpolicy in")
     until(lambda: reaches("friend", web) and not reaches("web", friend), 60)

@@ -24,7 +24,10 @@ def test_the_whole_way(tmp_path):
         try:
             done = cluster.run([str(CHECKOUT / "examples/supply-chain/run"), str(root)], timeout=1700, env=env)
             assert done.code == 0, done.out + done.err
-            verify = f"sextant image verify --key {root}/builder.pub --type slsaprovenance1 -o json localhost:5000/inspector/model"
+            verify = (
+                f"sextant image verify --key {root}/builder.pub --type slsaprovenance1 -o json "
+                f"localhost:5000/inspector/model"
+            )
             (statement,) = cluster.run(verify.split(), env=env, timeout=100).json
             (commit,) = cluster.run(["git", "-C", str(root / "inspector"), "rev-parse", "HEAD"]).lines
         finally:

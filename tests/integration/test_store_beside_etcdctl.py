@@ -171,8 +171,12 @@ class Said(NamedTuple):
 def etcdctl(address, call):
     done = subprocess.run(
         [ETCDCTL, f"--endpoints={address}", *shlex.split(call.words)],
-        input=call.stdin.encode(), capture_output=True, check=False, timeout=30, env=os.environ | {"ETCDCTL_API": "3"},
-    )  # fmt: skip
+        input=call.stdin.encode(),
+        capture_output=True,
+        check=False,
+        timeout=30,
+        env=os.environ | {"ETCDCTL_API": "3"},
+    )
     return Said(done.returncode, done.stdout.decode())
 
 

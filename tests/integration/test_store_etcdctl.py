@@ -44,9 +44,13 @@ class Ctl:
     def started(self, *arguments):
         """Run beside the test; yields a function that returns the next line."""
         process = subprocess.Popen(
-            [*self.command, *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-            text=True, env=self.env,
-        )  # fmt: skip
+            [*self.command, *arguments],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+            env=self.env,
+        )
         timer = threading.Timer(20, process.kill)
         timer.start()
         try:
@@ -247,8 +251,12 @@ def sextant(request, tmp_path):
 def test_what_is_told_line_by_line(sextant):
     sextant("put", "a", "1")
     process = subprocess.Popen(
-        [*sextant.command, "watch", "-i"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
-    )  # fmt: skip
+        [*sextant.command, "watch", "-i"],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    )
     process.stdin.write("sing\nwatch a --rev 2 -- sh -c 'echo $ETCD_WATCH_KEY $ETCD_WATCH_VALUE'\n")
     process.stdin.flush()
     assert [process.stdout.readline() for _ in range(4)] == ["PUT\n", "a\n", "1\n", '"a" "1"\n']

@@ -62,7 +62,10 @@ class Server:
             "json",
         ]
         # with files so small that they begin and are replaced all the time
-        code = "from sextant.store.disk import segmentlog, appending; segmentlog.SEGMENT_BYTES = 20_000; appending.ROOM_BYTES = 5000\n"
+        code = (
+            "from sextant.store.disk import segmentlog, appending; segmentlog.SEGMENT_BYTES = 20_000; "
+            "appending.ROOM_BYTES = 5000\n"
+        )
         code += "import sys; from sextant.cli.main import main; sys.exit(main())"
         self.process = await asyncio.create_subprocess_exec(
             sys.executable, "-c", code, *arguments, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT

@@ -53,7 +53,8 @@ socket-reuse-port stop-grpc-service-on-defrag strict-reconfig-check txn-mode-wri
 warning-apply-duration warning-unary-request-duration
 """)
 
-# Units that were written for an etcd say these. Each has a substitute that protects as much, so it is told and not refused.
+# Units that were written for an etcd say these. Each has a substitute that protects as much, so it is told and not
+# refused.
 _REPLACED = {
     "cipher-suites": "the ciphers are those of OpenSSL's default level",
     "wal-dir": "there is one log, in --data-dir",

@@ -46,9 +46,11 @@ class ResourceCommand(click.Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         flags = {
-            name: option for option in self.params if isinstance(option, click.Option) and option.is_flag
+            name: option
+            for option in self.params
+            if isinstance(option, click.Option) and option.is_flag
             for name in option.opts
-        }  # fmt: skip
+        }
         end = args.index("--") if "--" in args else len(args)
         short = {f"{name}=" for option in self.params for name in option.opts if len(name) == 2 and name not in flags}
         spelled = [

@@ -190,7 +190,11 @@ _PROVIDED = frozenset(
 def systems() -> list[System]:
     """Return those that this installation has, in the order of their start: ours, then those of other packages."""
     known = {system.name for system in SYSTEMS} | _PROVIDED
-    others = [System(name, "of another package", after=(CONTROL_PLANE,), arguments=_registered(name)) for name in installed().types("system") if name not in known]  # fmt: skip
+    others = [
+        System(name, "of another package", after=(CONTROL_PLANE,), arguments=_registered(name))
+        for name in installed().types("system")
+        if name not in known
+    ]
     return [system for system in SYSTEMS if system.is_there] + others
 
 

@@ -94,7 +94,9 @@ SERVICE_ACCOUNTS: dict[str, str] = {
     "certificatesigningrequest-approving-controller": "certificate-controller",
     "bootstrap-signer-controller": "bootstrap-signer",
     "token-cleaner-controller": "token-cleaner",
-    "kube-apiserver-serving-clustertrustbundle-publisher-controller": "kube-apiserver-serving-clustertrustbundle-publisher",
+    (
+        "kube-apiserver-serving-clustertrustbundle-publisher-controller"
+    ): "kube-apiserver-serving-clustertrustbundle-publisher",
     "podcertificaterequest-cleaner-controller": "podcertificaterequestcleaner",
     "persistentvolume-binder-controller": "persistent-volume-binder",
     "persistentvolumeclaim-protection-controller": "pvc-protection-controller",

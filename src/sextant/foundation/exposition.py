@@ -43,7 +43,8 @@ class Histogram:
 
 def process_lines() -> list[str]:
     """Return what this process uses and when it began."""
-    # the fields of stat(5) after the command's name, which may hold anything: 22 is the start, 23 virtual memory, 24 pages
+    # the fields of stat(5) after the command's name, which may hold anything: 22 is the start, 23 virtual memory, 24
+    # pages
     stat = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
     began = _boot_time() + int(stat[19]) / os.sysconf("SC_CLK_TCK")
     used = resource.getrusage(resource.RUSAGE_SELF)

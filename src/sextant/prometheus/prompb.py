@@ -7,7 +7,8 @@ from sextant.prometheus.textparse.schema import messages
 _HISTOGRAM: Final = (
     "1 count_int uint64, 2 count_float double, 3 sum double, 4 schema sint32, 5 zero_threshold double, "
     "6 zero_count_int uint64, 7 zero_count_float double, 8 negative_spans *BucketSpan, 9 negative_deltas *sint64, "
-    "10 negative_counts *double, 11 positive_spans *BucketSpan, 12 positive_deltas *sint64, 13 positive_counts *double, "
+    "10 negative_counts *double, 11 positive_spans *BucketSpan, 12 positive_deltas *sint64, 13 positive_counts "
+    "*double, "
     "14 reset_hint int32, 15 timestamp int64, 16 custom_values *double"
 )
 

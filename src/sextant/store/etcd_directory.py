@@ -79,7 +79,8 @@ def _refuse_two_stores(directory: Path) -> Path:
     others = remains_of_store(directory)
     if others and (others != [directory / _LOG] or not open_segment(others[0]).is_sealed):
         raise AdoptionError(
-            f"{directory} holds two stores, an etcd's in member and another in {others[0].name}: move away the one not wanted"
+            f"{directory} holds two stores, an etcd's in member and another in {others[0].name}: move away the one "
+            f"not wanted"
         )
     retired = directory / "member.old"
     if retired.exists():
@@ -107,7 +108,8 @@ def _read(member: Path, database: Path) -> tuple[Contents, RaftLog]:
     log = read_raft_log(member / "wal", member / "snap", index)
     if not log.is_alone:
         raise AdoptionError(
-            f"{member} is one of several members of a cluster, and may lack what the others have; make a store from a snapshot of"
+            f"{member} is one of several members of a cluster, and may lack what the others have; make a store from a "
+            f"snapshot of"
             " the cluster with: sextant store snapshot restore"
         )
     contents = read_backup(database)

@@ -107,7 +107,8 @@ def _grown(segment: Segment) -> Iterator[Frame]:
     """Yield the frames of a file that was, or is, written one by one."""
     start, number = HEADER_BYTES, segment.header.first
     while True:
-        # looked for first: a later write is begun when this one is whole, though with relaxed durability not on the disk
+        # looked for first: a later write is begun when this one is whole, though with relaxed durability not on the
+        # disk
         is_followed = not segment.header.is_relaxed and segment.has_frame_after(start, number)
         end = start
         for frame in segment.frames(segment.size, start):

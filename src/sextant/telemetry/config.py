@@ -189,7 +189,8 @@ class PipelineID:
         id_ = ComponentID.parse(text)
         if id_.type == "profiles":
             raise ValueError(
-                f'pipeline "{text}": profiling signal support is at alpha level, gated under the "service.profilesSupport" feature gate'
+                f'pipeline "{text}": profiling signal support is at alpha level, gated under the '
+                f'"service.profilesSupport" feature gate'
             )
         if id_.type not in set(Signal):
             raise ValueError(
@@ -242,7 +243,8 @@ def read_config(raw: Mapping[str, Any], catalog: Catalog, *, allows_no_pipelines
     if reader.problems:
         text = "\n".join(reader.problems)
         raise CollectorConfigError(
-            f"failed to get config: cannot unmarshal the configuration: decoding failed due to the following error(s):\n\n{text}"
+            f"failed to get config: cannot unmarshal the configuration: decoding failed due to the following "
+            f"error(s):\n\n{text}"
         )
     problems = reader.invalid or list(_mistakes(config, allows_no_pipelines=allows_no_pipelines))
     if problems:

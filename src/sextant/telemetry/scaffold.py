@@ -288,7 +288,10 @@ async def test_it_ticks() -> None:
 """,
     ),
     "connector": (
-        "from sextant.telemetry.component import Signal\nfrom sextant.testing.telemetry_conformance import SinkOutlets\n",
+        (
+            "from sextant.telemetry.component import Signal\nfrom sextant.testing.telemetry_conformance import "
+            "SinkOutlets\n"
+        ),
         """\
 async def test_a_span_becomes_a_record() -> None:
     sink: Sink = SinkOutlets()

@@ -29,7 +29,10 @@ INPUTS = yaml.safe_load((HERE / "inputs.yaml").read_text())
 SCOPE = {"name": "library", "version": "1"}
 VALUES = '«@text¦@digits¦@empty¦@int¦@double¦@bool¦@list¦@map¦@none¦0x0aff¦[1, "a"]¦{"k": 1.0}»'
 SIGNALS = {"log": "logs", "span": "traces", "spanevent": "traces", "metric": "metrics", "datapoint": "metrics"}
-GATES = "--feature-gates=ottl.functions.enableLambda,pkg.ottl.functions.enableExperimental,processor.transform.enableExperimentalFunctions"
+GATES = (
+    "--feature-gates=ottl.functions.enableLambda,pkg.ottl.functions.enableExperimental,"
+    "processor.transform.enableExperimentalFunctions"
+)
 AFTER_THE_INPUTS = 1_710_000_000 * 10**9
 STATEMENTS_A_PIPELINE = 40
 KNOWN_DIFFERENCES = re.compile(

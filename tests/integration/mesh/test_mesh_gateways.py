@@ -84,7 +84,10 @@ async def test_the_more_specific_match_wins_across_routes(mesh, kind, match, mee
     ],
 )
 async def test_prefix_rewrites(mesh, prefix, new, path, seen):
-    rewrite = f"{{type: URLRewrite, urlRewrite: {{hostname: inner, path: {{type: ReplacePrefixMatch, replacePrefixMatch: {new}}}}}}}"
+    rewrite = (
+        f"{{type: URLRewrite, urlRewrite: {{hostname: inner, path: {{type: ReplacePrefixMatch, replacePrefixMatch: "
+        f"{new}}}}}}}"
+    )
     await mesh.apply(gateway(), route(f"matches: [{{path: {{value: {prefix}}}}}], filters: [{rewrite}], {ONE}"))
     answer = await get(mesh, path)
     assert (answer.path, answer.received["host"]) == (seen, "inner")
@@ -108,10 +111,16 @@ async def test_redirects(mesh, spec, status, location):
 
 @pytest.mark.parametrize("kind", ["HTTPRoute", "GRPCRoute"])
 async def test_header_filters_mirrors_and_weights(mesh, kind):
-    request = "{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: a, value: '5%'}], add: [{name: b, value: '1'}], remove: [c]}}"
+    request = (
+        "{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: a, value: '5%'}], add: [{name: b, value: "
+        "'1'}], remove: [c]}}"
+    )
     response = "{type: ResponseHeaderModifier, responseHeaderModifier: {set: [{name: d, value: e}]}}"
     mirror = "{type: RequestMirror, requestMirror: {backendRef: {name: web, port: 80}, percent: 50}}"
-    backends = f"{{name: other, port: 80, filters: [{response}]}}, {{name: second, port: 80}}, {{name: web, port: 80, weight: 0}}"
+    backends = (
+        f"{{name: other, port: 80, filters: [{response}]}}, {{name: second, port: 80}}, {{name: web, port: 80, "
+        f"weight: 0}}"
+    )
     await mesh.apply(gateway(), route(f"filters: [{request}, {mirror}], backendRefs: [{backends}]", kind=kind))
     answers = [await get(mesh, "/", dict.fromkeys("abc", "0")) for _ in range(30)]
     assert {(one.workload, one.headers.get("d")) for one in answers} == {("other-v1", "e"), ("second-v1", "")}
@@ -155,7 +164,10 @@ async def test_other_namespaces_need_the_listeners_consent_and_a_grant(mesh):
 
 
 async def test_a_host_belongs_to_its_most_specific_listener(mesh):
-    listeners = "{name: any, port: 80, protocol: HTTP, hostname: '*.test'}, {name: a, port: 80, protocol: HTTP, hostname: a.test}"
+    listeners = (
+        "{name: any, port: 80, protocol: HTTP, hostname: '*.test'}, {name: a, port: 80, protocol: HTTP, hostname: "
+        "a.test}"
+    )
     await mesh.apply(
         gateway(listeners), route(ONE, section="sectionName: any", more="hostnames: [a.test, b.test, c.else]")
     )
@@ -170,7 +182,10 @@ async def test_https_on_both_sides(mesh):
     for name, ca, status in (("b.test", "cert", 200), ("c.test", "cert", 503), ("b.test", "missing", 503)):
         policy = obj(
             "BackendTLSPolicy",
-            f"targetRefs: [{{group: '', kind: Service, name: secure}}], validation: {{hostname: {name}, caCertificateRefs: [{{group: '', kind: Secret, name: {ca}}}]}}",
+            (
+                f"targetRefs: [{{group: '', kind: Service, name: secure}}], validation: {{hostname: {name}, "
+                f"caCertificateRefs: [{{group: '', kind: Secret, name: {ca}}}]}}"
+            ),
         )
         await mesh.apply(SECRET, gateway(listeners), route("backendRefs: [{name: secure, port: 443}]"), policy)
         assert (await get(mesh, tls=TRUST)).status == status
@@ -201,7 +216,10 @@ def classic(*servers):
             ),
             obj(
                 "VirtualService",
-                "hosts: ['*'], gateways: [it], tcp: [{route: [{destination: {host: other}}]}], tls: [{match: [{sniHosts: [a.test]}], route: [{destination: {host: secure}}]}]",
+                (
+                    "hosts: ['*'], gateways: [it], tcp: [{route: [{destination: {host: other}}]}], tls: [{match: "
+                    "[{sniHosts: [a.test]}], route: [{destination: {host: secure}}]}]"
+                ),
             ),
         ],
     ],
@@ -288,7 +306,10 @@ async def test_matches_rank_by_path_then_method_then_headers_then_query(mesh):
         "path: {type: Exact, value: /a/b}",
     ]
     rules = [
-        f"matches: [{{{match}}}], filters: [{{type: URLRewrite, urlRewrite: {{path: {{type: ReplaceFullPath, replaceFullPath: /{rank}}}}}}}], {ONE}"
+        (
+            f"matches: [{{{match}}}], filters: [{{type: URLRewrite, urlRewrite: {{path: {{type: ReplaceFullPath, "
+            f"replaceFullPath: /{rank}}}}}}}], {ONE}"
+        )
         for rank, match in enumerate(matches)
     ]
     await mesh.apply(gateway(), route(*rules))

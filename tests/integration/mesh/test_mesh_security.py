@@ -129,7 +129,8 @@ async def test_an_external_authorizer_decides_and_a_missing_one_denies(mesh):
     await mesh.apply(
         policy,
         settings(
-            "extensionProviders: [{name: judge, envoyExtAuthzHttp: {service: other.default.svc.cluster.local, port: 80, includeRequestHeadersInCheck: [x-status]}}]"
+            "extensionProviders: [{name: judge, envoyExtAuthzHttp: {service: other.default.svc.cluster.local, port: "
+            "80, includeRequestHeadersInCheck: [x-status]}}]"
         ),
     )
     for path, status in (("/", 200), ("/admin", 200), ("/admin", 402)):

@@ -39,7 +39,10 @@ async def test_a_service_answers_to_all_its_names(mesh):
 async def test_weights(mesh):
     await route(
         mesh,
-        "route: [{destination: {host: web, subset: v1}, weight: 80}, {destination: {host: web, subset: v2}, weight: 20}, {destination: {host: other}, weight: 0}]",
+        (
+            "route: [{destination: {host: web, subset: v1}, weight: 80}, {destination: {host: web, subset: v2}, "
+            "weight: 20}, {destination: {host: other}, weight: 0}]"
+        ),
     )
     found = await spread(mesh, 150)
     assert found.keys() == {"web-v1", "web-v2"}
@@ -86,10 +89,19 @@ async def test_rewrites_redirects_and_headers(mesh):
     await route(
         mesh,
         f"match: [{{uri: {{prefix: /old}}}}], rewrite: {{uri: /new, authority: inner}}, {V1}",
-        rf"match: [{{uri: {{prefix: /re}}}}], rewrite: {{uriRegexRewrite: {{match: '/re/(.*)', rewrite: '/\1/x'}}}}, {V1}",
-        "match: [{uri: {exact: /go}}], redirect: {uri: /there, authority: else, scheme: https, port: 443, redirectCode: 308}",
+        (
+            rf"match: [{{uri: {{prefix: /re}}}}], rewrite: {{uriRegexRewrite: {{match: '/re/(.*)', rewrite: "
+            rf"'/\1/x'}}}}, {V1}"
+        ),
+        (
+            "match: [{uri: {exact: /go}}], redirect: {uri: /there, authority: else, scheme: https, port: 443, "
+            "redirectCode: 308}"
+        ),
         "match: [{uri: {exact: /tea}}], directResponse: {status: 418, body: {string: pot}}",
-        "headers: {request: {set: {a: '1', host: set}, add: {b: '2'}, remove: [c]}}, route: [{destination: {host: web}, headers: {response: {add: {d: '4'}}}}]",
+        (
+            "headers: {request: {set: {a: '1', host: set}, add: {b: '2'}, remove: [c]}}, route: [{destination: "
+            "{host: web}, headers: {response: {add: {d: '4'}}}}]"
+        ),
     )
     answer = await mesh.get("http://web/old/x?q")
     assert (answer.path, answer.received["host"]) == ("/new/x?q", "inner")
@@ -111,7 +123,10 @@ async def test_rewrites_redirects_and_headers(mesh):
 async def test_faults_timeouts_retries_and_mirrors(mesh):
     await route(
         mesh,
-        f"match: [{{uri: {{exact: /abort}}}}], fault: {{abort: {{httpStatus: 555, percentage: {{value: 100}}}}, delay: {{fixedDelay: 100ms, percent: 100}}}}, {V1}",
+        (
+            f"match: [{{uri: {{exact: /abort}}}}], fault: {{abort: {{httpStatus: 555, percentage: {{value: 100}}}}, "
+            f"delay: {{fixedDelay: 100ms, percent: 100}}}}, {V1}"
+        ),
         f"match: [{{uri: {{exact: /slow}}}}], timeout: 50ms, {V1}",
         f"retries: {{attempts: 3, retryOn: '502', backoff: 1ms}}, mirror: {{host: other}}, {V1}",
     )
@@ -167,7 +182,10 @@ async def test_a_full_pool_refuses(mesh):
     await mesh.apply(
         obj(
             "DestinationRule",
-            "host: held, trafficPolicy: {connectionPool: {tcp: {maxConnections: 1}, http: {http1MaxPendingRequests: 1}}}",
+            (
+                "host: held, trafficPolicy: {connectionPool: {tcp: {maxConnections: 1}, http: "
+                "{http1MaxPendingRequests: 1}}}"
+            ),
         )
     )
     answers = await asyncio.gather(*(ask() for _ in range(8)))
@@ -185,11 +203,17 @@ async def test_an_outlier_is_ejected_and_the_next_region_takes_over(mesh):
         obj("Pod", "serviceAccountName: located", "located", labels={"istio-locality": "a"}),
         obj(
             "ServiceEntry",
-            f"hosts: [far.test], ports: [{{number: 80, name: http, protocol: HTTP}}], resolution: STATIC, endpoints: {json.dumps(endpoints)}",
+            (
+                f"hosts: [far.test], ports: [{{number: 80, name: http, protocol: HTTP}}], resolution: STATIC, "
+                f"endpoints: {json.dumps(endpoints)}"
+            ),
         ),
         obj(
             "DestinationRule",
-            "host: far.test, trafficPolicy: {outlierDetection: {consecutive5xxErrors: 1, maxEjectionPercent: 100}, loadBalancer: {localityLbSetting: {failover: [{from: a, to: c}]}}}",
+            (
+                "host: far.test, trafficPolicy: {outlierDetection: {consecutive5xxErrors: 1, maxEjectionPercent: "
+                "100}, loadBalancer: {localityLbSetting: {failover: [{from: a, to: c}]}}}"
+            ),
         ),
     )
     assert {(await mesh.get("http://far.test/", source="located")).workload for _ in range(10)} == {"web-v1"}
@@ -217,7 +241,10 @@ def lua(code):
     )
     return obj(
         "EnvoyFilter",
-        f"configPatches: [{{applyTo: HTTP_FILTER, match: {match}, patch: {{operation: INSERT_BEFORE, value: {{name: lua, typed_config: {json.dumps(config)}}}}}}}]",
+        (
+            f"configPatches: [{{applyTo: HTTP_FILTER, match: {match}, patch: {{operation: INSERT_BEFORE, value: "
+            f"{{name: lua, typed_config: {json.dumps(config)}}}}}}}]"
+        ),
     )
 
 
@@ -269,7 +296,10 @@ async def test_grpcs_own_client_follows_a_virtual_service(mesh):
     await mesh.apply(
         obj(
             "ServiceEntry",
-            f"hosts: [rpc.test], ports: [{{number: 70, name: grpc, protocol: GRPC}}], resolution: STATIC, endpoints: {json.dumps(endpoints)}",
+            (
+                f"hosts: [rpc.test], ports: [{{number: 70, name: grpc, protocol: GRPC}}], resolution: STATIC, "
+                f"endpoints: {json.dumps(endpoints)}"
+            ),
         ),
         SUBSETS | {"spec": SUBSETS["spec"] | {"host": "rpc.test"}},
         obj(
@@ -285,7 +315,10 @@ async def test_grpcs_own_client_follows_a_virtual_service(mesh):
         ],
         "node": {"id": "sidecar~127.0.0.1~app.default~default.svc.cluster.local", "metadata": {"GENERATOR": "grpc"}},
     }
-    script = "import grpc; who = grpc.insecure_channel('xds:///rpc.test:70').unary_unary('/t.Echo/Who'); print(*(who(b'', 40, [('user', one)]).decode() for one in 'abab'))"
+    script = (
+        "import grpc; who = grpc.insecure_channel('xds:///rpc.test:70').unary_unary('/t.Echo/Who'); print(*(who(b'', "
+        "40, [('user', one)]).decode() for one in 'abab'))"
+    )
     client = await asyncio.create_subprocess_exec(
         sys.executable,
         "-c",

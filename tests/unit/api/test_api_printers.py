@@ -408,8 +408,17 @@ def test_cells(api_version, kind, obj, expected):
 def test_event_columns_are_in_upstream_order():
     names = [c.name for c in printers.columns(GroupVersionKind("", "v1", "Event"))]
     assert names == [
-        "Last Seen", "Type", "Reason", "Object", "Subobject", "Source", "Message", "First Seen", "Count", "Name",
-    ]  # fmt: skip
+        "Last Seen",
+        "Type",
+        "Reason",
+        "Object",
+        "Subobject",
+        "Source",
+        "Message",
+        "First Seen",
+        "Count",
+        "Name",
+    ]
 
 
 @pytest.mark.parametrize("resource", catalog().resources(), ids=lambda r: f"{r.api_version}/{r.kind}")

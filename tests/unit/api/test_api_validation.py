@@ -392,7 +392,10 @@ CASES = [
         },
         [
             'spec.limits[0].min[cpu]: Invalid value: "2": min value 2 is greater than max value 1',
-            'spec.limits[0].defaultRequest[cpu]: Invalid value: "2": default request value 2 is greater than max value 1',
+            (
+                'spec.limits[0].defaultRequest[cpu]: Invalid value: "2": default request value 2 is greater than max '
+                "value 1"
+            ),
             'spec.limits[0].default[cpu]: Invalid value: "2": default value 2 is greater than max value 1',
         ],
     ),

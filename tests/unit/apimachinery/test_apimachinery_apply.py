@@ -262,7 +262,10 @@ def test_the_applied_order_of_items_wins():
         (
             deployment({"bogus": 1}),
             500,
-            "failed to create typed patch object (shop/web; apps/v1, Kind=Deployment): .spec.bogus: field not declared in schema",
+            (
+                "failed to create typed patch object (shop/web; apps/v1, Kind=Deployment): .spec.bogus: field not "
+                "declared in schema"
+            ),
         ),
         (
             deployment(containers({"name": "a"}, {"name": "a"})),

@@ -93,7 +93,10 @@ def schema():
         ),
         (
             {"containers": [{"resources": []}]},
-            "json: cannot unmarshal array into Go struct field Container.spec.containers.resources of type v1.Resources",
+            (
+                "json: cannot unmarshal array into Go struct field Container.spec.containers.resources of type "
+                "v1.Resources"
+            ),
         ),
         (
             {"containers": [{"args": ["a", 1]}]},

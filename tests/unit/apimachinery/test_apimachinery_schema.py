@@ -298,7 +298,10 @@ def test_formats(name, good, bad):
         (
             {"type": "object", "allOf": [{"properties": {"b": {"minLength": 1}}}]},
             [
-                "properties[b]: Required value: because it is defined in openAPIV3Schema.properties[a].allOf[0].properties[b]"
+                (
+                    "properties[b]: Required value: because it is defined in "
+                    "openAPIV3Schema.properties[a].allOf[0].properties[b]"
+                )
             ],
         ),
         (

@@ -188,7 +188,8 @@ async def test_nobody_grants_more_than_they_have():
         await guard(READ_PODS).check(ALICE, "clusterroles", wanted, None)
     assert caught.value.code == 403
     assert caught.value.status["message"] == (
-        'clusterroles.rbac.authorization.k8s.io "new" is forbidden: user "alice" (groups=["dev" "system:authenticated"]) '
+        'clusterroles.rbac.authorization.k8s.io "new" is forbidden: user "alice" (groups=["dev" '
+        '"system:authenticated"]) '
         "is attempting to grant RBAC permissions not currently held:\n"
         '{APIGroups:[""], Resources:["pods"], Verbs:["delete"]}'
     )

@@ -88,7 +88,8 @@ async def test_refusals_in_their_own_words(guarded):
     )
     named = await guarded.get("/api/v1/nodes/n")
     assert named.message == (
-        'nodes "n" is forbidden: User "system:anonymous" cannot get resource "nodes" in API group "" at the cluster scope: because'
+        'nodes "n" is forbidden: User "system:anonymous" cannot get resource "nodes" in API group "" at the cluster '
+        "scope: because"
     )
     status_ = await guarded.put("/api/v1/nodes/n/status", {}, x_user="x")
     assert 'cannot update resource "nodes/status"' in status_.message

@@ -203,7 +203,8 @@ async def test_types_are_checked_as_go_does(api):
     reply = await api.post(DEPLOYMENTS, deployment(replicas="x"))
     assert reply.status == 400
     assert reply.message == (
-        'Deployment in version "v1" cannot be handled as a Deployment: json: cannot unmarshal string into Go struct field '
+        'Deployment in version "v1" cannot be handled as a Deployment: json: cannot unmarshal string into Go struct '
+        "field "
         "DeploymentSpec.spec.replicas of type int32"
     )
 
@@ -242,7 +243,8 @@ async def test_certificate_requests_name_their_maker_and_keep_their_verdict(api)
     assert 'updates may not remove a condition of type "Approved"' in taken.message
 
 
-# ------------------------------------------------------------------------------------------------------------------ patches
+# ------------------------------------------------------------------------------------------------------------------
+# patches
 async def test_json_patch(api):
     await api.config_map("a")
     path = f"{CONFIG_MAPS}/a"

@@ -35,7 +35,10 @@ def test_manifests_are_tried_before_they_are_applied(kube, tmp_path):
 
 def test_a_waiting_pod_is_explained_node_by_node(kube, tmp_path):
     file = tmp_path / "pod.yaml"
-    text = "{apiVersion: v1, kind: Pod, metadata: {name: lost}, spec: {nodeSelector: {disk: ssd}, containers: [{name: c, image: i}]}}"
+    text = (
+        "{apiVersion: v1, kind: Pod, metadata: {name: lost}, spec: {nodeSelector: {disk: ssd}, containers: [{name: "
+        "c, image: i}]}}"
+    )
     file.write_text(text)
     assert kube("apply", "-f", file).code == 0
     found = kube("explain", "pod", "lost")

@@ -86,7 +86,10 @@ def test_windows_and_policies():
 def test_usage_is_a_rate_between_readings_or_since_a_restart():
     def reading(cpu, stamp, started):
         named = '{container="c",namespace="n",pod="p"}'
-        text = f"container_cpu_usage_seconds_total{named} {cpu} {stamp}000\ncontainer_memory_working_set_bytes{named} 1.048576e+06\ncontainer_start_time_seconds{named} {started}\nnode_cpu_usage_seconds_total NaN\n"
+        text = (
+            f"container_cpu_usage_seconds_total{named} {cpu} {stamp}000\ncontainer_memory_working_set_bytes{named} "
+            f"1.048576e+06\ncontainer_start_time_seconds{named} {started}\nnode_cpu_usage_seconds_total NaN\n"
+        )
         (counters,) = read_counters(text, 0).values()
         return counters
 

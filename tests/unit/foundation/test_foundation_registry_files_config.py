@@ -41,7 +41,8 @@ def test_duplicates_and_unknowns_are_errors_that_help():
 
 def test_factories_named_by_text_are_loaded_when_asked_for(tmp_path, monkeypatch):
     (tmp_path / "zoo.py").write_text(
-        "from sextant.foundation.registry import Factory\nDOG = Factory('animal', 'dog', dict, lambda c, d: c)\nBAD = 1\n"
+        "from sextant.foundation.registry import Factory\nDOG = Factory('animal', 'dog', dict, lambda c, d: c)\nBAD "
+        "= 1\n"
     )
     monkeypatch.syspath_prepend(str(tmp_path))
     registry = Registry({("animal", "dog"): "zoo:DOG", ("animal", "bad"): "zoo:BAD", ("animal", "wolf"): "zoo:DOG"})

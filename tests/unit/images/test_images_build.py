@@ -21,7 +21,10 @@ from tests.support.registries import sextant
 LOCKS = {
     "requirements.txt": "\ufeff# c\r\n-r x.txt\r\nMy_Pkg[a]==1.0+x ; os_name=='posix' \\\r\n  --hash=sha256:00\r\nopen>=2\r\nhttps://example.com/x.whl",
     "uv.lock": '[[package]]\nname = "uv-one"\nversion = "2"',
-    "go.mod": "module m\nrequire (\n\texample.com/a v1.0.0 // indirect\n)\nrequire example.com/b v1.0.0\nreplace example.com/b => example.com/c v1.1.0",
+    "go.mod": (
+        "module m\nrequire (\n\texample.com/a v1.0.0 // indirect\n)\nrequire example.com/b v1.0.0\nreplace "
+        "example.com/b => example.com/c v1.1.0"
+    ),
     "web/package-lock.json": '{"packages": {"": {"version": "0"}, "node_modules/@s/n": {"version": "3"}}}',
     "lib/apk/db/installed": "P:musl\nV:1.2-r0\nL:MIT\n",
 }

@@ -34,7 +34,10 @@ TO_WEB = "route: [{destination: {host: web}}]"
 OBJECTS = [
     obj(
         "Service",
-        "clusterIP: 10.0.0.1, selector: {app: web}, ports: [{name: http, port: 80, targetPort: 8080}, {name: tcp, port: 81}, {name: any, port: 82}]",
+        (
+            "clusterIP: 10.0.0.1, selector: {app: web}, ports: [{name: http, port: 80, targetPort: 8080}, {name: "
+            "tcp, port: 81}, {name: any, port: 82}]"
+        ),
         "web",
     ),
     obj(
@@ -46,11 +49,17 @@ OBJECTS = [
     obj("WorkloadEntry", "address: 10.1.0.1, labels: {app: web, version: v1}, serviceAccount: web, locality: a/b"),
     obj(
         "ServiceEntry",
-        "hosts: ['*.a.test', b.test], ports: [{number: 443, name: tls, protocol: TLS}, {number: 80, name: http, protocol: HTTP}]",
+        (
+            "hosts: ['*.a.test', b.test], ports: [{number: 443, name: tls, protocol: TLS}, {number: 80, name: http, "
+            "protocol: HTTP}]"
+        ),
     ),
     obj(
         "ServiceEntry",
-        "hosts: [c.test, d.test], addresses: [10.2.0.0/16, 10.0.0.1], ports: [{number: 80, name: any}, {number: 443, name: tcp, protocol: TCP}]",
+        (
+            "hosts: [c.test, d.test], addresses: [10.2.0.0/16, 10.0.0.1], ports: [{number: 80, name: any}, {number: "
+            "443, name: tcp, protocol: TCP}]"
+        ),
         "ranges",
     ),
     obj(
@@ -75,12 +84,18 @@ OBJECTS = [
     ),
     obj(
         "Gateway",
-        "servers: [{hosts: ['*'], port: {number: 80, name: a, protocol: HTTP}}, {hosts: [b.test], port: {number: 443, name: b, protocol: TLS}, tls: {mode: SIMPLE, credentialName: it, minProtocolVersion: TLSV1_3}}]",
+        (
+            "servers: [{hosts: ['*'], port: {number: 80, name: a, protocol: HTTP}}, {hosts: [b.test], port: {number: "
+            "443, name: b, protocol: TLS}, tls: {mode: SIMPLE, credentialName: it, minProtocolVersion: TLSV1_3}}]"
+        ),
     ),
     obj("Secret") | {"stringData": {"tls.crt": PAIR.chain, "tls.key": PAIR.key}},
     obj(
         "KubernetesGateway",
-        "gatewayClassName: istio, listeners: [{name: a, port: 443, protocol: HTTPS, tls: {certificateRefs: [{name: it}]}}, {name: b, port: 53, protocol: UDP}]",
+        (
+            "gatewayClassName: istio, listeners: [{name: a, port: 443, protocol: HTTPS, tls: {certificateRefs: "
+            "[{name: it}]}}, {name: b, port: 53, protocol: UDP}]"
+        ),
     ),
     *(
         obj(kind, "parentRefs: [{name: it}], rules: [{backendRefs: [{name: web, port: 80}]}]")
@@ -88,23 +103,37 @@ OBJECTS = [
     ),
     obj(
         "PeerAuthentication",
-        "selector: {matchLabels: {app: web}}, mtls: {mode: STRICT}, portLevelMtls: {'81': {mode: DISABLE}, '99': {mode: PERMISSIVE}}",
+        (
+            "selector: {matchLabels: {app: web}}, mtls: {mode: STRICT}, portLevelMtls: {'81': {mode: DISABLE}, '99': "
+            "{mode: PERMISSIVE}}"
+        ),
     ),
     obj("RequestAuthentication", "jwtRules: [{issuer: 'https://login.test', presence: REQUIRED}]"),
     obj(
         "AuthorizationPolicy",
-        "action: CUSTOM, provider: {name: judge}, rules: [{from: [{source: {remoteIpBlocks: [10.0.0.0/8]}}], to: [{operation: {notPorts: ['1'], methods: [GET]}}]}]",
+        (
+            "action: CUSTOM, provider: {name: judge}, rules: [{from: [{source: {remoteIpBlocks: [10.0.0.0/8]}}], to: "
+            "[{operation: {notPorts: ['1'], methods: [GET]}}]}]"
+        ),
     ),
     obj(
         "Telemetry",
-        "accessLogging: [{providers: [{name: envoy}, {name: logs}], filter: {expression: 'response.code >= 400'}}], tracing: [{providers: [{name: traces}], customTags: {a: {header: {name: b}}}}], metrics: [{overrides: [{tagOverrides: {host: {value: request.host}}}]}]",
+        (
+            "accessLogging: [{providers: [{name: envoy}, {name: logs}], filter: {expression: 'response.code >= "
+            "400'}}], tracing: [{providers: [{name: traces}], customTags: {a: {header: {name: b}}}}], metrics: "
+            "[{overrides: [{tagOverrides: {host: {value: request.host}}}]}]"
+        ),
     ),
     settings(
-        f"extensionProviders: [{{name: judge, envoyExtAuthzGrpc: &to {{service: {WEB}, port: 80}}}}, {{name: logs, envoyOtelAls: *to}}, {{name: traces, opentelemetry: *to}}]"
+        f"extensionProviders: [{{name: judge, envoyExtAuthzGrpc: &to {{service: {WEB}, port: 80}}}}, {{name: logs, "
+        f"envoyOtelAls: *to}}, {{name: traces, opentelemetry: *to}}]"
     ),
     obj(
         "EnvoyFilter",
-        "configPatches: [{applyTo: CLUSTER, match: {cluster: {portNumber: 81}}, patch: {operation: MERGE, value: {connectTimeout: 3s}}}]",
+        (
+            "configPatches: [{applyTo: CLUSTER, match: {cluster: {portNumber: 81}}, patch: {operation: MERGE, value: "
+            "{connectTimeout: 3s}}}]"
+        ),
     ),
 ]
 

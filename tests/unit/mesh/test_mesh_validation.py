@@ -60,7 +60,10 @@ def virtual(rule, name="it"):
         (
             obj(
                 "Gateway",
-                "servers: [{hosts: ['*-a.test'], port: {number: 1, name: a, protocol: HTTPS}, tls: {mode: ISTIO_MUTUAL}}]",
+                (
+                    "servers: [{hosts: ['*-a.test'], port: {number: 1, name: a, protocol: HTTPS}, tls: {mode: "
+                    "ISTIO_MUTUAL}}]"
+                ),
             ),
             "partial wildcard",
         ),
@@ -262,7 +265,10 @@ def test_a_broken_file_keeps_its_objects_and_a_deleted_one_does_not(tmp_path):
 def injected(annotations):
     pod = obj(
         "Pod",
-        "initContainers: [{name: setup}], containers: [{name: app, ports: [{name: web, containerPort: 80}], livenessProbe: {httpGet: {port: web}}}]",
+        (
+            "initContainers: [{name: setup}], containers: [{name: app, ports: [{name: web, containerPort: 80}], "
+            "livenessProbe: {httpGet: {port: web}}}]"
+        ),
         annotations=annotations,
     )
     return inject_manifest(World(), Installation(), pod, "default")

@@ -171,9 +171,15 @@ def apply(plan: Plan, observed: Observed, now: float, outcome: dict[str, int]) -
         code = outcome.get(start.name)
         state = State.RUNNING if code is None else State.EXITED
         fresh = Container(
-            f"{start.name}-{start.attempt}", start.name, start.attempt, state, sandboxes[0].id,
-            exit_code=code or 0, started_at=now, finished_at=now if code is not None else 0,
-        )  # fmt: skip
+            f"{start.name}-{start.attempt}",
+            start.name,
+            start.attempt,
+            state,
+            sandboxes[0].id,
+            exit_code=code or 0,
+            started_at=now,
+            finished_at=now if code is not None else 0,
+        )
         containers[start.name] = (fresh, *containers.get(start.name, ()))
     return Observed(sandboxes, containers)
 

@@ -94,7 +94,8 @@ def test_the_internal_policy_does_not_hold_for_a_node_port() -> None:
     assert "dnat to 10.0.0.2:" in table.chains[endpoint][-1]
 
 
-# ------------------------------------------------------------------------------------------------------------ stale flows
+# ------------------------------------------------------------------------------------------------------------ stale
+# flows
 def udp(*addresses: str, vip: str = "10.96.0.5") -> ServicePort:
     return ServicePort("d", "dns", "", (vip,), "UDP", 53, tuple(Endpoint(address, 53) for address in addresses))
 
@@ -116,7 +117,8 @@ def test_which_flows_are_stale() -> None:
     assert ServedFlows([tcp]) == none
 
 
-# -------------------------------------------------------------------------------------------------------- in a real kernel
+# -------------------------------------------------------------------------------------------------------- in a real
+# kernel
 class Namespace:
     """A network namespace of its own, with an ``nft`` in it."""
 
@@ -226,8 +228,12 @@ def web(*hosts: str, affinity: int = 0) -> ServicePort:
 def test_clients_stay_where_they_are_while_others_come_and_go(namespace: Namespace) -> None:
     first = table_of([web("10.88.0.2", "10.88.0.3", affinity=600)], service_cidr=CIDR)
     namespace.apply(transaction(None, first))
-    kept = next(name for name in first.sticky if f"update @{name}" in str(first.chains) and "10.88.0.2" in str(
-        [rules for rules in first.chains.values() if f"update @{name} {{ ip saddr }}" in rules]))  # fmt: skip
+    kept = next(
+        name
+        for name in first.sticky
+        if f"update @{name}" in str(first.chains)
+        and "10.88.0.2" in str([rules for rules in first.chains.values() if f"update @{name} {{ ip saddr }}" in rules])
+    )
     namespace.run("nft", "add", "element", "ip", "sextant_services", kept, "{ 192.0.2.7 }")
     second = table_of([web("10.88.0.2", "10.88.0.4", affinity=600)], service_cidr=CIDR)
     namespace.apply(transaction(first, second))

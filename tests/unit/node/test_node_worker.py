@@ -168,8 +168,16 @@ async def test_root_is_refused_where_the_pod_says_so(world: World) -> None:
 
 async def test_deletion_takes_the_object_away_last(world: World) -> None:
     await world.start()
-    await world.create(world.pod_of("web", world.container("a"), initContainers=[
-        world.container("s1", restartPolicy="Always"), world.container("s2", restartPolicy="Always")]))  # fmt: skip
+    await world.create(
+        world.pod_of(
+            "web",
+            world.container("a"),
+            initContainers=[
+                world.container("s1", restartPolicy="Always"),
+                world.container("s2", restartPolicy="Always"),
+            ],
+        )
+    )
     await world.until_ready("web")
     volumes = world.directory / "pods"
     world.runtime.stop_seconds = {"a": 5.0, "s2": 2.0, "s1": 1.0}

@@ -82,9 +82,18 @@ def test_all_types_are_read_and_native_histograms_stay_whole() -> None:
     reader = ProtobufReader()
     columns = read(reader, BODY)
     assert names(columns) == [
-        "requests_total,code=200", "requests_total,code=500", "rpc_count", "rpc_sum", "rpc,quantile=0.5", "native",
-        "classic_count", "classic_sum", "classic_bucket,le=1.0", "classic_bucket,le=2.5", "classic_bucket,le=+Inf",
-    ]  # fmt: skip
+        "requests_total,code=200",
+        "requests_total,code=500",
+        "rpc_count",
+        "rpc_sum",
+        "rpc,quantile=0.5",
+        "native",
+        "classic_count",
+        "classic_sum",
+        "classic_bucket,le=1.0",
+        "classic_bucket,le=2.5",
+        "classic_bucket,le=+Inf",
+    ]
     assert columns.values.tolist() == [5, 1, 2, 0, 3, 0, 3, 5, 1, 2, 3]
     assert columns.times == {0: 123}
     assert columns.metadata["requests_total"] == Metadata("counter", "Requests.")
@@ -99,8 +108,13 @@ def test_all_types_are_read_and_native_histograms_stay_whole() -> None:
 def test_classic_buckets_are_kept_converted_or_read_alone_as_asked() -> None:
     both = read(ProtobufReader(grouping=Grouping(keep_classic=True, start_times=True)), BODY)
     assert names(both)[5:11] == [
-        "native_count", "native_sum", "native_bucket,le=1.0", "native_bucket,le=2.5", "native_bucket,le=+Inf", "native",
-    ]  # fmt: skip
+        "native_count",
+        "native_sum",
+        "native_bucket,le=1.0",
+        "native_bucket,le=2.5",
+        "native_bucket,le=+Inf",
+        "native",
+    ]
     assert both.start_times == {0: 9000}
     converted = read(ProtobufReader(grouping=Grouping(custom_buckets=True)), BODY)
     assert names(converted)[5:] == ["native", "classic"]

@@ -250,7 +250,10 @@ def escaped(text: str) -> str:
 
 def written(found: list[tuple[str, dict[str, str], float]]) -> str:
     return "".join(
-        f"{name}{{{','.join(f'{key}={chr(34)}{escaped(value)}{chr(34)}' for key, value in labels.items())}}} {value!r}\n"
+        (
+            f"{name}{{{','.join(f'{key}={chr(34)}{escaped(value)}{chr(34)}' for key, value in labels.items())}}} "
+            f"{value!r}\n"
+        )
         for name, labels, value in found
     )
 

@@ -83,12 +83,25 @@ def test_a_pod_has_a_target_for_each_port_and_each_container_without_one() -> No
         "10.1.0.5",
     ]
     expected = {
-        "pod_name": "web-1", "pod_ip": "10.1.0.5", "pod_ready": "true", "pod_phase": "Running", "pod_node_name": "node-1",
-        "pod_host_ip": "10.0.0.1", "pod_uid": "u1", "pod_controller_kind": "ReplicaSet", "pod_controller_name": "web-abc",
-        "pod_deployment_name": "web", "pod_label_app_kubernetes_io_name": "web",
-        "pod_labelpresent_app_kubernetes_io_name": "true", "namespace": "shop", "namespace_label_team": "t",
-        "namespace_labelpresent_team": "true", "node_name": "node-1", "node_label_zone": "a", "node_labelpresent_zone": "true",
-    }  # fmt: skip
+        "pod_name": "web-1",
+        "pod_ip": "10.1.0.5",
+        "pod_ready": "true",
+        "pod_phase": "Running",
+        "pod_node_name": "node-1",
+        "pod_host_ip": "10.0.0.1",
+        "pod_uid": "u1",
+        "pod_controller_kind": "ReplicaSet",
+        "pod_controller_name": "web-abc",
+        "pod_deployment_name": "web",
+        "pod_label_app_kubernetes_io_name": "web",
+        "pod_labelpresent_app_kubernetes_io_name": "true",
+        "namespace": "shop",
+        "namespace_label_team": "t",
+        "namespace_labelpresent_team": "true",
+        "node_name": "node-1",
+        "node_label_zone": "a",
+        "node_labelpresent_zone": "true",
+    }
     assert group.labels == {META + name: value for name, value in expected.items()}
     assert group.targets[0][META + "pod_container_id"] == "containerd://1"
     assert group.targets[3][META + "pod_container_init"] == "true"
@@ -141,8 +154,10 @@ def test_endpoints_carry_the_labels_of_pod_and_service_and_cover_all_ports_of_th
     group = built(Role.ENDPOINTS, endpoints)
     assert group.labels[META + "service_annotation_prometheus_io_scrape"] == "true"
     assert [(t["__address__"], t.get(META + "endpoint_ready")) for t in group.targets] == [
-        ("10.1.0.5:80", "true"), ("10.1.0.6:80", "false"), ("10.1.0.5:9090", None),
-    ]  # fmt: skip
+        ("10.1.0.5:80", "true"),
+        ("10.1.0.6:80", "false"),
+        ("10.1.0.5:9090", None),
+    ]
     assert group.targets[0][META + "pod_container_port_name"] == "http"
     piece = {
         "metadata": {"name": "web-x", "namespace": "shop", "labels": {"kubernetes.io/service-name": "web"}},
@@ -194,7 +209,10 @@ async def test_a_real_api_server_is_watched(tasks) -> None:
 def test_the_api_server_is_reached_as_the_settings_say(tmp_path: Path) -> None:
     token = tmp_path / "token"
     token.write_text("it\n")
-    text = f"{{role: pod, api_server: 'https://a.test', bearer_token_file: {token}, tls_config: {{insecure_skip_verify: true}}}}"
+    text = (
+        f"{{role: pod, api_server: 'https://a.test', bearer_token_file: {token}, tls_config: {{insecure_skip_verify: "
+        f"true}}}}"
+    )
     config = client_config(load(text, KubernetesDiscovery))
     assert (config.server, config.current_token(), config.insecure) == ("https://a.test", "it", True)
     with pytest.raises(UnsupportedClientError, match="without oauth2, proxies"):

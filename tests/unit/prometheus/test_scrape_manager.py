@@ -131,9 +131,15 @@ async def test_scrapes_come_with_their_report_and_the_same_series(serve) -> None
         await until(lambda: len(sink.all()) > 3)
         first, second, *_ = sink.all()
         assert second.series is first.series
-        assert {name: values(first)[name] for name in ("x", "y", "up", "scrape_samples_scraped", "scrape_series_added")} == {
-            "x": 1, "y": 2, "up": 1, "scrape_samples_scraped": 2, "scrape_series_added": 2,
-        }  # fmt: skip
+        assert {
+            name: values(first)[name] for name in ("x", "y", "up", "scrape_samples_scraped", "scrape_series_added")
+        } == {
+            "x": 1,
+            "y": 2,
+            "up": 1,
+            "scrape_samples_scraped": 2,
+            "scrape_series_added": 2,
+        }
         assert values(second)["scrape_series_added"] == 0
         assert 0 < values(first)["scrape_duration_seconds"] < 5
         instance = dict(first.series[0])["instance"]
@@ -209,7 +215,9 @@ async def test_limits_make_a_scrape_fail_and_are_told(serve) -> None:
     cases = {
         "sample_limit: 2": "sample limit exceeded",
         "label_limit: 3": "label_limit exceeded (metric: y, number of labels: 4, limit: 3)",
-        "label_name_length_limit: 8": "label_name_length_limit exceeded (metric: y, label name: long_name, length: 9, limit: 8)",
+        "label_name_length_limit: 8": (
+            "label_name_length_limit exceeded (metric: y, label name: long_name, length: 9, limit: 8)"
+        ),
         "label_value_length_limit: 20": "",
         "body_size_limit: 10B": "body size limit exceeded",
         "fallback_scrape_protocol: PrometheusText0.0.4": "",
@@ -245,7 +253,9 @@ async def test_packed_and_malformed_and_bombing_replies(serve) -> None:
             "good": "",
             "bomb": "body size limit exceeded",
             "cut": "unexpected end of gzip data",
-            "page": 'received unsupported Content-Type "text/html" and no fallback_scrape_protocol specified for target',
+            "page": (
+                'received unsupported Content-Type "text/html" and no fallback_scrape_protocol specified for target'
+            ),
         }
         assert {"x", "y"} < values(sink.all("good")[0]).keys()
 

@@ -381,8 +381,16 @@ def test_sparse_files_keep_their_holes(root: Path, tmp_path: Path) -> None:
         unpacked.unlink()
 
 
-@pytest.mark.parametrize("compress", [gzip.compress, lambda data: gzip.compress(data[:700]) + gzip.compress(data[700:]), lambda d: d,
-                                      zstandard.compress, lambda d: zstandard.compress(d[:700]) + zstandard.compress(d[700:])])  # fmt: skip
+@pytest.mark.parametrize(
+    "compress",
+    [
+        gzip.compress,
+        lambda data: gzip.compress(data[:700]) + gzip.compress(data[700:]),
+        lambda d: d,
+        zstandard.compress,
+        lambda d: zstandard.compress(d[:700]) + zstandard.compress(d[700:]),
+    ],
+)
 def test_layers_are_verified_whatever_their_compression(tmp_path: Path, compress: Callable[[bytes], bytes]) -> None:
     data = archive(member("f", os.urandom(3000))) + b"\0" * 2048  # the padding counts for the digest
     blob = tmp_path / "blob"

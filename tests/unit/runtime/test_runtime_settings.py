@@ -38,7 +38,8 @@ def served(*arguments):
 def test_a_file_with_its_imports_under_the_flags(tmp_path: Path, capsys, caplog, encoding: str) -> None:
     (tmp_path / "config.toml").write_text(CONFIG, encoding, newline="\r\n")
     (tmp_path / "more.toml").write_text(
-        'root = "/a"\nplugins."io.containerd.cri.v1.runtime".containerd.runtimes.kata.runtime_type = "io.containerd.kata.v2"'
+        'root = "/a"\nplugins."io.containerd.cri.v1.runtime".containerd.runtimes.kata.runtime_type = '
+        '"io.containerd.kata.v2"'
     )
     flags = ("-c", tmp_path / "config.toml", "--root", tmp_path)
     config = served(*flags)

@@ -179,8 +179,18 @@ def test_zero_resources_mean_not_set() -> None:
     }
 
 
-@pytest.mark.parametrize(("name", "number"), [("", 15), ("SIGQUIT", 3), ("usr1", 10), ("9", 9), ("SIGRTMIN+3", int(signal.SIGRTMIN) + 3),
-                                              ("RUNTIME_DEFAULT", 15), ("SIGRTMINPLUS2", int(signal.SIGRTMIN) + 2)])  # fmt: skip
+@pytest.mark.parametrize(
+    ("name", "number"),
+    [
+        ("", 15),
+        ("SIGQUIT", 3),
+        ("usr1", 10),
+        ("9", 9),
+        ("SIGRTMIN+3", int(signal.SIGRTMIN) + 3),
+        ("RUNTIME_DEFAULT", 15),
+        ("SIGRTMINPLUS2", int(signal.SIGRTMIN) + 2),
+    ],
+)
 def test_stop_signals_by_every_spelling(name: str, number: int) -> None:
     assert stop_signal_number(name) == number
 

@@ -78,7 +78,8 @@ def test_a_pod_goes_where_its_volumes_are() -> None:
     assert decide(wanted, columns).node == "b"
     columns.remove_node("b")
     assert decide(wanted, columns).message == (
-        "0/2 nodes are available: 1 node(s) didn't match PersistentVolume's node affinity, 1 node(s) were unschedulable."
+        "0/2 nodes are available: 1 node(s) didn't match PersistentVolume's node affinity, 1 node(s) were "
+        "unschedulable."
     )
 
 

@@ -123,7 +123,10 @@ def describe(event) -> str:
     match event:
         case events.RequestReceived():
             end = " end" if event.is_end else ""
-            return f"request {event.stream.id}{end} {event.head.method.decode('latin-1')} {event.head.path.decode('latin-1')}"
+            return (
+                f"request {event.stream.id}{end} {event.head.method.decode('latin-1')} "
+                f"{event.head.path.decode('latin-1')}"
+            )
         case events.HeadTooLarge():
             return f"head too large {event.stream.id}"
         case events.ResponseReceived():

@@ -217,7 +217,10 @@ BROKEN = {
     "TLS to a plain port": b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + bytes(500),
     "garbage": b"\x00\xff\x00\xffGARBAGE\r\n\r\n",
     "SSH": b"SSH-2.0-OpenSSH_9.9\r\n",
-    "smuggling": b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\nGET /admin HTTP/1.1\r\nHost: a\r\n\r\n",
+    "smuggling": (
+        b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\nGET /admin "
+        b"HTTP/1.1\r\nHost: a\r\n\r\n"
+    ),
     "two lengths": b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\nContent-Length: 44\r\n\r\n" + GET,
     "no host": b"GET / HTTP/1.1\r\n\r\n" + GET,
 }

@@ -113,7 +113,10 @@ def int_or_percent(value: Any, path: Path) -> list[FieldError]:
     if isinstance(value, str):
         if value.endswith("%") and value[:-1].isdigit():
             return []
-        text = "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%', or '93%', regex used for validation is '[0-9]+%')"
+        text = (
+            "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%', or '93%', regex "
+            "used for validation is '[0-9]+%')"
+        )
         return [field.invalid(path, value, text)]
     return [field.invalid(path, value, NOT_NEGATIVE)] if isinstance(value, int) and value < 0 else []
 

@@ -36,7 +36,10 @@ _VOLUME_FIELDS = frozenset(
         "volumeMode",
     }
 )
-_NODE_TEXT = "node updates may only change labels, taints, or capacity (or configSource, if the DynamicKubeletConfig feature gate is enabled)"
+_NODE_TEXT = (
+    "node updates may only change labels, taints, or capacity (or configSource, if the DynamicKubeletConfig feature "
+    "gate is enabled)"
+)
 _CLAIM_TEXT = (
     "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims"
 )

@@ -165,7 +165,8 @@ def template_warnings(spec: JSONObject, path: str) -> list[str]:
                 name = env.get("name", "")
                 if name in seen:
                     found.append(
-                        f'{path}.{key}[{i}].env[{j}]: hides previous definition of "{name}", which may be dropped when using apply'
+                        f'{path}.{key}[{i}].env[{j}]: hides previous definition of "{name}", which may be dropped '
+                        f"when using apply"
                     )
                 seen.add(name)
     return found

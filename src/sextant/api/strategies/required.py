@@ -15,7 +15,8 @@ if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError
 
 _SKIPPED = frozenset({"metadata", "status"})
-# Required by the schema because Go always writes them, and empty as often as not: nodes without drivers, the core group.
+# Required by the schema because Go always writes them, and empty as often as not: nodes without drivers, the core
+# group.
 _MAY_BE_EMPTY = {
     "io.k8s.api.storage.v1.CSINodeSpec": frozenset({"drivers"}),
     "io.k8s.apimachinery.pkg.apis.meta.v1.GroupResource": frozenset({"group"}),

@@ -19,7 +19,8 @@ _HOSTNAME = re.compile(
 _DURATION_PART = r"(?:\d+(?:\.\d*)?|\.\d+)"
 _DURATION = re.compile(rf"[+-]?(?:0|(?:{_DURATION_PART}(?:ns|us|µs|μs|ms|s|m|h))+)", re.ASCII)
 _SCALA_DURATION = re.compile(
-    r"\d+ ?(?:ns|nanos?|nanoseconds?|us|micros?|microseconds?|µs|ms|millis?|milliseconds?|s|secs?|seconds?|m|mins?|minutes?|"
+    r"\d+ ?(?:ns|nanos?|nanoseconds?|us|micros?|microseconds?|µs|ms|millis?|milliseconds?|s|secs?|seconds?|m|mins?|"
+    r"minutes?|"
     r"h|hrs?|hours?|d|days?|w|weeks?)",
     re.ASCII,
 )

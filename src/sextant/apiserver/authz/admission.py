@@ -55,7 +55,10 @@ class NodeRestriction(PassivePlugin):
         """A node asks for certificates of its own pods only, in the name of the account that they run as."""
         spec = (request.new or {}).get("spec") or {}
         if spec.get("nodeName") != node:
-            text = f'PodCertificateRequest.Spec.NodeName="{spec.get("nodeName")}", which is not the requesting node "{node}"'
+            text = (
+                f'PodCertificateRequest.Spec.NodeName="{spec.get("nodeName")}", which is not the requesting node '
+                f'"{node}"'
+            )
             raise _refused(request, text)
         pod, account = f"{request.namespace}/{spec.get('podName')}", spec.get("serviceAccountName") or ""
         if self._index.node_of_pod(request.namespace, spec.get("podName") or "") != node:

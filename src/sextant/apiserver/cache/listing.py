@@ -21,9 +21,12 @@ _MAX_DIGITS = 20  # of an unsigned number of 64 bits
 _MATCHES = ("Exact", "NotOlderThan")
 
 INCONSISTENT_CONTINUE = (
-    "The provided continue parameter is too old to display a consistent list result. You can start a new list without the "
-    "continue parameter, or use the continue token in this response to retrieve the remainder of the results. Continuing "
-    "with the provided token results in an inconsistent list - objects that were created, modified, or deleted between the "
+    "The provided continue parameter is too old to display a consistent list result. You can start a new list "
+    "without the "
+    "continue parameter, or use the continue token in this response to retrieve the remainder of the results. "
+    "Continuing "
+    "with the provided token results in an inconsistent list - objects that were created, modified, or deleted "
+    "between the "
     "time the first chunk was returned and now may show up in the list."
 )
 EXPIRED_LIST = "The resourceVersion for the provided list is too old."

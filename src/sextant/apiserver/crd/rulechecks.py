@@ -92,5 +92,8 @@ def _check_expressions(
 
 def _too_costly(what: str, factor: float) -> str:
     shown = "more than 100" if factor > 100 else f"{factor:f}" if factor < 1.5 else f"{factor:.1f}"
-    advice = "try simplifying the rule, or adding maxItems, maxProperties, and maxLength where arrays, maps, and strings are declared"
+    advice = (
+        "try simplifying the rule, or adding maxItems, maxProperties, and maxLength where arrays, maps, and strings "
+        "are declared"
+    )
     return f"{what} exceeds budget by factor of {shown}x ({advice})"

@@ -25,7 +25,10 @@ RULES: Final = "x-kubernetes-validations"
 OBJECT_BUDGET: Final = 10_000_000
 _LONGEST_MESSAGE: Final = 5 * 1024
 _BLOCKING: Final = frozenset({field.NOT_SUPPORTED, field.REQUIRED, field.TOO_LONG, field.TOO_MANY, field.TYPE_INVALID})
-_NOT_CHECKED: Final = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation"
+_NOT_CHECKED: Final = (
+    "some validation rules were not checked because the object was invalid; correct the existing errors to complete "
+    "validation"
+)
 REASONS: Final = (field.DUPLICATE, field.FORBIDDEN, field.INVALID, field.REQUIRED)
 _PART: Final = re.compile(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\.)*)'\]")
 
@@ -182,7 +185,10 @@ class _Check:
         try:
             holds = rule.program.evaluate(variables, self._budget, must_hold=not is_ratcheted)
         except CostLimitError as error:
-            text = f"'{error}': no further validation rules will be run due to call cost exceeds limit for rule: {rule.shown}"
+            text = (
+                f"'{error}': no further validation rules will be run due to call cost exceeds limit for rule: "
+                f"{rule.shown}"
+            )
             yield field.invalid(path, kind, text)
             raise _Exhausted from error
         except EvaluationError as error:

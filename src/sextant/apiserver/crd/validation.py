@@ -57,7 +57,11 @@ def validate_update(new: JSONObject, old: JSONObject) -> list[FieldError]:
     served = {version.get("name") for version in definition.versions(new)}
     for position, name in enumerate(stored):
         if name not in served:
-            text = f"missing from spec.versions; {name} was previously a storage version, and must remain in spec.versions until a storage migration ensures no data remains persisted in {name} and removes {name} from status.storedVersions"
+            text = (
+                f"missing from spec.versions; {name} was previously a storage version, and must remain in "
+                f"spec.versions until a storage migration ensures no data remains persisted in {name} and removes "
+                f"{name} from status.storedVersions"
+            )
             errors.append(field.invalid(Path("status").child("storedVersions").index(position), name, text))
     return errors
 

@@ -58,7 +58,8 @@ class Dispatcher:
                 raise status.page_not_found()
             return await handler(ctx)
         if info.verb in _OLD_FORMS and (info.verb == "proxy" or info.subresource):
-            # /watch/ before a subresource, and /proxy/ before anything: authorized as another verb than what would be done.
+            # /watch/ before a subresource, and /proxy/ before anything: authorized as another verb than what would be
+            # done.
             raise status.page_not_found()
         virtual = self._routes.resources.get((info.group, info.resource))
         if virtual is not None and not info.subresource:

@@ -92,7 +92,10 @@ class ServiceAllocation(WriteHooks):
         if wanted in own:
             return None
         if address not in self._ranges.cluster_ips:
-            text = f"failed to allocate IP {wanted}: the provided IP ({wanted}) is not in the valid range. The range of valid IPs is {self._ranges.cluster_ips}"
+            text = (
+                f"failed to allocate IP {wanted}: the provided IP ({wanted}) is not in the valid range. The range of "
+                f"valid IPs is {self._ranges.cluster_ips}"
+            )
             return field.invalid(path, [wanted], text)
         if self._taken.get(wanted, key) != key:
             return field.invalid(path, [wanted], f"failed to allocate IP {wanted}: provided IP is already allocated")

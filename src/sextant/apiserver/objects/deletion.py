@@ -56,7 +56,8 @@ def check_preconditions(obj: JSONObject, options: DeleteOptions, resource: Group
         raise status.conflict(resource, meta.name(obj), text)
     if options.resource_version is not None and options.resource_version != version:
         text = (
-            f"the ResourceVersion in the precondition ({options.resource_version}) does not match the ResourceVersion in "
+            f"the ResourceVersion in the precondition ({options.resource_version}) does not match the ResourceVersion "
+            f"in "
             f"record ({version}). The object might have been modified"
         )
         raise status.conflict(resource, meta.name(obj), text)

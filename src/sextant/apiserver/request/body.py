@@ -171,7 +171,8 @@ def expect_kind(document: Any, api_version: str, kind: str, *, default: bool) ->
     if not isinstance(document, dict):
         word = {list: "array", str: "string", bool: "bool"}.get(type(document), "number")
         raise status.bad_request(
-            f"couldn't get version/kind; json parse error: json: cannot unmarshal {word} into Go value of type {_VERSION_KIND}"
+            f"couldn't get version/kind; json parse error: json: cannot unmarshal {word} into Go value of type "
+            f"{_VERSION_KIND}"
         )
     own_version, own_kind = document.get("apiVersion"), document.get("kind")
     for name, value in (("apiVersion", own_version), ("kind", own_kind)):
@@ -189,7 +190,8 @@ def expect_kind(document: Any, api_version: str, kind: str, *, default: bool) ->
         )
     if own_kind and own_kind != kind:
         raise status.bad_request(
-            f"{own_kind} in version {quote(version)} cannot be handled as a {kind}: converting ({own_version or api_version}."
+            f"{own_kind} in version {quote(version)} cannot be handled as a {kind}: converting "
+            f"({own_version or api_version}."
             f"{own_kind}) to ({api_version}.{kind}): unknown conversion"
         )
     metadata = document.get("metadata")

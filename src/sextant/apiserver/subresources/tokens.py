@@ -88,7 +88,10 @@ class TokenRequests:
             raise not_found(GroupResource("", _PLURALS[kind]), name)
         uid = reference.get("uid")
         if uid and uid != meta.uid(obj):
-            text = f"the UID in the bound object reference ({uid}) does not match the UID in record. The object might have been deleted and then recreated"
+            text = (
+                f"the UID in the bound object reference ({uid}) does not match the UID in record. The object might "
+                f"have been deleted and then recreated"
+            )
             raise conflict(GroupResource("", _PLURALS[kind]), name, text)
         bound = {kind.lower(): Reference(name, meta.uid(obj))}
         if kind == "Pod":

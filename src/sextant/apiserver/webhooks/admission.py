@@ -178,7 +178,10 @@ class MutatingWebhooks(PassivePlugin):
         if not operations:
             return False
         if seen.new is None or request.new is None:
-            text = f'admission webhook "{hook.name}" attempted to modify the object, which is not supported for this operation'
+            text = (
+                f'admission webhook "{hook.name}" attempted to modify the object, which is not supported for this '
+                f"operation"
+            )
             raise status.internal(text)
         changed = _patched(seen.new, operations, seen.registered)
         if changed == seen.new:

@@ -8,12 +8,32 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 
 
 @click.command(cls=ResourceCommand)
-@click.option("-f", "--filename", "files", multiple=True, required=True, metavar="FILE", help="A file, a folder, a URL, or - for standard input; repeatable.")  # fmt: skip
+@click.option(
+    "-f",
+    "--filename",
+    "files",
+    multiple=True,
+    required=True,
+    metavar="FILE",
+    help="A file, a folder, a URL, or - for standard input; repeatable.",
+)
 @click.option("-R", "--recursive", is_flag=True, help="Take the folders inside a folder too.")
-@click.option("--dry-run", type=click.Choice(["none", "client", "server"]), default="none", show_default=True, help="Change nothing: guess (client), or let the server check everything (server).")  # fmt: skip
+@click.option(
+    "--dry-run",
+    type=click.Choice(["none", "client", "server"]),
+    default="none",
+    show_default=True,
+    help="Change nothing: guess (client), or let the server check everything (server).",
+)
 @click.option("--force-conflicts", is_flag=True, help="Take over fields that other managers own.")
 @click.option("--field-manager", default="sextant", show_default=True, help="The owner of the applied fields.")
-@click.option("--validate", type=click.Choice(["strict", "warn", "ignore", "true", "false"]), default="strict", show_default=True, help="What to do about fields that the server does not know.")  # fmt: skip
+@click.option(
+    "--validate",
+    type=click.Choice(["strict", "warn", "ignore", "true", "false"]),
+    default="strict",
+    show_default=True,
+    help="What to do about fields that the server does not know.",
+)
 @click.option("-o", "--output", default="", metavar="FORMAT", help="Print the result as json, yaml, name or jsonpath=.")
 @click.option("--server-side", is_flag=True, hidden=True, help="Accepted for kubectl's sake: it is always so.")
 @connection_options

@@ -25,7 +25,8 @@ class ExplainGroup(click.Group):
             args = ["pod", *([name] if slash else []), *args[1:]]
         if args[0] not in self.commands and not ctx.resilient_parsing:
             ctx.fail(
-                f"this command explains decisions, as in 'sextant explain pod NAME'; for the fields of a resource, run 'kubectl explain {args[0]}'"
+                f"this command explains decisions, as in 'sextant explain pod NAME'; for the fields of a resource, "
+                f"run 'kubectl explain {args[0]}'"
             )
         return super().resolve_command(ctx, args)
 

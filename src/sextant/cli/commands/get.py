@@ -14,8 +14,16 @@ if TYPE_CHECKING:
 @click.command(cls=ResourceCommand)
 @click.argument("words", nargs=-1, metavar="TYPE[,TYPE...] [NAME...] | TYPE/NAME...")
 @click.option("-A", "--all-namespaces", is_flag=True, help="Every namespace.")
-@click.option("-o", "--output", default="", metavar="FORMAT",
-              help="wide, yaml, json, name, jsonpath=TEMPLATE, jsonpath-as-json=, jsonpath-file=, custom-columns=SPEC, custom-columns-file=.")  # fmt: skip
+@click.option(
+    "-o",
+    "--output",
+    default="",
+    metavar="FORMAT",
+    help=(
+        "wide, yaml, json, name, jsonpath=TEMPLATE, jsonpath-as-json=, jsonpath-file=, custom-columns=SPEC, "
+        "custom-columns-file=."
+    ),
+)
 @click.option("-l", "--selector", default="", help="Only objects with these labels (app=hello,tier!=db).")
 @click.option("--field-selector", default="", help="Only objects with these fields (status.phase=Running).")
 @click.option("-w", "--watch", is_flag=True, help="Go on and print what changes.")

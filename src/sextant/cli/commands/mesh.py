@@ -192,7 +192,10 @@ def analyze(
     data = [
         {"code": one.code, "level": one.level, "origin": config.origin, "message": one.message} for config, one in found
     ]
-    clean = f"No validation issues found when analyzing {', '.join(files) or ('all namespaces' if all_namespaces else f'namespace: {namespace}')}."
+    clean = (
+        f"No validation issues found when analyzing "
+        f"{', '.join(files) or ('all namespaces' if all_namespaces else f'namespace: {namespace}')}."
+    )
     _show(output, data, "\n".join(one.line(config) for config, one in found) or clean)
     failing = analysis.LEVELS[analysis.LEVELS.index(failure_threshold) :]
     return exit_codes.FINDINGS if any(one.level in failing for _, one in found) else exit_codes.OK

@@ -27,8 +27,15 @@ def _checked_store(context: click.Context, option: click.Parameter, url: str) ->
 
 
 store_option = click.option(
-    "--store", default="", metavar="etcd://HOST:PORT,...", callback=_checked_store, help="An etcd cluster to keep the state in; with TLS: etcd://...?ca=FILE&cert=FILE&key=FILE.  [default: the embedded store]"
-)  # fmt: skip
+    "--store",
+    default="",
+    metavar="etcd://HOST:PORT,...",
+    callback=_checked_store,
+    help=(
+        "An etcd cluster to keep the state in; with TLS: etcd://...?ca=FILE&cert=FILE&key=FILE.  [default: the "
+        "embedded store]"
+    ),
+)
 
 listen_option = click.option(
     "--listen",

@@ -21,7 +21,13 @@ FULL_BYTES = 1 << 20
 
 @click.command()
 @data_dir_option
-@click.option("-o", "--output", type=click.Choice(["wide", "short"]), default=None, help="With the processes or without.  [default: with them on a terminal]")  # fmt: skip
+@click.option(
+    "-o",
+    "--output",
+    type=click.Choice(["wide", "short"]),
+    default=None,
+    help="With the processes or without.  [default: with them on a terminal]",
+)
 def status(data_dir: Path, output: str | None) -> int:
     """Say whether the cluster is ready; the exit code is 0 when it is, else 1.
 

@@ -55,12 +55,30 @@ class SystemNames(_ParamType):
 
 @click.command()
 @data_dir_option
-@click.option("--port", type=_PORT, help=f"The API server's port on 127.0.0.1.  [default: the last one, else {DEFAULT_PORT}]")  # fmt: skip
+@click.option(
+    "--port", type=_PORT, help=f"The API server's port on 127.0.0.1.  [default: the last one, else {DEFAULT_PORT}]"
+)
 @click.option("--kubelet-port", type=_PORT, help="The node's port on 127.0.0.1.  [default: the last one, else 10250]")
 @click.option("--node-name", help="The node's name.  [default: the last one, else the host's name]")
-@click.option("--node-ip", callback=checked_address, help="The address the node gives as its own.  [default: the last one, else 10.88.0.1, on the pod bridge]")  # fmt: skip
-@click.option("--advertise-address", callback=checked_address, help="Serve the API at this address too, and let other machines join there; '' ends that.  [default: the last one, else none]")  # fmt: skip
-@click.option("--node/--no-node", "with_node", default=None, help="Run a node that can start containers.  [default: as the last time, else with one]")  # fmt: skip
+@click.option(
+    "--node-ip",
+    callback=checked_address,
+    help="The address the node gives as its own.  [default: the last one, else 10.88.0.1, on the pod bridge]",
+)
+@click.option(
+    "--advertise-address",
+    callback=checked_address,
+    help=(
+        "Serve the API at this address too, and let other machines join there; '' ends that.  [default: the last "
+        "one, else none]"
+    ),
+)
+@click.option(
+    "--node/--no-node",
+    "with_node",
+    default=None,
+    help="Run a node that can start containers.  [default: as the last time, else with one]",
+)
 @click.option("--only", type=SystemNames(), metavar="NAME,...", help="Start these systems and what they need.")
 @click.option("--with", "added", type=SystemNames(), metavar="NAME,...", help="Start these optional systems as well.")
 @click.option("--without", type=SystemNames(), metavar="NAME,...", help="Leave these systems out; '' leaves none out.")

@@ -10,7 +10,13 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 
 @click.command(cls=ResourceCommand)
 @click.argument("words", nargs=-1, metavar="TYPE NAME... | TYPE/NAME...")
-@click.option("--for", "wish", required=True, metavar="WISH", help="delete, create, condition=NAME[=VALUE] or jsonpath='{PATH}'[=VALUE].")  # fmt: skip
+@click.option(
+    "--for",
+    "wish",
+    required=True,
+    metavar="WISH",
+    help="delete, create, condition=NAME[=VALUE] or jsonpath='{PATH}'[=VALUE].",
+)
 @click.option("--timeout", type=DURATION, default=30.0, metavar="TIME", help="How long to wait.  [default: 30s]")
 @click.option("-l", "--selector", default="", help="Every object with these labels.")
 @click.option("--field-selector", default="", help="Every object with these fields.")

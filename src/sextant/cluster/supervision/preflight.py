@@ -109,7 +109,8 @@ def require_node(settings: ClusterSettings, layout: Layout) -> None:
         return
     if dns1123_subdomain(name := settings.effective_node_name):
         raise click.ClickException(
-            f"a node cannot be named {name!r}: choose a DNS name of lower-case letters, digits, '-' and '.' with --node-name"
+            f"a node cannot be named {name!r}: choose a DNS name of lower-case letters, digits, '-' and '.' with "
+            f"--node-name"
         )
     if other := other_node(layout):
         raise click.ClickException(

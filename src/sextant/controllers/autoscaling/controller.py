@@ -24,8 +24,12 @@ _MESSAGES = {
     "SucceededRescale": "the HPA controller was able to update the target scale to {}",
     "FailedUpdateScale": "the HPA controller was unable to update the target scale: {}",
     "ReadyForNewScale": "recommended size matches current size",
-    "ScaleUpStabilized": "recent recommendations were lower than current one, applying the lowest recent recommendation",
-    "ScaleDownStabilized": "recent recommendations were higher than current one, applying the highest recent recommendation",
+    "ScaleUpStabilized": (
+        "recent recommendations were lower than current one, applying the lowest recent recommendation"
+    ),
+    "ScaleDownStabilized": (
+        "recent recommendations were higher than current one, applying the highest recent recommendation"
+    ),
     "ScalingDisabled": "scaling is disabled since the replica count of the target is zero",
     "ValidMetricFound": "the HPA was able to successfully calculate a replica count from {}",
     "InvalidSelector": "the HPA target's scale has no usable selector: {}",

@@ -78,7 +78,10 @@ class CronJobController:
             self._recorder.warning(
                 cron_job,
                 "TooManyMissedTimes",
-                f"too many missed start times: {due.missed}. Set or decrease .spec.startingDeadlineSeconds or check clock skew",
+                (
+                    f"too many missed start times: {due.missed}. Set or decrease .spec.startingDeadlineSeconds or "
+                    f"check clock skew"
+                ),
             )
         if due.time is None or due.is_too_late:
             return wait, owned

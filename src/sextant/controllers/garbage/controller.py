@@ -68,7 +68,8 @@ class GarbageCollector:
                     await self._kinds_changed.wait()
             except TimeoutError:
                 continue
-            # A new kind is served a moment after its definition says so. Discovery reads all kinds: with many, changes are batched.
+            # A new kind is served a moment after its definition says so. Discovery reads all kinds: with many, changes
+            # are batched.
             await self._clock.sleep(max(0.2, len(self._monitors) / KINDS_PER_SECOND))
 
     async def _discover(self) -> None:
@@ -152,7 +153,10 @@ class GarbageCollector:
         for reference in owner_references(live):
             owner = self._graph.get(reference["uid"])
             if owner is not None and is_foreign(owner, node):
-                who = f"[{reference['apiVersion']}/{reference['kind']}, namespace: {node.namespace}, name: {reference['name']}, uid: {owner.uid}]"
+                who = (
+                    f"[{reference['apiVersion']}/{reference['kind']}, namespace: {node.namespace}, name: "
+                    f"{reference['name']}, uid: {owner.uid}]"
+                )
                 text = f"ownerRef {who} does not exist in namespace {quote(node.namespace)}"
                 self._recorder.warning(live, "OwnerRefInvalidNamespace", text)
 

@@ -117,7 +117,8 @@ class JobController:
         wanted = planning.wanted_active(look.job, look.active, look.ledger, look.done)
         doomed = planning.surplus(look.job, look.active, wanted, look.now, look.done)
         if doomed:
-            # Pods that a suspension or a lower parallelism ends have not failed: without finalizers they are not counted.
+            # Pods that a suspension or a lower parallelism ends have not failed: without finalizers they are not
+            # counted.
             await asyncio.gather(*(self._free(pod) for pod in doomed))
             await self._control.delete(look.job, doomed)
             return 0.0

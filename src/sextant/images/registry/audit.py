@@ -79,7 +79,8 @@ def verify_log(path: Path, known_head: str = GENESIS) -> tuple[int, str]:
                 raise BrokenChainError(f"{path}: line {count} is not a record: {problem}") from problem
             if previous != head:
                 raise BrokenChainError(
-                    f"{path}: the chain breaks at line {count}: it follows {previous}, but what stands before it is {head}"
+                    f"{path}: the chain breaks at line {count}: it follows {previous}, but what stands before it is "
+                    f"{head}"
                 )
             head = digest_of(line)
             is_met = is_met or head == known_head

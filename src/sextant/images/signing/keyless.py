@@ -45,7 +45,8 @@ def verified_signer(evidence: Evidence, trusted_root: str) -> Signer:
     try:
         bundle = models.Bundle.from_json(evidence.bundle or _bundle_of_annotations(evidence))
         if not evidence.bundle:
-            # The tag form has the log's signed promise and no inclusion proof. cosign checks the promise alone; the library
+            # The tag form has the log's signed promise and no inclusion proof. cosign checks the promise alone; the
+            # library
             # has no option for that. Should these names change, the empty proof refuses the signature.
             vars(bundle.log_entry)["_verify"] = bundle.log_entry._verify_set  # noqa: SLF001
         verifier, verified = _verifier(trusted_root), (None, evidence.payload)

@@ -63,7 +63,8 @@ def _graph(edges: Sequence[JSONMapping]) -> str:
     for name, (x, y) in places.items():
         label = escape(name) if len(name) <= 22 else f"<title>{escape(name)}</title>{escape(name[:21])}…"
         parts.append(
-            f'<rect x="{x}" y="{y - 18}" width="{_BOX}" height="36" rx="6"/><text x="{x + _BOX // 2}" y="{y + 5}">{label}</text>'
+            f'<rect x="{x}" y="{y - 18}" width="{_BOX}" height="36" rx="6"/><text x="{x + _BOX // 2}" '
+            f'y="{y + 5}">{label}</text>'
         )
     width, height = max(x for x, _ in places.values()) + _BOX + 16, max(y for _, y in places.values()) + 40
     return (

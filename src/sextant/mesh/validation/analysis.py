@@ -215,7 +215,10 @@ def _rivals(world: World, config: Config, host: str) -> Iterator[Finding]:
         and world.is_visible(virtual_service, config.namespace)
     ]
     if len(names) > 1:
-        text = f"The VirtualServices {','.join(names)} associated with mesh gateway define the same host {host}. Only one is used: merge them."
+        text = (
+            f"The VirtualServices {','.join(names)} associated with mesh gateway define the same host {host}. Only "
+            f"one is used: merge them."
+        )
         yield Finding("ConflictingMeshGatewayVirtualServiceHosts", text)
 
 

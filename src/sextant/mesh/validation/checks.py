@@ -398,7 +398,10 @@ def _authorization(config: Config) -> Iterator[str]:
         for rule in config.spec.get("rules", ())
     )
     if size > MAX_BYTES:
-        yield f"spec.rules: {size} bytes of conditions for all sources and operations are more than the {MAX_BYTES} allowed"
+        yield (
+            f"spec.rules: {size} bytes of conditions for all sources and operations are more than the {MAX_BYTES} "
+            f"allowed"
+        )
     else:
         yield from _failure("spec.rules", policies, World(), config, is_http=True)
 

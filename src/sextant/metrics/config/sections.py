@@ -18,7 +18,10 @@ from sextant.prometheus.model.names import NameScheme
 from sextant.prometheus.relabel import Rule
 from sextant.prometheus.scrape.config import check_static_targets
 
-_AUTHORIZATION_WORDS: Final = "authorization header must be changed via the basic_auth, authorization, oauth2, sigv4, azuread or google_iam parameter"
+_AUTHORIZATION_WORDS: Final = (
+    "authorization header must be changed via the basic_auth, authorization, oauth2, sigv4, azuread or google_iam "
+    "parameter"
+)
 _NONE: Final = Duration(0)
 _UNLIMITED: Final = Size(0)
 WRITE_1: Final = "prometheus.WriteRequest"
@@ -412,7 +415,8 @@ class Otlp(Settings):
         if self.promote_all_resource_attributes:
             if self.promote_resource_attributes:
                 raise SettingsError(
-                    "'promote_all_resource_attributes' and 'promote_resource_attributes' cannot be configured simultaneously"
+                    "'promote_all_resource_attributes' and 'promote_resource_attributes' cannot be configured "
+                    "simultaneously"
                 )
             self.ignore_resource_attributes = _attributes("ignore", self.ignore_resource_attributes, "ignored")
             return

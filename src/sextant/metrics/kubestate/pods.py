@@ -18,7 +18,10 @@ from sextant.metrics.kubestate.fields import (
     truth,
 )
 
-_REASONS: Final = "Evicted NodeAffinity NodeLost PreemptionByScheduler SchedulingGated Shutdown TerminationByKubelet UnexpectedAdmissionError"
+_REASONS: Final = (
+    "Evicted NodeAffinity NodeLost PreemptionByScheduler SchedulingGated Shutdown TerminationByKubelet "
+    "UnexpectedAdmissionError"
+)
 _CONDITIONS: Final = {
     "Ready": "ready",
     "PodScheduled": "scheduled",

@@ -74,7 +74,10 @@ class Promtool:
         path = " ".join(word for word in arguments if word != "help" and not word.startswith("-"))
         named = [command for command in self._commands if path and command.words.startswith(path)]
         lines = [
-            "usage: promtool [<flags>] <command> [<args> ...]\n\nTooling for the Prometheus monitoring system.\n\nCommands:"
+            (
+                "usage: promtool [<flags>] <command> [<args> ...]\n\nTooling for the Prometheus monitoring system.\n"
+                "\nCommands:"
+            )
         ]
         for candidate in named or self._commands:
             flags = [
@@ -85,7 +88,8 @@ class Promtool:
         example = [] if named else ["Example: promtool check config prometheus.yml", ""]
         return "\n".join([*lines, *example])
 
-    # -------------------------------------------------------------------------------------------------------------- commands
+    # --------------------------------------------------------------------------------------------------------------
+    # commands
     def _checks(self) -> tuple[Command, ...]:
         return (
             Command(

@@ -5,8 +5,14 @@ from typing import Final
 from sextant.metrics.flags import Flags
 from sextant.metrics.promql.syntax.functions import FUNCTIONS
 
-_OPERATORS: Final = "!= !~ % * + - / < <= == =~ > >= @ ^ and atan2 avg bottomk count count_values group max min or quantile stddev stdvar sum topk unless"
-_LANGUAGE: Final = "anchored at_modifier bool by duration_expr smoothed group_left group_right ignoring negative_offset offset on per_query_lookback_delta subqueries without"
+_OPERATORS: Final = (
+    "!= !~ % * + - / < <= == =~ > >= @ ^ and atan2 avg bottomk count count_values group max min or quantile stddev "
+    "stdvar sum topk unless"
+)
+_LANGUAGE: Final = (
+    "anchored at_modifier bool by duration_expr smoothed group_left group_right ignoring negative_offset offset on "
+    "per_query_lookback_delta subqueries without"
+)
 
 
 def features(flags: Flags) -> dict[str, dict[str, bool]]:

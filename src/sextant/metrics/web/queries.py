@@ -97,7 +97,10 @@ class Queries:
             text = "zero or negative query resolution step widths are not accepted. Try a positive integer"
             raise invalid("step", text)
         if (end - start) // step > MOST_POINTS:
-            text = "exceeded maximum resolution of 11,000 points per timeseries. Try decreasing the query resolution (?step=XX)"
+            text = (
+                "exceeded maximum resolution of 11,000 points per timeseries. Try decreasing the query resolution "
+                "(?step=XX)"
+            )
             raise ApiError(Kind.BAD_DATA, text)
         kind = value_type(await self._parsed(form))
         if kind not in (ValueType.VECTOR, ValueType.SCALAR):

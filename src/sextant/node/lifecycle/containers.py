@@ -226,7 +226,10 @@ def root_problem(pod: Mapping[str, Any], container: Mapping[str, Any], image: Ma
         return f"container's runAsUser breaks non-root policy {where}" if is_root else ""
     uid, name = (image.get("uid") or {}).get("value"), image.get("username") or ""
     if name and not name.isdigit():
-        return f"container has runAsNonRoot and image has non-numeric user ({name}), cannot verify user is non-root {where}"
+        return (
+            f"container has runAsNonRoot and image has non-numeric user ({name}), cannot verify user is non-root "
+            f"{where}"
+        )
     number = name or uid
     if not number or int(number) == 0:
         return f"container has runAsNonRoot and image will run as root {where}"

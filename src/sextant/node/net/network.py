@@ -29,7 +29,8 @@ from sextant.node.services.model import ServicePort, service_ports
 from sextant.node.services.nft import TABLE, Table, removal, table_from_listing, table_of, transaction
 
 SETTLE_SECONDS = 0.05
-# Names and rules of all services are computed at once. Where that takes long, changes are gathered for a multiple of that time,
+# Names and rules of all services are computed at once. Where that takes long, changes are gathered for a multiple of
+# that time,
 # up to kube-proxy's ``minSyncPeriod``.
 SETTLE_FACTOR = 4
 MAX_SETTLE_SECONDS = 1.0

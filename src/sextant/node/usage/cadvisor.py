@@ -56,11 +56,17 @@ def container_metrics(
     samples = Samples()
     samples.add("machine_cpu_cores", "gauge", cpus)
     samples.add("machine_memory_bytes", "gauge", usage.memory_total)
-    _add_usage(samples, {"container": "", "id": "/", "image": "", "name": "", "namespace": "", "pod": ""}, {
-        "cpu": {"usageCoreNanoSeconds": {"value": usage.cpu_ns}},
-        "memory": {"workingSetBytes": {"value": usage.memory_total - usage.memory_available},
-                   "usageBytes": {"value": usage.memory_total - usage.memory_available}},
-    })  # fmt: skip
+    _add_usage(
+        samples,
+        {"container": "", "id": "/", "image": "", "name": "", "namespace": "", "pod": ""},
+        {
+            "cpu": {"usageCoreNanoSeconds": {"value": usage.cpu_ns}},
+            "memory": {
+                "workingSetBytes": {"value": usage.memory_total - usage.memory_available},
+                "usageBytes": {"value": usage.memory_total - usage.memory_available},
+            },
+        },
+    )
     by_uid = {pod["metadata"]["uid"]: pod for pod in pods}
     for stat in stats:
         pod = by_uid.get(((stat.get("attributes") or {}).get("metadata") or {}).get("uid") or "")

@@ -162,7 +162,8 @@ class OAuth2(Settings):
             raise SettingsError("oauth2 token_url must be configured")
         if self.grant_type == JWT_BEARER:
             at_most_one(
-                "at most one of oauth2 client_certificate_key, client_certificate_key_file & client_certificate_key_ref "
+                "at most one of oauth2 client_certificate_key, client_certificate_key_file & "
+                "client_certificate_key_ref "
                 f"must be configured using grant-type={JWT_BEARER}",
                 self.client_certificate_key,
                 self.client_certificate_key_file,

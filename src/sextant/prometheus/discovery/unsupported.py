@@ -13,7 +13,8 @@ from sextant.prometheus.config.scalars import NO_FILE, NO_SECRET, Duration, File
 from sextant.prometheus.discovery.settings import check_server_url
 
 INSTEAD: Final = (
-    "{kind}_sd_configs is read but not carried out: let a program that lists these targets serve them to http_sd_configs, "
+    "{kind}_sd_configs is read but not carried out: let a program that lists these targets serve them to "
+    "http_sd_configs, "
     "or write them to a file for file_sd_configs"
 )
 

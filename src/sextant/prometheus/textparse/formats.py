@@ -72,7 +72,8 @@ def media_type_of(content_type: str, fallback: Protocol | None) -> str:
         return fallback.media_type
     if not content_type:
         raise ExpositionError(
-            "non-compliant scrape target sending blank Content-Type and no fallback_scrape_protocol specified for target"
+            "non-compliant scrape target sending blank Content-Type and no fallback_scrape_protocol specified for "
+            "target"
         )
     raise ExpositionError(
         f'received unsupported Content-Type "{content_type}" and no fallback_scrape_protocol specified for target'

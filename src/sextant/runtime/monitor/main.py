@@ -77,7 +77,8 @@ def launch() -> int:
 
 def main(directory: str) -> int:
     """Fork the monitor and wait until it serves; print its pid, or why it does not."""
-    # A starter's event loop may leak descriptors into its children (uvloop's stdio sockets, for one); kept open here for
+    # A starter's event loop may leak descriptors into its children (uvloop's stdio sockets, for one); kept open here
+    # for
     # the pod's whole life, they would leave the starter waiting for their end.
     os.closerange(3, os.sysconf("SC_OPEN_MAX"))
     reader, writer = os.pipe()

@@ -126,7 +126,9 @@ class CNINetwork:
             raise InternalError(f"{failed}: its answer is not JSON: {outcome.out[:200]!r}") from error
         if outcome.code:
             raise InternalError(
-                f"{failed}: {reply.get('msg') or outcome.err.decode(errors='replace')} {reply.get('details', '')}".strip()
+                (
+                    f"{failed}: {reply.get('msg') or outcome.err.decode(errors='replace')} {reply.get('details', '')}"
+                ).strip()
             )
         return reply
 

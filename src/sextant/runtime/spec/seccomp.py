@@ -20,9 +20,30 @@ _ALWAYS = (
 )  # fmt: skip
 _BY_CAPABILITY = {
     "CAP_SYS_ADMIN": (
-        "bpf", "clone3", "fanotify_init", "fsconfig", "fsmount", "fsopen", "fspick", "lookup_dcookie", "mount",
-        "mount_setattr", "move_mount", "open_tree", "open_tree_attr", "perf_event_open", "pivot_root", "quotactl", "quotactl_fd",
-        "setdomainname", "sethostname", "setns", "syslog", "umount", "umount2", "unshare",
+        "bpf",
+        "clone3",
+        "fanotify_init",
+        "fsconfig",
+        "fsmount",
+        "fsopen",
+        "fspick",
+        "lookup_dcookie",
+        "mount",
+        "mount_setattr",
+        "move_mount",
+        "open_tree",
+        "open_tree_attr",
+        "perf_event_open",
+        "pivot_root",
+        "quotactl",
+        "quotactl_fd",
+        "setdomainname",
+        "sethostname",
+        "setns",
+        "syslog",
+        "umount",
+        "umount2",
+        "unshare",
     ),
     "CAP_BPF": ("bpf",),
     "CAP_DAC_READ_SEARCH": ("open_by_handle_at",),
@@ -36,7 +57,7 @@ _BY_CAPABILITY = {
     "CAP_SYS_TIME": ("settimeofday", "stime", "clock_settime", "clock_settime64"),
     "CAP_SYS_TTY_CONFIG": ("vhangup",),
     "CAP_SYSLOG": ("syslog",),
-}  # fmt: skip
+}
 # The kernel's crypto interface and the way to a hypervisor: no namespace confines them.
 _AF_ALG, _AF_VSOCK = 38, 40
 _CLONE_NEWUSER = 0x10000000

@@ -29,7 +29,8 @@ from sextant.runtime.unpack.tar import (
 
 WHITEOUT = ".wh."
 OPAQUE = ".wh..wh..opq"
-# In a user namespace overlayfs reads user.* instead, nobody can write trusted.*, and only whiteouts can be made as devices.
+# In a user namespace overlayfs reads user.* instead, nobody can write trusted.*, and only whiteouts can be made as
+# devices.
 _IS_NAMESPACED = is_in_user_namespace()
 OPAQUE_XATTR = "user.overlay.opaque" if _IS_NAMESPACED else "trusted.overlay.opaque"
 _IGNORED_XATTRS = ("trusted.", "user.overlay.")

@@ -199,7 +199,8 @@ class SegmentLog:
         marked = self._mark.read()
         if marked >= self._next:
             raise CorruptLogError(
-                f"write {marked} was acknowledged, but the log ends with write {self._next - 1}: {newest.path} is damaged, "
+                f"write {marked} was acknowledged, but the log ends with write {self._next - 1}: {newest.path} is "
+                f"damaged, "
                 f"or older than {self._mark.path}. If it was put back on purpose, remove that file"
             )
 

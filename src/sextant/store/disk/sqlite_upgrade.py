@@ -66,7 +66,8 @@ def _refuse_two_stores(database: Path, log: Path, retired: Path) -> None:
     logs = sorted(log.parent.glob("*.log"))
     if logs and (logs != [log] or not open_segment(log).is_sealed):
         raise CorruptLogError(
-            f"{log.parent} holds two stores, {database.name} of an older version and *.log: move away the one not wanted"
+            f"{log.parent} holds two stores, {database.name} of an older version and *.log: move away the one not "
+            f"wanted"
         )
     if retired.exists():
         raise CorruptLogError(f"{database} cannot be taken over while {retired} exists: move that file away")
@@ -155,7 +156,8 @@ class _Database:
         if last_row >> SUB_BITS > revision or changes > self._meta.get("changes", 0):
             raise CorruptLogError(
                 f"{self._path} ends with revision {revision}, but more was acknowledged, up to revision "
-                f"{last_row >> SUB_BITS}: it is damaged, or older than {mark}. If it was put back on purpose, remove that file"
+                f"{last_row >> SUB_BITS}: it is damaged, or older than {mark}. If it was put back on purpose, remove "
+                f"that file"
             )
 
     def _compare(self, what: str, found: int, stored: int) -> None:

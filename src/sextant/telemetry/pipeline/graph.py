@@ -102,7 +102,8 @@ class Pipelines:
         for signal in signals or member.links:
             if signal not in supported:
                 raise StartError(
-                    f'failed to create "{node.id}" {node.kind} for data type "{signal}": telemetry type is not supported'
+                    f'failed to create "{node.id}" {node.kind} for data type "{signal}": telemetry type is not '
+                    f"supported"
                 )
         try:
             member.component = configured.factory.create(configured.config, given)

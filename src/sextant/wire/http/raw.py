@@ -28,7 +28,8 @@ class RawConnection(asyncio.Protocol):
         self._ended = False
         self._error: Exception | None = None
         self._reader: asyncio.Future[None] | None = None
-        # Asked for now: asyncio's TLS transport forgets it when it is closed, which may be before the peer's end arrives.
+        # Asked for now: asyncio's TLS transport forgets it when it is closed, which may be before the peer's end
+        # arrives.
         self._keeps_writing_after_eof = transport.get_extra_info("ssl_object") is None
         transport.set_protocol(self)
         transport.resume_reading()

@@ -102,7 +102,7 @@ async def test_reviews_about_oneself(api):
     ("path", "review"),
     [
         ("authorization.k8s.io/v1/subjectaccessreviews", {"kind": "SubjectAccessReview", "spec": {"user": "a"}}),
-        ("authorization.k8s.io/v1/subjectaccessreviews", {"kind": "SubjectAccessReview", "spec": resource_question("get", "x")}),
+        (("authorization.k8s.io/v1/subjectaccessreviews"), {"kind": "SubjectAccessReview", "spec": resource_question("get", "x")}),
         ("authorization.k8s.io/v1/selfsubjectrulesreviews", {"kind": "SelfSubjectRulesReview", "spec": {}}),
         (
             "authorization.k8s.io/v1/namespaces/default/localsubjectaccessreviews",

@@ -309,7 +309,7 @@ def broken(change: Any) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("change", "field", "text"),
     [
-        (lambda spec, _: spec.update(group="other.example"), "metadata.name", 'must be spec.names.plural+"."+spec.group'),
+        (lambda spec, _: spec.update(group="other.example"), "metadata.name", ('must be spec.names.plural+"."+spec.group')),
         (lambda spec, _: spec.update(scope="Galaxy"), "spec.scope", "supported values"),
         (lambda spec, _: spec["names"].update(kind="Wid_get"), "spec.names.kind", "may have mixed case"),
         (lambda spec, _: spec["names"].update(listKind="Widget"), "spec.names.listKind", "may not be the same"),

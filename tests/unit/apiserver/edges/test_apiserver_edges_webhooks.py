@@ -156,7 +156,10 @@ async def test_an_answer_that_breaks_the_protocol_is_a_failed_call(api, hooks, e
     answer = await api.post(MAPS, config_map("one"))
     assert answer.code == code
     if code == 500:
-        start = 'Internal error occurred: failed calling webhook "odd.hooks.example.com": received invalid webhook response: '
+        start = (
+            'Internal error occurred: failed calling webhook "odd.hooks.example.com": received invalid webhook '
+            "response: "
+        )
         assert answer.body["message"].startswith(start + "expected response.uid=")
 
 

@@ -152,17 +152,36 @@ async def post(body: bytes, storage: MemoryStorage | None = None, **headers: str
 @pytest.mark.parametrize("packed", [False, True])
 async def test_both_forms_of_a_request_are_stored(packed: bool) -> None:
     document = {
-        "resourceMetrics": [{"scopeMetrics": [{"metrics": [{
-            "name": "http.calls", "unit": "1", "description": "Calls.", "fromTheFuture": 1,
-            "sum": {
-                "isMonotonic": True, "aggregationTemporality": 2,
-                "dataPoints": [{
-                    "timeUnixNano": str(NOW * 10**6), "asInt": "7",
-                    "exemplars": [{"traceId": "0af7651916cd43dd8448eb211c80319c", "asDouble": 1.5}],
-                }],
-            },
-        }]}]}],
-    }  # fmt: skip
+        "resourceMetrics": [
+            {
+                "scopeMetrics": [
+                    {
+                        "metrics": [
+                            {
+                                "name": "http.calls",
+                                "unit": "1",
+                                "description": "Calls.",
+                                "fromTheFuture": 1,
+                                "sum": {
+                                    "isMonotonic": True,
+                                    "aggregationTemporality": 2,
+                                    "dataPoints": [
+                                        {
+                                            "timeUnixNano": str(NOW * 10**6),
+                                            "asInt": "7",
+                                            "exemplars": [
+                                                {"traceId": "0af7651916cd43dd8448eb211c80319c", "asDouble": 1.5}
+                                            ],
+                                        }
+                                    ],
+                                },
+                            }
+                        ]
+                    }
+                ]
+            }
+        ],
+    }
     storage = MemoryStorage()
     body = json.dumps(document).encode()
     encoding = {"content_encoding": "gzip"} if packed else {}

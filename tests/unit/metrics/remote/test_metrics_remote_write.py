@@ -117,9 +117,14 @@ async def test_everything_that_is_stored_arrives(message: str) -> None:
         stale = found.pop(("z", NOW + 1000))
         assert np.array([stale]).view(np.uint64)[0] == STALE_BITS
         assert found == {
-            ("x_total", NOW): 1.5, ("y", NOW - 5): 0.0, ("z", NOW): histogram, ("x_total", NOW + 1000): 2.5,
-            ("y", NOW + 1000): np.inf, ("rule", NOW): 7.0, ("rule", NOW + 1): 8.0,
-        }  # fmt: skip
+            ("x_total", NOW): 1.5,
+            ("y", NOW - 5): 0.0,
+            ("z", NOW): histogram,
+            ("x_total", NOW + 1000): 2.5,
+            ("y", NOW + 1000): np.inf,
+            ("rule", NOW): 7.0,
+            ("rule", NOW + 1): 8.0,
+        }
         assert {dict(sample.labels)["cluster"] for sample in receiver.storage.samples} == {"east"}
         assert [sample.exemplars for sample in receiver.storage.samples if sample.exemplars] == [(exemplar,)]
         await until(lambda: receiver.storage.metadata)

@@ -103,7 +103,10 @@ CONVERTERS = [
         },
     ),
     (
-        'ExtractGrokPatterns("smith:pass123:1", "%{USERNAME:user.name}:%{PASSWORD:word}:%{INT}", true, ["PASSWORD=%{WORD}"])',
+        (
+            'ExtractGrokPatterns("smith:pass123:1", "%{USERNAME:user.name}:%{PASSWORD:word}:%{INT}", true, '
+            '["PASSWORD=%{WORD}"])'
+        ),
         {"user.name": "smith", "word": "pass123"},
     ),
     ('FNV("pass")', 266877920130663416),
@@ -374,7 +377,10 @@ def test_the_cache_lasts_as_long_as_the_context() -> None:
         ('set(attributes["x"], "y") when true', "1:27: statement has invalid syntax near `when true`: "),
         (
             'Set(attributes["x"], "y")',
-            "1:1: statement failed to parse near `Set(attrib`: editor names must start with a lowercase letter but got 'Set'",
+            (
+                "1:1: statement failed to parse near `Set(attrib`: editor names must start with a lowercase letter "
+                "but got 'Set'"
+            ),
         ),
         (
             'set(attributes["x"], concat(["a"], ""))',
@@ -384,7 +390,10 @@ def test_the_cache_lasts_as_long_as_the_context() -> None:
         ('put(attributes["x"], "y")', 'undefined function "put"'),
         (
             'set(log.atributes["a"], "1")',
-            'segment "atributes" from path "log.atributes[a]" is not a valid path nor a valid OTTL keyword for the Log context',
+            (
+                'segment "atributes" from path "log.atributes[a]" is not a valid path nor a valid OTTL keyword for '
+                "the Log context"
+            ),
         ),
         (
             'set(attributes["a"])',
@@ -423,7 +432,10 @@ def test_mistakes_are_told_with_their_place(statement: str, message: str) -> Non
         ('set(attributes["x"], attributes[1])', "unable to resolve a string index in map: invalid key type"),
         (
             'set(attributes["tags"][0.0], "x")',
-            "unable to resolve an integer index in slice: could not resolve key for map/slice, expecting 'int64' but got 'float64'",
+            (
+                "unable to resolve an integer index in slice: could not resolve key for map/slice, expecting 'int64' "
+                "but got 'float64'"
+            ),
         ),
         ('set(attributes["tags"][7], "x")', "index 7 out of bounds"),
         ('set(attributes["x"], Substring("abc", 1, 9))', "invalid range for substring function"),

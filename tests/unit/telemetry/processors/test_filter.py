@@ -37,7 +37,10 @@ async def left(signal: Signal, config: str, given: list[dict[str, Any]]) -> list
         ("trace_conditions: [{context: span, conditions: ['IsRootSpan() and name != \"b\"']}]", ["b"]),
         ("traces: {span: ['name == \"c\"', 'attributes[\"code\"] == 200']}", ["b"]),
         (
-            "spans: {include: {match_type: regexp, span_names: ['[ab]']}, exclude: {match_type: strict, span_names: [b]}}",
+            (
+                "spans: {include: {match_type: regexp, span_names: ['[ab]']}, exclude: {match_type: strict, "
+                "span_names: [b]}}"
+            ),
             ["a"],
         ),
         ("trace_conditions: ['Len(span.kind) == 1', 'span.name == \"a\"']", ["b", "c"]),

@@ -142,7 +142,10 @@ def test_owners_of_owners_by_their_names() -> None:
         ("extract: {labels: [{key: a, key_regex: b}]}", "only one option is expected"),
         ("extract: {labels: [{key: a, from: x}]}", "x is not a valid choice for From"),
         (
-            "pod_association: [{sources: [{from: connection}, {from: connection}, {from: connection}, {from: connection}, {from: connection}]}]",
+            (
+                "pod_association: [{sources: [{from: connection}, {from: connection}, {from: connection}, {from: "
+                "connection}, {from: connection}]}]"
+            ),
             "too many association sources. limit is 4",
         ),
     ],

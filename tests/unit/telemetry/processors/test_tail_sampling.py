@@ -91,7 +91,10 @@ async def test_resources_are_looked_at_too() -> None:
 
 
 async def test_a_drop_wins_over_what_samples() -> None:
-    drop = "{name: health, type: drop, drop: {drop_sub_policy: [{type: ottl_condition, ottl_condition: {span: ['name == \"x\"']}}]}}"
+    drop = (
+        "{name: health, type: drop, drop: {drop_sub_policy: [{type: ottl_condition, ottl_condition: {span: ['name == "
+        '"x"\']}}]}}'
+    )
     bench = Bench(f"policies: [{{name: all, type: always_sample}}, {drop}]")
     await bench.stage.consume(trace({"name": "x"}))
     await bench.stage.consume(trace({"name": "y", "trace_id": B}))
@@ -159,7 +162,8 @@ async def test_a_trace_that_is_too_large_goes() -> None:
 
 async def test_spans_may_decide_as_they_come() -> None:
     bench = Bench(
-        "{sampling_strategy: span-ingest, policies: [{name: it, type: status_code, status_code: {status_codes: [ERROR]}}]}"
+        "{sampling_strategy: span-ingest, policies: [{name: it, type: status_code, status_code: {status_codes: "
+        "[ERROR]}}]}"
     )
     await bench.stage.consume(trace({"name": "first"}))
     assert bench.names == []

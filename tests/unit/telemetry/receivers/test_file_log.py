@@ -278,7 +278,10 @@ def test_braces() -> None:
 async def test_the_newest_files(tmp_path: Path) -> None:
     for number in (1, 2, 10):
         append(tmp_path / f"{number}.log", f"{number}\n")
-    config = "start_at: beginning\nordering_criteria: {regex: '^(?P<n>\\d+)', top_n: 2, sort_by: [{sort_type: numeric, regex_key: n}]}"
+    config = (
+        "start_at: beginning\nordering_criteria: {regex: '^(?P<n>\\d+)', top_n: 2, sort_by: [{sort_type: numeric, "
+        "regex_key: n}]}"
+    )
     assert await Bench(tmp_path, config).look() == ["10", "2"]
 
 

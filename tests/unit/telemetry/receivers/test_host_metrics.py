@@ -73,9 +73,16 @@ async def test_processors(root: Path) -> None:
     assert found["system.cpu.time"] == {
         state: count / ticks
         for state, count in {
-            "user": 200, "nice": 0, "system": 400, "idle": 600, "wait": 8, "interrupt": 10, "softirq": 12, "steal": 14,
+            "user": 200,
+            "nice": 0,
+            "system": 400,
+            "idle": 600,
+            "wait": 8,
+            "interrupt": 10,
+            "softirq": 12,
+            "steal": 14,
         }.items()
-    }  # fmt: skip
+    }
     assert found["system.cpu.logical.count"] == {"": 2}
     assert found["system.cpu.load_average.5m"] == {"": 1.5}
     assert found["system.uptime"] == {"": 1234.0}
@@ -102,8 +109,13 @@ async def test_settings_of_metrics(root: Path) -> None:
 async def test_memory(root: Path) -> None:
     found = values(await measured(root, "{memory: {metrics: {system.memory.utilization: {enabled: true}}}, paging: }"))
     assert {state: value / 1024 for state, value in found["system.memory.usage"].items()} == {
-        "used": 600, "free": 100, "buffered": 50, "cached": 230, "slab_reclaimable": 30, "slab_unreclaimable": 20,
-    }  # fmt: skip
+        "used": 600,
+        "free": 100,
+        "buffered": 50,
+        "cached": 230,
+        "slab_reclaimable": 30,
+        "slab_unreclaimable": 20,
+    }
     assert found["system.memory.utilization"]["used"] == 0.6
     assert found["system.paging.usage"] == {"/dev/sdb used": 25 * 1024, "/dev/sdb free": 75 * 1024}
     assert found["system.paging.faults"] == {"major": 10, "minor": 40}
@@ -161,8 +173,11 @@ async def test_this_machine() -> None:
     found = values(sink)
     assert found["system.cpu.logical.count"] == {"": os.cpu_count()}
     assert {
-        "system.memory.usage", "system.network.io", "system.processes.created", "process.memory.usage",
-    } <= found.keys()  # fmt: skip
+        "system.memory.usage",
+        "system.network.io",
+        "system.processes.created",
+        "process.memory.usage",
+    } <= found.keys()
     pids = [one.get("process.pid") for one in resources(sink.payloads[0])]
     assert os.getpid() in pids
 

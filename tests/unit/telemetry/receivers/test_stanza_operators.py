@@ -171,7 +171,10 @@ def test_recombining() -> None:
     ]
     operators = "[{type: recombine, combine_field: body, is_first_entry: 'body not matches \"^ \"'}]"
     assert [entry.body for entry in run(operators, *lines)] == ["1\n a\n b", "x", "2"]
-    last = "[{type: recombine, combine_field: body, combine_with: '', is_last_entry: 'body endsWith \";\"', max_batch_size: 3}]"
+    last = (
+        "[{type: recombine, combine_field: body, combine_with: '', is_last_entry: 'body endsWith \";\"', "
+        "max_batch_size: 3}]"
+    )
     assert [entry.body for entry in run(last, *map(Entry, ["a", "b;", "c", "d", "e", "f"]))] == ["ab;", "cde", "f"]
     assert run(operators, Entry("1", observed=NOW), is_end=False) == []
 
@@ -222,7 +225,10 @@ def test_syslog() -> None:
         "message": "test message",
     }
     assert (entry.time, entry.severity, entry.severity_text) == (1_736_663_400 * 10**9, 18, "crit")
-    text = '<86>1 2015-08-05T21:58:59.693Z 192.168.1.132 SecureAuth0 23108 ID52020 [Sec@27389 UserHost="1.1.1.1" x="a\\"b"] Found'
+    text = (
+        '<86>1 2015-08-05T21:58:59.693Z 192.168.1.132 SecureAuth0 23108 ID52020 [Sec@27389 UserHost="1.1.1.1" '
+        'x="a\\"b"] Found'
+    )
     entry = one("[{type: syslog_parser, protocol: rfc5424}]", text)
     assert entry.attributes["structured_data"] == {"Sec@27389": {"UserHost": "1.1.1.1", "x": 'a"b'}}
     assert (entry.attributes["version"], entry.attributes["msg_id"], entry.attributes["message"]) == (

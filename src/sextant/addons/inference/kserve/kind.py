@@ -67,7 +67,10 @@ class Status(Struct, rename="camel", omit_defaults=True):
     },
     rules=[
         cel(
-            "[has(self.predictor.model), has(self.predictor.onnx), has(self.predictor.triton)].exists_one(is_set, is_set)",
+            (
+                "[has(self.predictor.model), has(self.predictor.onnx), "
+                "has(self.predictor.triton)].exists_one(is_set, is_set)"
+            ),
             "a predictor has one of model, onnx and triton",
         )
     ],

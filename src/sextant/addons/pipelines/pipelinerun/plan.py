@@ -319,4 +319,7 @@ def _summary(count: Counter[Phase | Skip]) -> str:
     ignored = f" (Ignored: {count[Phase.IGNORED]})" if count[Phase.IGNORED] else ""
     incomplete = f", Incomplete: {count[Phase.INCOMPLETE]}" if count[Phase.INCOMPLETE] else ""
     completed, skipped = count[Phase.SUCCEEDED] + failed + cancelled, sum(count[reason] for reason in Skip)
-    return f"Tasks Completed: {completed} (Failed: {failed}{ignored}, Cancelled {cancelled}){incomplete}, Skipped: {skipped}"
+    return (
+        f"Tasks Completed: {completed} (Failed: {failed}{ignored}, Cancelled {cancelled}){incomplete}, Skipped: "
+        f"{skipped}"
+    )

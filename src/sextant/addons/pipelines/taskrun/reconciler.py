@@ -150,7 +150,10 @@ class TaskRuns:
             if files is None:
                 cause = ending.get("message") or log[-300:].decode(errors="replace")
                 raise failure or RunError(
-                    f"the results could not be read, which takes sh and base64 in a step's image, or --shell-image: {cause}",
+                    (
+                        f"the results could not be read, which takes sh and base64 in a step's image, or "
+                        f"--shell-image: {cause}"
+                    ),
                     "Failed",
                 )
         if failure:

@@ -25,7 +25,8 @@ def collector(attempt: Attempt) -> str:
     if not files:
         return ""
     return (
-        f'for file in {" ".join(map(quote, files))}; do\n  [ ! -f "$file" ] || {{ echo "@$file"; base64 <"$file"; }} || exit\ndone\n'
+        f'for file in {" ".join(map(quote, files))}; do\n  [ ! -f "$file" ] || {{ echo "@$file"; base64 <"$file"; }} '
+        f"|| exit\ndone\n"
         f'echo {_END}\nfor file in {STEPS}/*/failed; do [ ! -e "$file" ] || exit 1; done\n'
     )
 

@@ -42,7 +42,8 @@ def wrapper(step: JSONObject, words: list[str], *, defers: bool, has_credentials
     """Return the script that runs ``words``, which it is also given as its arguments, expanded by Kubernetes."""
     if step_results_in([step.get("script"), *(when.get("cel") for when in step["when"])]):
         raise RunError(
-            f"step {step['name']!r}: results of steps can be used in env, command, args and when, but not in script or cel"
+            f"step {step['name']!r}: results of steps can be used in env, command, args and when, but not in script "
+            f"or cel"
         )
     script = _Script()
     script.add(

@@ -70,12 +70,20 @@ def uint64(value: int) -> UInt:
     return UInt(value)
 
 
-# -------------------------------------------------------------------------------------------------------------- arithmetic
+# --------------------------------------------------------------------------------------------------------------
+# arithmetic
 @define(
-    "_+_(int,int) int", "_+_(uint,uint) uint", "_+_(double,double) double", "_+_(string,string) string",
-    "_+_(bytes,bytes) bytes", "_+_(list<A>,list<A>) list<A>", "_+_(duration,duration) duration",
-    "_+_(timestamp,duration) timestamp", "_+_(duration,timestamp) timestamp", cost=both_cost,
-)  # fmt: skip
+    "_+_(int,int) int",
+    "_+_(uint,uint) uint",
+    "_+_(double,double) double",
+    "_+_(string,string) string",
+    "_+_(bytes,bytes) bytes",
+    "_+_(list<A>,list<A>) list<A>",
+    "_+_(duration,duration) duration",
+    "_+_(timestamp,duration) timestamp",
+    "_+_(duration,timestamp) timestamp",
+    cost=both_cost,
+)
 def add(left: Any, right: Any) -> Any:
     kind, other = type(left), type(right)
     if kind is other:
@@ -93,9 +101,13 @@ def add(left: Any, right: Any) -> Any:
 
 
 @define(
-    "_-_(int,int) int", "_-_(uint,uint) uint", "_-_(double,double) double", "_-_(duration,duration) duration",
-    "_-_(timestamp,duration) timestamp", "_-_(timestamp,timestamp) duration",
-)  # fmt: skip
+    "_-_(int,int) int",
+    "_-_(uint,uint) uint",
+    "_-_(double,double) double",
+    "_-_(duration,duration) duration",
+    "_-_(timestamp,duration) timestamp",
+    "_-_(timestamp,timestamp) duration",
+)
 def subtract(left: Any, right: Any) -> Any:
     kind, other = type(left), type(right)
     if kind is other:
@@ -162,7 +174,8 @@ def invert(value: Any) -> bool:
     return not value
 
 
-# -------------------------------------------------------------------------------------------------------------- comparison
+# --------------------------------------------------------------------------------------------------------------
+# comparison
 @define("_==_(A,A) bool", cost=comparison_cost)
 def same(left: Any, right: Any) -> bool:
     return equal(left, right)
@@ -234,7 +247,8 @@ def key_in(many: Mapping[Any, Any], key: Any) -> bool:
     return key in many and (type(key) is str or any(equal(key, element) for element in many))
 
 
-# --------------------------------------------------------------------------------------------------------- text and regexes
+# --------------------------------------------------------------------------------------------------------- text and
+# regexes
 @define("size(string) int", "size(bytes) int", "size(list<A>) int", "size(map<A,B>) int")
 @define("(string).size() int", "(bytes).size() int", "(list<A>).size() int", "(map<A,B>).size() int")
 def size(value: Any) -> int:
@@ -271,7 +285,8 @@ def regex(pattern: str) -> Regex:
         raise EvaluationError(str(error)) from error
 
 
-# ------------------------------------------------------------------------------------------------------------- conversions
+# -------------------------------------------------------------------------------------------------------------
+# conversions
 @define(
     "int(int) int", "int(uint) int", "int(double) int", "int(string) int", "int(timestamp) int", "int(duration) int"
 )
@@ -382,7 +397,8 @@ def type_of(value: Any) -> TypeValue:
     return TypeValue(type_name(value))
 
 
-# ------------------------------------------------------------------------------------------------------------------- times
+# -------------------------------------------------------------------------------------------------------------------
+# times
 @define("duration(string) duration", "duration(duration) duration")
 def to_duration(value: str | Duration) -> Duration:
     try:

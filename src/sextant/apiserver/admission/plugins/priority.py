@@ -42,11 +42,17 @@ class Priority(PassivePlugin):
         found = await self._class_of(spec, request)
         value = int(found.get("value", 0))
         if spec.get("priority") not in {None, value}:
-            text = f"the integer value of priority ({spec['priority']}) must not be provided in pod spec; priority admission controller computed {value} from the given PriorityClass name"
+            text = (
+                f"the integer value of priority ({spec['priority']}) must not be provided in pod spec; priority "
+                f"admission controller computed {value} from the given PriorityClass name"
+            )
             raise status.forbidden(_PODS, request.name, text)
         policy = found.get("preemptionPolicy", "PreemptLowerPriority")
         if spec.get("preemptionPolicy") not in {None, policy}:
-            text = f"the string value of PreemptionPolicy ({spec['preemptionPolicy']}) must not be provided in pod spec; priority admission controller computed {policy} from the given PriorityClass name"
+            text = (
+                f"the string value of PreemptionPolicy ({spec['preemptionPolicy']}) must not be provided in pod spec; "
+                f"priority admission controller computed {policy} from the given PriorityClass name"
+            )
             raise status.forbidden(_PODS, request.name, text)
         spec["priority"], spec["preemptionPolicy"] = value, policy
         if meta.name(found):

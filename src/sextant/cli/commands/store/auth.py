@@ -98,7 +98,9 @@ def user() -> None:
 @click.argument("name", metavar="NAME[:PASSWORD]")
 @click.option("--new-user-password", default="", metavar="PASSWORD", help="The password, in place of being asked.")
 @click.option("--no-password", is_flag=True, help="Known by the common name of a client certificate only.")
-@click.option("--interactive/--no-interactive", default=True, help="Ask for the password, or read it from standard input.")  # fmt: skip
+@click.option(
+    "--interactive/--no-interactive", default=True, help="Ask for the password, or read it from standard input."
+)
 @click.pass_obj
 def user_add(settings: Settings, name: str, new_user_password: str, no_password: bool, interactive: bool) -> int:
     """Add a user."""
@@ -125,7 +127,9 @@ def _new_password(name: str, *, interactive: bool) -> str:
 
 @user.command("passwd")
 @click.argument("name")
-@click.option("--interactive/--no-interactive", default=True, help="Ask for the password, or read it from standard input.")  # fmt: skip
+@click.option(
+    "--interactive/--no-interactive", default=True, help="Ask for the password, or read it from standard input."
+)
 @click.pass_obj
 def user_passwd(settings: Settings, name: str, interactive: bool) -> int:
     """Change a user's password."""

@@ -54,9 +54,28 @@ def check() -> None:
 
 
 @check.command()
-@click.option("--load", type=click.Choice(list(_NAMES)), default="s", metavar="s|m|l|xl", help="150, 1000, 8000 or 15000 writes a second.  [default: s]")  # fmt: skip
-@click.option("--prefix", default="/etcdctl-check-perf/", show_default=True, metavar="KEY", help="Where the keys are written; they are deleted afterwards.")  # fmt: skip
-@click.option("--duration", type=click.IntRange(min=1), default=60, show_default=True, metavar="SECONDS", help="How long to write.")  # fmt: skip
+@click.option(
+    "--load",
+    type=click.Choice(list(_NAMES)),
+    default="s",
+    metavar="s|m|l|xl",
+    help="150, 1000, 8000 or 15000 writes a second.  [default: s]",
+)
+@click.option(
+    "--prefix",
+    default="/etcdctl-check-perf/",
+    show_default=True,
+    metavar="KEY",
+    help="Where the keys are written; they are deleted afterwards.",
+)
+@click.option(
+    "--duration",
+    type=click.IntRange(min=1),
+    default=60,
+    show_default=True,
+    metavar="SECONDS",
+    help="How long to write.",
+)
 @click.option("--auto-compact", is_flag=True, help="Compact the store afterwards.")
 @click.option("--auto-defrag", is_flag=True, help="Give free space of its files back afterwards.")
 @click.pass_obj
@@ -114,9 +133,13 @@ def judge(measured: Measured, expected: int) -> int:
     slowest, deviation = max(measured.seconds), statistics.pstdev(measured.seconds)
     verdicts = [
         (rate / expected > ENOUGH, f"Throughput is {rate:.0f} writes/s", f"Throughput too low: {rate:.0f} writes/s"),
-        (slowest <= SLOWEST_SECONDS, f"Slowest request took {slowest:f}s", f"Slowest request took too long: {slowest:f}s"),
+        (
+            slowest <= SLOWEST_SECONDS,
+            f"Slowest request took {slowest:f}s",
+            f"Slowest request took too long: {slowest:f}s",
+        ),
         (deviation <= DEVIATION_SECONDS, f"Stddev is {deviation:f}s", f"Stddev too high: {deviation:f}s"),
-    ]  # fmt: skip
+    ]
     for text in sorted(set(measured.errors)):
         click.echo(f"FAIL: ERROR({text}) -> {measured.errors.count(text)}")
     for is_good, good, bad in verdicts:

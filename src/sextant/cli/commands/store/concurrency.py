@@ -19,7 +19,14 @@ ELECTION_TTL = 60
 @click.command(cls=Command)
 @click.argument("name")
 @click.argument("command", nargs=-1, metavar="[-- COMMAND [ARGUMENT]...]")
-@click.option("--ttl", type=click.IntRange(min=1), default=10, show_default=True, metavar="SECONDS", help="When others may have the lock, should this command vanish.")  # fmt: skip
+@click.option(
+    "--ttl",
+    type=click.IntRange(min=1),
+    default=10,
+    show_default=True,
+    metavar="SECONDS",
+    help="When others may have the lock, should this command vanish.",
+)
 @click.pass_obj
 def lock(settings: Settings, name: str, command: tuple[str, ...], ttl: int) -> int:
     """Hold a lock while COMMAND runs, and end with its exit code; without one, until interrupted.

@@ -31,7 +31,15 @@ class Answer(NamedTuple):
 
 
 def cluster_option(*, hidden: bool = False) -> Callable[[Any], Any]:
-    return click.option("--cluster", is_flag=True, default=None, hidden=hidden, expose_value=False, callback=remember, help="Ask every member of the cluster, not only --endpoints.")  # fmt: skip
+    return click.option(
+        "--cluster",
+        is_flag=True,
+        default=None,
+        hidden=hidden,
+        expose_value=False,
+        callback=remember,
+        help="Ask every member of the cluster, not only --endpoints.",
+    )
 
 
 async def targets_of(settings: Settings, client: Client) -> list[str]:
@@ -113,7 +121,11 @@ def health(settings: Settings) -> int:
         )
         if settings.write_out == "simple":
             for answer in found:
-                state = f"unhealthy: failed to commit proposal: {answer.error}" if answer.error else f"healthy: successfully committed proposal: took = {answer.took}"  # fmt: skip
+                state = (
+                    f"unhealthy: failed to commit proposal: {answer.error}"
+                    if answer.error
+                    else f"healthy: successfully committed proposal: took = {answer.took}"
+                )
                 click.echo(f"{answer.target} is {state}", err=bool(answer.error))
         else:
             header = ["endpoint", "health", "took", "error"]
@@ -206,7 +218,12 @@ def _status_row(answer: Answer) -> list[str]:
     row += [size_text(size), size_text(used), f"{100 - used * 100 // (size or 1)}%", size_text(get("dbSizeQuota", 0))]
     row += [str(get("leader", 0) == own_id).lower(), str(get("isLearner", False)).lower()]
     row += [str(get(name, 0)) for name in ("raftTerm", "raftIndex", "raftAppliedIndex")]
-    return [*row, ", ".join(get("errors", ())), downgrade.get("targetVersion", ""), str(downgrade.get("enabled", False)).lower()]  # fmt: skip
+    return [
+        *row,
+        ", ".join(get("errors", ())),
+        downgrade.get("targetVersion", ""),
+        str(downgrade.get("enabled", False)).lower(),
+    ]
 
 
 _STATUS_NUMBERS = {
@@ -280,5 +297,8 @@ def hashkv(settings: Settings, rev: int) -> int:
 def _hash_fields(answer: Answer) -> Iterator[Line]:
     yield from field_lines(SCHEMA["ResponseHeader"], answer.reply.get("header", {}))
     yield f'"Endpoint" : {_quoted(answer.target)}'
-    yield from (f'"{label}" : {answer.reply.get(name, 0)}' for label, name in (("Hash", "hash"), ("HashRevision", "hash_revision")))  # fmt: skip
+    yield from (
+        f'"{label}" : {answer.reply.get(name, 0)}'
+        for label, name in (("Hash", "hash"), ("HashRevision", "hash_revision"))
+    )
     yield ""

@@ -24,10 +24,22 @@ LINES = 1000
 
 
 @click.command(cls=Command)
-@click.option("--data-dir", type=click.Path(path_type=Path, exists=True), default=default_data_dir, metavar="PATH", help="A directory of a cluster or a store, or a snapshot's file.  [default: the cluster's]")  # fmt: skip
+@click.option(
+    "--data-dir",
+    type=click.Path(path_type=Path, exists=True),
+    default=default_data_dir,
+    metavar="PATH",
+    help="A directory of a cluster or a store, or a snapshot's file.  [default: the cluster's]",
+)
 @click.option("--prefix", default="", metavar="KEY", help="Only keys that start with KEY.")
 @click.option("--revision", default=0, metavar="NUMBER", help="From this revision on.")
-@click.option("--limit", type=click.IntRange(min=0), default=0, metavar="NUMBER", help="At most this many changes.  [default: all]")  # fmt: skip
+@click.option(
+    "--limit",
+    type=click.IntRange(min=0),
+    default=0,
+    metavar="NUMBER",
+    help="At most this many changes.  [default: all]",
+)
 @click.pass_obj
 def history(settings: Settings, data_dir: Path, prefix: str, revision: int, limit: int) -> int:
     """Print the changes in a store's files, oldest first, without changing them.

@@ -65,12 +65,27 @@ def key_range(words: Sequence[str], *, prefix: bool, from_key: bool) -> tuple[by
 @click.option("--from-key", is_flag=True, help="Every key from KEY on.")
 @click.option("--rev", default=0, help="As it was at this revision.")
 @click.option("--limit", default=0, help="At most so many keys.")
-@click.option("--order", type=click.Choice(["ASCEND", "DESCEND"], case_sensitive=False), metavar="ASCEND|DESCEND", help="Order of the keys.")  # fmt: skip
-@click.option("--sort-by", type=click.Choice(list(_TARGETS), case_sensitive=False), metavar="|".join(_TARGETS), help="What the order is of.  [default: KEY]")  # fmt: skip
+@click.option(
+    "--order",
+    type=click.Choice(["ASCEND", "DESCEND"], case_sensitive=False),
+    metavar="ASCEND|DESCEND",
+    help="Order of the keys.",
+)
+@click.option(
+    "--sort-by",
+    type=click.Choice(list(_TARGETS), case_sensitive=False),
+    metavar="|".join(_TARGETS),
+    help="What the order is of.  [default: KEY]",
+)
 @click.option("--keys-only", is_flag=True, help="Without the values.")
 @click.option("--count-only", is_flag=True, help="Only how many there are.")
 @click.option("--print-value-only", is_flag=True, help="Without the keys.")
-@click.option("--consistency", type=click.Choice(["l", "s"]), default="l", help="Linearizable, or serializable: cheaper, perhaps old.")  # fmt: skip
+@click.option(
+    "--consistency",
+    type=click.Choice(["l", "s"]),
+    default="l",
+    help="Linearizable, or serializable: cheaper, perhaps old.",
+)
 @click.option("--min-mod-rev", default=0, help="Only keys changed at this revision or later.")
 @click.option("--max-mod-rev", default=0, help="Only keys changed at this revision or before.")
 @click.option("--min-create-rev", default=0, help="Only keys created at this revision or later.")

@@ -32,7 +32,12 @@ def member() -> None:
 
 
 @member.command("list")
-@click.option("--consistency", type=click.Choice(["l", "s"]), default="l", help="Linearizable, or serializable: of the server that is asked.")  # fmt: skip
+@click.option(
+    "--consistency",
+    type=click.Choice(["l", "s"]),
+    default="l",
+    help="Linearizable, or serializable: of the server that is asked.",
+)
 @click.pass_obj
 def list_members(settings: Settings, consistency: str) -> int:
     """Print every member."""

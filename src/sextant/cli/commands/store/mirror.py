@@ -76,10 +76,18 @@ class Mirror:
 @click.option("--dest-prefix", default="", metavar="KEY", help="What they start with in the copy, in place of that.")
 @click.option("--no-dest-prefix", is_flag=True, help="Leave the prefix away in the copy.")
 @click.option("--rev", default=0, help="Only changes from this revision on, not what is there now.")
-@click.option("--max-txn-ops", type=click.IntRange(min=1), default=128, show_default=True, help="How many changes the destination takes in a transaction.")  # fmt: skip
+@click.option(
+    "--max-txn-ops",
+    type=click.IntRange(min=1),
+    default=128,
+    show_default=True,
+    help="How many changes the destination takes in a transaction.",
+)
 @click.option("--dest-user", default="", metavar="NAME[:PASSWORD]", help="Who to be there.")
 @click.option("--dest-password", metavar="PASSWORD", help="That user's password.")
-@click.option("--dest-cacert", type=click.Path(exists=True), help="Trust a destination with a certificate of this authority.")  # fmt: skip
+@click.option(
+    "--dest-cacert", type=click.Path(exists=True), help="Trust a destination with a certificate of this authority."
+)
 @click.option("--dest-cert", type=click.Path(exists=True), help="Show the destination this client certificate.")
 @click.option("--dest-key", type=click.Path(exists=True), help="That certificate's key.")
 @click.pass_obj

@@ -108,7 +108,10 @@ class Settings:
 _SHORT = re.compile(r"^(-[a-z])=")
 _File = click.Path(exists=True, dir_okay=False)
 _DECLARED: tuple[tuple[tuple[str, ...], dict[str, Any]], ...] = (
-    (("--endpoints",), {"metavar": "HOST:PORT,...", "help": "Members of the store, or unix:///path.  [default: 127.0.0.1:2379]"}),
+    (
+        ("--endpoints",),
+        {"metavar": "HOST:PORT,...", "help": "Members of the store, or unix:///path.  [default: 127.0.0.1:2379]"},
+    ),
     (("--user",), {"metavar": "NAME[:PASSWORD]", "help": "Who to be; asks for the password."}),
     (("--password",), {"metavar": "PASSWORD", "help": "The user's password."}),
     (("--cacert",), {"type": _File, "help": "Trust servers with certificates of this authority."}),
@@ -120,7 +123,7 @@ _DECLARED: tuple[tuple[tuple[str, ...], dict[str, Any]], ...] = (
     (("-w", "-o", "--write-out"), {"type": click.Choice(FORMS), "help": "Form of the output.  [default: simple]"}),
     (("--hex",), {"is_flag": True, "help": "Print keys, values and ids in hexadecimal."}),
     (("--debug",), {"is_flag": True, "help": "Tell what the client does."}),
-)  # fmt: skip
+)
 HINT = "Takes the options of 'sextant store' as well: --endpoints, --user, -w json and others."
 _SILENT = ("--keepalive-time", "--keepalive-timeout", "--max-request-bytes", "--max-recv-bytes")
 """etcdctl's options that change nothing here: connections are watched over, and messages of any size taken, anyway."""

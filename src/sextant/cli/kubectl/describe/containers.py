@@ -24,7 +24,9 @@ def _container(lines: Lines, container: JSONObject, status: JSONObject | None, l
         lines.field("Image ID", status.get("imageID"), level)
     ports = container.get("ports") or []
     lines.field("Port", ", ".join(f"{port['containerPort']}/{port.get('protocol', 'TCP')}" for port in ports), level)
-    lines.field("Host Port", ", ".join(f"{port.get('hostPort', 0)}/{port.get('protocol', 'TCP')}" for port in ports), level)  # fmt: skip
+    lines.field(
+        "Host Port", ", ".join(f"{port.get('hostPort', 0)}/{port.get('protocol', 'TCP')}" for port in ports), level
+    )
     for name in ("command", "args"):
         if container.get(name):
             lines.put(f"{name.title()}:", level)

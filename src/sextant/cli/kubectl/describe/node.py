@@ -17,7 +17,10 @@ def describe_node(lines: Lines, node: JSONObject, pods: list[JSONObject], lease:
     lines.pairs("Labels", labels)
     annotations(lines, metadata.get("annotations"))
     lines.field("CreationTimestamp", date(metadata["creationTimestamp"]))
-    taints = [f"{taint['key']}{'=' + taint['value'] if taint.get('value') else ''}:{taint['effect']}" for taint in spec.get("taints") or ()]  # fmt: skip
+    taints = [
+        f"{taint['key']}{'=' + taint['value'] if taint.get('value') else ''}:{taint['effect']}"
+        for taint in spec.get("taints") or ()
+    ]
     lines.field("Taints", "\n".join(taints))
     lines.field("Unschedulable", str(bool(spec.get("unschedulable"))).lower())
     if lease:

@@ -63,7 +63,8 @@ def check(dimensions: Sequence[Dimension]) -> None:
     for dimension in dimensions:
         if dimension.name and dimension.glob:
             raise ValueError(
-                f'dimension entry must set only one of `name` or `glob`, got both: name="{dimension.name}" glob="{dimension.glob}"'
+                f'dimension entry must set only one of `name` or `glob`, got both: name="{dimension.name}" '
+                f'glob="{dimension.glob}"'
             )
         if not dimension.name and not dimension.glob:
             raise ValueError("dimension entry must set one of `name` or `glob`")

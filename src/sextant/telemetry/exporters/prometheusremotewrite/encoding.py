@@ -8,7 +8,8 @@ from sextant.telemetry.exporters.prometheusremotewrite.series import AllSeries, 
 
 _HISTOGRAM: Final = (
     "1 count_int uint64, 3 sum double, 4 schema sint32, 5 zero_threshold double, 6 zero_count_int uint64, "
-    "8 negative_spans *BucketSpan, 9 negative_deltas *sint64, 11 positive_spans *BucketSpan, 12 positive_deltas *sint64, "
+    "8 negative_spans *BucketSpan, 9 negative_deltas *sint64, 11 positive_spans *BucketSpan, 12 positive_deltas "
+    "*sint64, "
     "14 reset_hint int32, 15 timestamp int64, 16 custom_values *double"
 )
 _V1: Final = messages(

@@ -43,7 +43,8 @@ def length(target: Value) -> int:
     if isinstance(target, Map | Slice | dict | list | bytes) or is_message_list(target):
         return len(target)
     raise EvalError(
-        f"target arg must be of type string, []any, map[string]any, pcommon.Map, pcommon.Slice, or pcommon.Value (of type String, Map, Slice), but got {type_name(target)}"
+        f"target arg must be of type string, []any, map[string]any, pcommon.Map, pcommon.Slice, or pcommon.Value (of "
+        f"type String, Map, Slice), but got {type_name(target)}"
     )
 
 

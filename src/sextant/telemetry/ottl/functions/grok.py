@@ -86,7 +86,8 @@ def compile_grok(pattern: str, definitions: tuple[str, ...], *, only_named: bool
         name, found, value = definition.partition("=")
         if not found or not name:
             raise EvalError(
-                f"pattern supplied to ExtractGrokPatterns at index 0 has incorrect format, expecting PATTERNNAME=pattern definition: {definition}"
+                f"pattern supplied to ExtractGrokPatterns at index 0 has incorrect format, expecting "
+                f"PATTERNNAME=pattern definition: {definition}"
             )
         known[name] = value
     expansion = _Expansion(known, only_named=only_named)

@@ -28,7 +28,10 @@ PATTERNS: Final = {
     "BOOL": "(?:true|false)",
     # the network
     "IPV4": rf"(?:{_OCTET}\.){{3}}{_OCTET}",
-    "IPV6": rf"(?:(?:{_GROUP}:){{7}}{_GROUP}|{_SHORT_IPV6}|(?:{_GROUP}:){{1,7}}:|:(?::{_GROUP}){{1,7}}|::)(?:%[0-9A-Za-z]+)?",
+    "IPV6": (
+        rf"(?:(?:{_GROUP}:){{7}}{_GROUP}|{_SHORT_IPV6}|(?:{_GROUP}:){{1,7}}:|:(?::{_GROUP}){{1,7}}|::)(?:%[0-9A-Za-z]+)"
+        rf"?"
+    ),
     "IP": "(?:%{IPV6}|%{IPV4})",
     "HOSTNAME": r"\b[0-9A-Za-z][0-9A-Za-z-]{0,62}(?:\.[0-9A-Za-z][0-9A-Za-z-]{0,62})*\.?",
     "IPORHOST": "(?:%{IP}|%{HOSTNAME})",
@@ -54,7 +57,10 @@ PATTERNS: Final = {
     "URIPATHPARAM": r"%{URIPATH}(?:\?%{URIQUERY})?",
     "URI": r"%{URIPROTO}://(?:%{USER}(?::[^@]*)?@)?(?:%{URIHOST})?(?:%{URIPATH}(?:\?%{URIQUERY})?)?",
     # times
-    "MONTH": r"\b(?:Jan(?:uary)?|Feb(?:ruary)?|Mar(?:ch)?|Apr(?:il)?|May|June?|July?|Aug(?:ust)?|Sep(?:tember)?|Oct(?:ober)?|Nov(?:ember)?|Dec(?:ember)?)\b",
+    "MONTH": (
+        r"\b(?:Jan(?:uary)?|Feb(?:ruary)?|Mar(?:ch)?|Apr(?:il)?|May|June?|July?|Aug(?:ust)?|Sep(?:tember)?|Oct(?:ober)"
+        r"?|Nov(?:ember)?|Dec(?:ember)?)\b"
+    ),
     "MONTHNUM": "(?:0[1-9]|1[0-2])",
     "MONTHDAY": "(?:0[1-9]|[12][0-9]|3[01]|[1-9])",
     "DAY": r"\b(?:Mon(?:day)?|Tue(?:sday)?|Wed(?:nesday)?|Thu(?:rsday)?|Fri(?:day)?|Sat(?:urday)?|Sun(?:day)?)\b",
@@ -77,7 +83,10 @@ PATTERNS: Final = {
     "DATESTAMP_EVENTLOG": "%{YEAR}%{MONTHNUM}%{MONTHDAY}%{HOUR}%{MINUTE}%{SECOND}",
     "HTTPDATE": "%{MONTHDAY}/%{MONTH}/%{YEAR}:%{TIME} %{INT}",
     # logs
-    "LOGLEVEL": "(?i:alert|trace|debug|notice|info(?:rmation)?|warn(?:ing)?|err(?:or)?|crit(?:ical)?|fatal|severe|emerg(?:ency)?)",
+    "LOGLEVEL": (
+        "(?i:alert|trace|debug|notice|info(?:rmation)?|warn(?:ing)?|err(?:or)?|crit(?:ical)?|fatal|severe|"
+        "emerg(?:ency)?)"
+    ),
     "SYSLOGTIMESTAMP": "%{MONTH} +%{MONTHDAY} %{TIME}",
     "PROG": r"[!-Z\\^-~]+",
     "SYSLOGPROG": r"%{PROG:process.name}(?:\[%{POSINT:process.pid:int}\])?",

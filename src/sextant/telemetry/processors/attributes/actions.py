@@ -66,7 +66,10 @@ def _problem(action: Action) -> str:
     if action.converted_type and name != "convert":
         return f'as action "{name}" does not use the "converted_type" field'
     if name == "convert" and action.converted_type not in _TYPES:
-        return f'due to invalid value "{action.converted_type}" in field "converted_type" (valid values: {", ".join(_TYPES)})'
+        return (
+            f'due to invalid value "{action.converted_type}" in field "converted_type" (valid values: '
+            f"{', '.join(_TYPES)})"
+        )
     return _pattern_problem(name, action.pattern)
 
 

@@ -28,7 +28,10 @@ class MemoryLimiterConfig(Config, frozen=True):
         if min(self.limit_mib, self.spike_limit_mib, self.limit_percentage, self.spike_limit_percentage) < 0:
             return "limits must not be negative"
         if max(self.limit_percentage, self.spike_limit_percentage) > 100:
-            return "'limit_percentage' and 'spike_limit_percentage' must be greater than zero and less than or equal to hundred"
+            return (
+                "'limit_percentage' and 'spike_limit_percentage' must be greater than zero and less than or equal to "
+                "hundred"
+            )
         if self.limit_mib and self.limit_mib <= self.spike_limit_mib:
             return "'spike_limit_mib' must be smaller than 'limit_mib'"
         if self.limit_percentage and self.limit_percentage <= self.spike_limit_percentage:

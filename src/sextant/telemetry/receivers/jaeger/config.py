@@ -77,5 +77,6 @@ class JaegerConfig(Config, frozen=True):
                 raise ValueError(f"invalid port number for {_NAMES[name]}: {error}") from error
         if self.remote_sampling is not None:
             raise ValueError(
-                "remote sampling config detected in the Jaeger receiver; use the `jaegerremotesampling` extension instead"
+                "remote sampling config detected in the Jaeger receiver; use the `jaegerremotesampling` extension "
+                "instead"
             )

@@ -7,7 +7,17 @@ from typing import Any, Final
 from sextant.telemetry.cluster import Quantity
 from sextant.telemetry.processors.k8s_attributes.containers import plain_id
 
-VOLUMES: Final = ("configMap", "downwardAPI", "emptyDir", "secret", "hostPath", "awsElasticBlockStore", "gcePersistentDisk", "glusterfs", "local")  # fmt: skip
+VOLUMES: Final = (
+    "configMap",
+    "downwardAPI",
+    "emptyDir",
+    "secret",
+    "hostPath",
+    "awsElasticBlockStore",
+    "gcePersistentDisk",
+    "glusterfs",
+    "local",
+)
 CLAIM: Final = "persistentVolumeClaim"
 
 
