@@ -46,8 +46,7 @@ spec:
 """
 
 
-# ----------------------------------------------------------------------------------------------------------------
-# access
+# --------------------------------------------------------------------------------------------------------------- access
 def test_auth_can_i(kubectl: Kubectl) -> None:
     assert kubectl.ok("auth can-i create pods") == "yes\n"
     assert kubectl.fails("auth can-i get pods --as=jane") == "no\n"
@@ -106,8 +105,7 @@ def _anonymous(kubectl: Kubectl) -> str:
     return str(path)
 
 
-# -----------------------------------------------------------------------------------------------------------------
-# nodes
+# ---------------------------------------------------------------------------------------------------------------- nodes
 @pytest.fixture
 def node(kubectl: Kubectl):
     """A node that nobody runs. It brings its own status, as kubelets do."""
@@ -157,8 +155,7 @@ def test_top_has_nothing_to_show_without_a_node(kubectl: Kubectl) -> None:
     assert kubectl.ok("top pods") == ""
 
 
-# ------------------------------------------------------------------------------------------------------ custom
-# resources
+# ----------------------------------------------------------------------------------------------------- custom resources
 @pytest.fixture
 def widgets(kubectl: Kubectl):
     """The full name of a definition of its own for each test."""
@@ -223,8 +220,7 @@ def test_a_definition_that_cannot_be(kubectl: Kubectl) -> None:
     assert 'metadata.name: Invalid value: "things.example.org": must be spec.names.plural+"."+spec.group' in said
 
 
-# --------------------------------------------------------------------------------------------- configuration and
-# servers
+# -------------------------------------------------------------------------------------------- configuration and servers
 def test_version_and_cluster_info(kubectl: Kubectl, tmp_path) -> None:
     assert json.loads(kubectl.ok("version -o json"))["serverVersion"]["gitVersion"].startswith("v1.")
     assert "Kubernetes control plane is running at https://127.0.0.1:" in kubectl.ok("cluster-info")

@@ -203,8 +203,7 @@ def test_port_forward_to_a_service(talker: Kubectl) -> None:
         assert "Hello from talker" in fetched.out
 
 
-# --------------------------------------------------------------------------------------------------------- the API
-# server's proxy
+# ----------------------------------------------------------------------------------------------- the API server's proxy
 def test_raw_access_to_pods_services_and_the_node(talker: Kubectl) -> None:
     namespace = talker.namespace
     talker.ok("expose pod talker --port=80 --target-port=8080 --name=front")

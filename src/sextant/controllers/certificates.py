@@ -141,8 +141,7 @@ def _names(wanted: x509.CertificateSigningRequest) -> x509.SubjectAlternativeNam
         return None
 
 
-# ------------------------------------------------------------------------------------- what each signer stands for; ""
-# is yes
+# ------------------------------------------------------------------------------- what each signer stands for; "" is yes
 def check_client(_wanted: x509.CertificateSigningRequest, usages: set[str]) -> str:
     if strange := sorted(usages - {_SIGNATURE, _ENCIPHERMENT, "client auth"}):
         return f"invalid usage for client certificate: {strange[0]}"

@@ -90,8 +90,7 @@ class NodeAgent:
         """Where the kubelet API is served, once started."""
         return self._server.addresses if self._server is not None else []
 
-    # ---------------------------------------------------------------------------------------------------- start and
-    # stop
+    # --------------------------------------------------------------------------------------------------- start and stop
     async def start(self, host: Host) -> None:
         """Return when the node is registered, its pods are known and the kubelet API is served."""
         self._host = host
@@ -216,8 +215,7 @@ class NodeAgent:
                 logger.info("waiting for the container runtime: %s", error)
                 await host.clock.sleep(RECONNECT_SECONDS)
 
-    # -----------------------------------------------------------------------------------------------------------
-    # workers
+    # ---------------------------------------------------------------------------------------------------------- workers
     def _pod_informer(self) -> SharedInformer:
         return self._informers.informer(PODS, selection=self._mine)
 
@@ -306,8 +304,7 @@ class NodeAgent:
             worker.remove(pod)
             self._begin(worker)
 
-    # ------------------------------------------------------------------------------------------------------ its own
-    # life
+    # ----------------------------------------------------------------------------------------------------- its own life
     async def _follow_runtime(self) -> None:
         """Wake the worker of every pod that the runtime reports a change of; all of them once at the start."""
         try:

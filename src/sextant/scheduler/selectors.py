@@ -17,8 +17,7 @@ Taint = tuple[str, str, str]
 """Key, value, effect."""
 
 
-# ------------------------------------------------------------------------------------------------------------------
-# nodes
+# ---------------------------------------------------------------------------------------------------------------- nodes
 class NodeTerm(NamedTuple):
     """All requirements hold; ``fields`` speak of the node's name. A term without any matches nothing."""
 
@@ -61,8 +60,7 @@ def _requirement(expression: JSONMapping) -> Requirement:
     return Requirement(expression["key"], _OPERATORS[expression["operator"]], values)
 
 
-# ------------------------------------------------------------------------------------------------------------------
-# taints
+# --------------------------------------------------------------------------------------------------------------- taints
 def tolerates(tolerations: Sequence[JSONMapping], taint: Taint) -> bool:
     """Whether any toleration covers ``taint``."""
     key, value, effect = taint
@@ -77,8 +75,7 @@ def tolerates(tolerations: Sequence[JSONMapping], taint: Taint) -> bool:
     )
 
 
-# -------------------------------------------------------------------------------------------------------------- other
-# pods
+# ----------------------------------------------------------------------------------------------------------- other pods
 class PodTerm(NamedTuple):
     """Pods of some namespaces with some labels; ``other_namespaces`` adds namespaces by their own labels."""
 

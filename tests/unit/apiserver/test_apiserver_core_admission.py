@@ -28,8 +28,7 @@ async def test_an_absent_namespace(api):
     assert (reply.status, reply.message) == (404, 'namespaces "nope" not found')
 
 
-# --------------------------------------------------------------------------------------------------------- service
-# account
+# ------------------------------------------------------------------------------------------------------ service account
 async def test_pods_get_their_account_and_token(api):
     created = (await api.post(PODS, pod())).json
     spec = created["spec"]
@@ -62,8 +61,7 @@ async def test_an_absent_account(api):
     )
 
 
-# ------------------------------------------------------------------------------------------------------------- pods in
-# general
+# ------------------------------------------------------------------------------------------------------ pods in general
 async def test_tolerations_and_priority_by_default(api):
     spec = (await api.post(PODS, pod())).json["spec"]
     assert [(t["key"], t["tolerationSeconds"]) for t in spec["tolerations"]] == [
@@ -108,8 +106,7 @@ async def test_default_storage_class(api):
     assert none["spec"]["storageClassName"] == ""
 
 
-# --------------------------------------------------------------------------------------------------------- limits and
-# quotas
+# ---------------------------------------------------------------------------------------------------- limits and quotas
 async def test_limit_ranges(api):
     limits = [
         {
@@ -168,8 +165,7 @@ async def test_a_quota_holds_against_a_crowd(api):
     assert sorted(reply.status for reply in replies) == [201] * 3 + [403] * 9
 
 
-# ------------------------------------------------------------------------------------------------------------------
-# services
+# ------------------------------------------------------------------------------------------------------------- services
 def service(name="s", **spec):
     return {"metadata": {"name": name}, "spec": {"ports": [{"port": 80}], **spec}}
 

@@ -243,8 +243,7 @@ async def test_certificate_requests_name_their_maker_and_keep_their_verdict(api)
     assert 'updates may not remove a condition of type "Approved"' in taken.message
 
 
-# ------------------------------------------------------------------------------------------------------------------
-# patches
+# -------------------------------------------------------------------------------------------------------------- patches
 async def test_json_patch(api):
     await api.config_map("a")
     path = f"{CONFIG_MAPS}/a"

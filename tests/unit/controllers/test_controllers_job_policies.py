@@ -83,8 +83,7 @@ def test_a_rule_declares_success(rule, done, matches):
         assert (ending.reason, ending.message) == ("SuccessPolicy", "Matched rules at index 1")
 
 
-# --------------------------------------------------------------------------------------------------- against the API
-# server
+# ----------------------------------------------------------------------------------------------- against the API server
 async def ended(world, phases, **spec):
     """Run an indexed job whose pods end as ``phases`` says, by index; its status, and its conditions by type."""
     namespace = await world.namespace()

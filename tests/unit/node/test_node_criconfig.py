@@ -169,8 +169,7 @@ def test_root_is_refused_when_asked(security: dict[str, Any], image: dict[str, A
     assert bool(root_problem(pod(securityContext=security), {"name": "c"}, image)) is is_refused
 
 
-# ------------------------------------------------------------------------------------------------------------
-# credentials
+# ---------------------------------------------------------------------------------------------------------- credentials
 @pytest.mark.parametrize(
     ("image", "host", "path"),
     [
@@ -237,8 +236,7 @@ def test_hosts() -> None:
     assert lines[0] == "# Kubernetes-managed hosts file."
 
 
-# --------------------------------------------------------------------------------------------------------------
-# resources
+# ------------------------------------------------------------------------------------------------------------ resources
 def test_amounts_of_a_pod() -> None:
     spec = {
         "containers": [resources(requests={"cpu": "100m"}), resources(requests={"cpu": "200m"})],
@@ -263,8 +261,7 @@ def test_limits_of_a_pod() -> None:
     assert pod_limits(pod()).cpu_shares == 2
 
 
-# --------------------------------------------------------------------------------------------------------------
-# admission
+# ------------------------------------------------------------------------------------------------------------ admission
 NODE = {
     "metadata": {"name": "n", "labels": {"zone": "a", "size": "5"}},
     "status": {"allocatable": {"cpu": "2", "memory": "1Gi", "pods": "2"}},
@@ -333,8 +330,7 @@ def test_admission_by_ports(mine: dict[str, Any], theirs: dict[str, Any], is_fre
     assert (found is None) is is_free
 
 
-# --------------------------------------------------------------------------------------------------------------- image
-# GC
+# ------------------------------------------------------------------------------------------------------------- image GC
 def test_images_go_in_the_order_of_their_last_use_and_no_more_than_needed() -> None:
     images = [{"id": name, "size": 10} for name in "abcdef"] + [{"id": "pin", "size": 10, "pinned": True}]
     seen = {image["id"]: Seen(0, 0) for image in images}

@@ -147,8 +147,7 @@ async def test_the_main_container_waits_for_the_sidecars_startup(world: World) -
     await world.until_ready("web")
 
 
-# ------------------------------------------------------------------------------------------------------------------
-# hooks
+# ---------------------------------------------------------------------------------------------------------------- hooks
 def hooks(**handlers: str) -> dict[str, Any]:
     return {name: {"exec": {"command": [word]}} for name, word in handlers.items()}
 
@@ -250,8 +249,7 @@ async def test_a_failing_pre_stop_is_told_and_keeps_nothing(world: World) -> Non
     ]
 
 
-# ---------------------------------------------------------------------------------------------------------------
-# handlers
+# ------------------------------------------------------------------------------------------------------------- handlers
 async def never(_words: list[str]) -> str:
     raise AssertionError("no command is to be run")
 

@@ -94,8 +94,7 @@ def test_the_internal_policy_does_not_hold_for_a_node_port() -> None:
     assert "dnat to 10.0.0.2:" in table.chains[endpoint][-1]
 
 
-# ------------------------------------------------------------------------------------------------------------ stale
-# flows
+# ---------------------------------------------------------------------------------------------------------- stale flows
 def udp(*addresses: str, vip: str = "10.96.0.5") -> ServicePort:
     return ServicePort("d", "dns", "", (vip,), "UDP", 53, tuple(Endpoint(address, 53) for address in addresses))
 
@@ -117,8 +116,7 @@ def test_which_flows_are_stale() -> None:
     assert ServedFlows([tcp]) == none
 
 
-# -------------------------------------------------------------------------------------------------------- in a real
-# kernel
+# ----------------------------------------------------------------------------------------------------- in a real kernel
 class Namespace:
     """A network namespace of its own, with an ``nft`` in it."""
 

@@ -51,8 +51,7 @@ async def make(tmp_path: Path, pod: dict[str, Any], **objects: Any) -> dict[str,
     return await manager.make(Context(pod, {"metadata": {"name": "n"}}, Objects(**objects)))
 
 
-# ---------------------------------------------------------------------------------------------------------------
-# payloads
+# ------------------------------------------------------------------------------------------------------------- payloads
 def read_set(place: Path) -> tuple[bytes, bytes]:
     """Both files of one and the same set: the directory is opened once."""
     directory = os.open(place, os.O_RDONLY)
@@ -125,8 +124,7 @@ def test_paths_inside_are_fine(path: str) -> None:
     check_path(path)
 
 
-# ----------------------------------------------------------------------------------------------------------------
-# sources
+# -------------------------------------------------------------------------------------------------------------- sources
 async def test_config_maps_and_secrets(tmp_path: Path) -> None:
     config = {"data": {"a": "1", "b": "2"}, "binaryData": {"c": base64.b64encode(b"\xff").decode()}}
     secret = {"data": {"k": base64.b64encode(b"s").decode()}}
@@ -201,8 +199,7 @@ async def test_a_token_is_readable_by_those_who_need_it(
     assert (found.st_mode & 0o777, found.st_uid, found.st_gid) == (mode, owner, group)
 
 
-# -------------------------------------------------------------------------------------------- emptyDir, hostPath,
-# removal
+# ------------------------------------------------------------------------------------------ emptyDir, hostPath, removal
 @NEEDS_ROOT
 async def test_empty_directories(tmp_path: Path) -> None:
     memory = {"name": "m", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}
@@ -282,8 +279,7 @@ async def test_a_host_file_that_exists_is_left_as_it_is(tmp_path: Path) -> None:
     assert file.stat().st_mtime == 1
 
 
-# ---------------------------------------------------------------------------------------------------------------
-# subPath
+# -------------------------------------------------------------------------------------------------------------- subPath
 def opened(volume: Path, sub: str) -> str:
     descriptor = open_beneath(volume, sub)
     try:

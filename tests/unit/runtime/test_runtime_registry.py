@@ -460,8 +460,7 @@ async def test_how_long_a_registry_wants_to_be_left_alone(
     assert slept == [pytest.approx(seconds)]
 
 
-# --------------------------------------------------------------------------------------------------- mirrors and
-# proxies
+# -------------------------------------------------------------------------------------------------- mirrors and proxies
 @pytest.mark.root
 @needs_root
 async def test_a_mirror_is_asked_first_and_the_registry_when_it_fails(

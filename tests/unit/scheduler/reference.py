@@ -113,8 +113,7 @@ def affinity_scores(cluster: Cluster, pod: Doc, feasible: list[Doc]) -> list[int
     return [int(100 * ((one - low) / (high - low))) if high > low else 0 for one in raw]
 
 
-# ------------------------------------------------------------------------------------------------------------- even
-# spread
+# ---------------------------------------------------------------------------------------------------------- even spread
 def node_allows(pod: Doc, node: Doc, constraint: Doc) -> bool:
     if constraint.get("nodeAffinityPolicy", "Honor") == "Honor" and not is_selected(pod, node):
         return False
@@ -202,8 +201,7 @@ def spread_scores(cluster: Cluster, pod: Doc, feasible: list[Doc]) -> list[int]:
     return scores
 
 
-# ---------------------------------------------------------------------------------------------------------------
-# resources
+# ------------------------------------------------------------------------------------------------------------ resources
 def number(amounts: Doc, resource: str, default: str = "0") -> int:
     quantity = Quantity.parse(amounts.get(resource, default))
     return quantity.milli_value() if resource == "cpu" else quantity.value()
@@ -265,8 +263,7 @@ def balance_score(cluster: Cluster, pod: Doc, node: Doc) -> int:
     return 50 + (50 + balance([*cluster.on(node), pod]) - balance(cluster.on(node))) // 2
 
 
-# --------------------------------------------------------------------------------------------------- the others, and
-# all
+# -------------------------------------------------------------------------------------------------- the others, and all
 def is_selected(pod: Doc, node: Doc) -> bool:
     required = pod["spec"]["affinity"]["nodeAffinity"].get("requiredDuringSchedulingIgnoredDuringExecution")
     if required and not any(selects(one, labels_of(node)) for one in required["nodeSelectorTerms"]):

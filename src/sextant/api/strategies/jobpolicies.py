@@ -79,8 +79,7 @@ def _check_many(parallelism: int, failed: int | None, path: Path) -> list[FieldE
     return errors
 
 
-# -----------------------------------------------------------------------------------------------------------------
-# failures
+# ------------------------------------------------------------------------------------------------------------- failures
 def _check_failure_policy(spec: JSONObject, policy: JSONObject, path: Path) -> list[FieldError]:
     rules, place = policy.get("rules") or [], path.child("podFailurePolicy", "rules")
     errors = [field.too_many(place, len(rules), _MAX_RULES)] if len(rules) > _MAX_RULES else []
@@ -136,8 +135,7 @@ def _check_exit_codes(codes: JSONObject, path: Path, names: set[str]) -> list[Fi
     return errors if values == sorted(values) else [*errors, field.invalid(place, values, "must be ordered")]
 
 
-# ------------------------------------------------------------------------------------------------------------------
-# success
+# -------------------------------------------------------------------------------------------------------------- success
 def _check_success_policy(policy: JSONObject, completions: int, path: Path) -> list[FieldError]:
     rules, place = policy.get("rules") or [], path.child("rules")
     if not rules:

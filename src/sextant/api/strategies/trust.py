@@ -100,8 +100,7 @@ def check_certificate_projection(source: JSONObject, path: Path) -> list[FieldEr
     return errors
 
 
-# ------------------------------------------------------------------------------------------------------------ trust
-# bundles
+# -------------------------------------------------------------------------------------------------------- trust bundles
 class TrustBundleStrategy(Strategy):
     """A bundle of an authority is called after it; others have plain names."""
 
@@ -174,8 +173,7 @@ def _read_anchor(kind: str, body: str) -> tuple[str, bytes]:
     return ("", der) if constraints.value.ca else ("does not have the CA bit set", b"")
 
 
-# --------------------------------------------------------------------------------------------------- certificates of
-# pods
+# ------------------------------------------------------------------------------------------------- certificates of pods
 class PodCertificateStrategy(Strategy):
     """A request is made once and answered once."""
 

@@ -120,8 +120,7 @@ class Checker:
             return DYN
         return self._fail(node, f"type '{operand}' does not support field selection")
 
-    # ---------------------------------------------------------------------------------------------------------------
-    # calls
+    # ------------------------------------------------------------------------------------------------------------ calls
     def _call(self, node: Call) -> Type:
         if (qualified := self._qualified(node)) is not None:
             node.function, node.target = qualified, None
@@ -184,8 +183,7 @@ class Checker:
             return self._no_overload(node, types)
         return optional_of(found) if is_optional or node.function == "_[?_]" else found
 
-    # ------------------------------------------------------------------------------------------------------------
-    # literals
+    # --------------------------------------------------------------------------------------------------------- literals
     def _list(self, node: ListOf) -> Type:
         types = [self._element(one, is_optional=place in node.optional) for place, one in enumerate(node.items)]
         return list_of(self._common(node.items, types))
@@ -235,8 +233,7 @@ class Checker:
         wrong = next(place for place, one in enumerate(types) if common([types[0], one]) is None)
         return self._fail(nodes[wrong], f"expected type '{types[0]}' but found '{types[wrong]}'")
 
-    # --------------------------------------------------------------------------------------------------------------
-    # macros
+    # ----------------------------------------------------------------------------------------------------------- macros
     def _loop(self, node: Loop) -> Type:
         over = self._type(node.over)
         if over.name not in ("list", "map", "dyn"):

@@ -123,8 +123,7 @@ class Maker:
 
         return (lambda _: TypeValue(name)) if kind.name == "type" else run
 
-    # ------------------------------------------------------------------------------------------------------------
-    # selection
+    # -------------------------------------------------------------------------------------------------------- selection
     def _select(self, node: Select) -> Run:
         if node.variable:
             return self._variable(node.variable, node.type)
@@ -186,8 +185,7 @@ class Maker:
 
         return run
 
-    # ----------------------------------------------------------------------------------------------------------------
-    # calls
+    # ------------------------------------------------------------------------------------------------------------ calls
     def _call(self, node: Call) -> Run:
         match node.function:
             case "_&&_" | "_||_":
@@ -271,8 +269,7 @@ class Maker:
 
         return run
 
-    # ---------------------------------------------------------------------------------------------------------------
-    # macros
+    # ----------------------------------------------------------------------------------------------------------- macros
     def _let(self, node: Let) -> Run:
         name, value, result, kind = node.name, self.make(node.value), self.make(node.result), node.kind
 
@@ -423,8 +420,7 @@ _MACROS: Final[dict[str, Callable[[_Turns, Run | None, Run | None], Any]]] = {
 }
 
 
-# -----------------------------------------------------------------------------------------------------------------
-# closures
+# ------------------------------------------------------------------------------------------------------------- closures
 def _applied(name: str, call: Callable[..., Any], cost: Cost | None, arguments: Sequence[Run]) -> Run:
     is_binary = len(arguments) == 2
 
@@ -527,8 +523,7 @@ def _optionally(value: Optional, name: str, read: Callable[[Any], Any] | None) -
     return Optional(found if read is None else read(found), has_value=True)
 
 
-# ------------------------------------------------------------------------------------------------- from documents to
-# values
+# --------------------------------------------------------------------------------------------- from documents to values
 def _value_type(held: Type) -> Type | None:
     return held.params[-1] if held.name in ("list", "map") and held.params else None
 

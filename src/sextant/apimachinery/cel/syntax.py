@@ -205,8 +205,7 @@ class Parser:
             self._fail(f"Syntax error: extraneous input '{self._now.text}' expecting <EOF>")
         return node
 
-    # -------------------------------------------------------------------------------------------------------------
-    # tokens
+    # ----------------------------------------------------------------------------------------------------------- tokens
     @property
     def _now(self) -> Token:
         return self._tokens[self._place]
@@ -227,8 +226,7 @@ class Parser:
             self._fail(f"Syntax error: mismatched input '{self._now.text}' expecting '{mark}'")
         return token
 
-    # --------------------------------------------------------------------------------------------------------
-    # expressions
+    # ------------------------------------------------------------------------------------------------------ expressions
     def _expression(self) -> Node:
         self._depth += 1
         if self._depth > MAX_DEPTH:
@@ -364,8 +362,7 @@ class Parser:
                 break
         return MapOf(start.position, entries, type_name)
 
-    # ----------------------------------------------------------------------------------------------------- calls and
-    # macros
+    # ------------------------------------------------------------------------------------------------- calls and macros
     def _call(self, position: int, name: str, target: Node | None) -> Node:
         self._expect("(")
         arguments: list[Node] = []
@@ -405,8 +402,7 @@ class Parser:
             self._fail("argument must be a simple name", node.position)
         return node.name
 
-    # -------------------------------------------------------------------------------------------------------------
-    # literals
+    # --------------------------------------------------------------------------------------------------------- literals
     def _number(self, minus: Token | None) -> Node:
         token = self._now
         self._place += 1

@@ -51,8 +51,7 @@ def decode_message(name: str, data: bytes) -> JSONObject:
     return document
 
 
-# -------------------------------------------------------------------------------------------------------- the wire
-# format
+# ------------------------------------------------------------------------------------------------------ the wire format
 def _fields(data: Any) -> Iterator[tuple[int, Any]]:
     if not isinstance(data, bytes):
         raise ProtobufError("proto: wrong wireType")
@@ -89,8 +88,7 @@ def _varint(data: bytes, position: int) -> tuple[int, int]:
         shift += 7
 
 
-# ------------------------------------------------------------------------------------------------------- compiled
-# messages
+# ---------------------------------------------------------------------------------------------------- compiled messages
 @cache
 def _message(name: str) -> Decode:
     special = _SPECIAL.get(name.removeprefix("k8s.io."))
@@ -160,8 +158,7 @@ def _plain_list(name: str) -> Decode:
     return items
 
 
-# -----------------------------------------------------------------------------------------------------------------
-# scalars
+# -------------------------------------------------------------------------------------------------------------- scalars
 def _text(data: Any, _depth: int = 0) -> str:
     if not isinstance(data, bytes):
         raise ProtobufError("proto: wrong wireType")
@@ -204,8 +201,7 @@ _SCALARS: dict[str, Decode] = {
 }
 
 
-# ---------------------------------------------------------------------------------------- messages that are less in
-# JSON
+# --------------------------------------------------------------------------------------- messages that are less in JSON
 def _quantity(data: bytes, _depth: int) -> str:
     return next((_text(raw) for number, raw in _fields(data) if number == 1 and isinstance(raw, bytes)), "0") or "0"
 
@@ -247,8 +243,7 @@ def _raw_json(data: Any, _depth: int) -> Any:
         raise ProtobufError(f"embedded JSON is broken: {exc}") from exc
 
 
-# ------------------------------------------------------------------- schemas of custom resources: unions that JSON
-# writes bare
+# ------------------------------------------------------------ schemas of custom resources: unions that JSON writes bare
 _SCHEMAS = "apiextensions_apiserver.pkg.apis.apiextensions.v1."
 _SCHEMA = f"k8s.io.{_SCHEMAS}JSONSchemaProps"
 

@@ -46,8 +46,7 @@ def watch_frame(type_: str, document: JSONObject) -> bytes:
     return len(event).to_bytes(4, "big") + event
 
 
-# -------------------------------------------------------------------------------------------------------- the wire
-# format
+# ------------------------------------------------------------------------------------------------------ the wire format
 def _varint(value: int) -> bytes:
     if 0 <= value < 0x80:
         return _SMALL[value]
@@ -67,8 +66,7 @@ def _delimited(number: int, data: bytes) -> bytes:
     return b"%b%b%b" % (_varint(number << 3 | 2), _varint(len(data)), data)
 
 
-# ------------------------------------------------------------------------------------------------------- compiled
-# messages
+# ---------------------------------------------------------------------------------------------------- compiled messages
 @cache
 def _message(name: str) -> Encode:
     special = _SPECIAL.get(name.removeprefix("k8s.io."))
@@ -134,8 +132,7 @@ _SCALARS: dict[str, tuple[int, Encode]] = {
 }
 
 
-# ---------------------------------------------------------------------------------------- messages that are less in
-# JSON
+# --------------------------------------------------------------------------------------- messages that are less in JSON
 def _number(number: int, value: int) -> bytes:
     return _varint(number << 3) + _varint(value)
 
@@ -161,8 +158,7 @@ def _raw_json(value: Any) -> bytes:
     return _delimited(1, orjson.dumps(value))
 
 
-# ------------------------------------------------------------------- schemas of custom resources: unions that JSON
-# writes bare
+# ------------------------------------------------------------ schemas of custom resources: unions that JSON writes bare
 _SCHEMAS = "apiextensions_apiserver.pkg.apis.apiextensions.v1."
 _SCHEMA = f"k8s.io.{_SCHEMAS}JSONSchemaProps"
 

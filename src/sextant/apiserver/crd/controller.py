@@ -188,8 +188,7 @@ class CustomResources:
         self._scales.pop(key, None)
         self._registry.remove(*key)
 
-    # ------------------------------------------------------------------------------------------------------- cleaning
-    # up
+    # ------------------------------------------------------------------------------------------------------ cleaning up
     async def _clean_up(self, name: str) -> None:
         """Delete the instances, wait until the last is gone, then let the definition go."""
         try:

@@ -134,8 +134,7 @@ def _patching(
     return transform
 
 
-# ------------------------------------------------------------------------------------------------------ server-side
-# apply
+# ---------------------------------------------------------------------------------------------------- server-side apply
 def _apply(ctx: RequestContext, registered: RegisteredResource, environment: Environment, body: bytes) -> Transform:
     is_strict = environment.strict_apply or ctx.param("fieldValidation") == "Strict"
     applied = _applied_document(ctx, registered, body, is_strict=is_strict)

@@ -98,8 +98,7 @@ class VolumeBinder:
             await self._sync_claim(claim)
         return None
 
-    # -------------------------------------------------------------------------------------------------------------
-    # claims
+    # ----------------------------------------------------------------------------------------------------------- claims
     async def _sync_claim(self, claim: JSONObject) -> None:
         if chosen := claim["spec"].get("volumeName"):
             if named := self._volumes.get(chosen):
@@ -193,8 +192,7 @@ class VolumeBinder:
         if wanted != status:
             await self._client.update_status(PERSISTENTVOLUMECLAIMS, {**claim, "status": wanted})
 
-    # ------------------------------------------------------------------------------------------------------------
-    # volumes
+    # ---------------------------------------------------------------------------------------------------------- volumes
     async def _sync_volume(self, volume: JSONObject) -> None:
         reference = volume["spec"].get("claimRef") or {}
         if not reference.get("uid"):

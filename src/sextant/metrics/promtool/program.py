@@ -88,8 +88,7 @@ class Promtool:
         example = [] if named else ["Example: promtool check config prometheus.yml", ""]
         return "\n".join([*lines, *example])
 
-    # --------------------------------------------------------------------------------------------------------------
-    # commands
+    # --------------------------------------------------------------------------------------------------------- commands
     def _checks(self) -> tuple[Command, ...]:
         return (
             Command(

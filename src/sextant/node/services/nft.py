@@ -101,8 +101,7 @@ def removal() -> str:
     return f"table ip {TABLE}\ndelete table ip {TABLE}\n"
 
 
-# --------------------------------------------------------------------------------------------------------------- the
-# text
+# ------------------------------------------------------------------------------------------------------------- the text
 def _declarations(table: Table, known: Iterable[str] = ()) -> list[str]:
     """Maps, sets and chains in nft's words. Of a known base chain the hook is left out: it cannot be said twice."""
     lines = [f"  {text}" for text in MAPS.values()]
@@ -140,8 +139,7 @@ def _element(key: str, value: str) -> str:
     return f"{key} : {value}" if value else key
 
 
-# -------------------------------------------------------------------------------------------------------------- the
-# rules
+# ------------------------------------------------------------------------------------------------------------ the rules
 def _elements(ports: Sequence[ServicePort], node_name: str) -> dict[str, dict[str, str]]:
     services: dict[str, str] = {}
     node_ports: dict[str, str] = {}

@@ -133,8 +133,7 @@ def _time(nanoseconds: Any) -> str:
     return rfc3339(int(nanoseconds or 0) / NANO)
 
 
-# ------------------------------------------------------------------------------------------------------------ as
-# metrics
+# ----------------------------------------------------------------------------------------------------------- as metrics
 def resource_metrics(document: JSONObject, starts: Mapping[tuple[str, str, str], float]) -> str:
     """The same numbers in Prometheus' text format. ``starts`` are Unix times by namespace, pod and container."""
     lines = Samples()

@@ -121,8 +121,7 @@ class Columns:
         twin._waits_at = dict(self._waits_at)
         return twin
 
-    # -------------------------------------------------------------------------------------------------------------
-    # nodes
+    # ------------------------------------------------------------------------------------------------------------ nodes
     def node(self, index: int) -> NodeSlot:
         """The node of a live slot."""
         slot = self.slots[index]
@@ -224,8 +223,7 @@ class Columns:
         named = self.where(self.slot_of[name] for name in requirement.values if name in self.slot_of)
         return named if requirement.operator == "in" else ~named
 
-    # --------------------------------------------------------------------------------------------------------------
-    # pods
+    # ------------------------------------------------------------------------------------------------------------- pods
     def add_pod(self, pod: PodInfo, node: str) -> None:
         """Count ``pod`` against ``node``: bound, or assumed before its binding is written. Safe twice."""
         self.remove_pod(pod.uid)
@@ -278,8 +276,7 @@ class Columns:
         entry = self.census.find(uid)
         return None if entry is None else entry[0]
 
-    # -----------------------------------------------------------------------------------------------------------
-    # columns
+    # ---------------------------------------------------------------------------------------------------------- columns
     def column(self, table: dict[str, Numbers], resource: str) -> Numbers:
         """The column of ``resource`` in ``table``, made of zeros on first use."""
         if resource not in table:

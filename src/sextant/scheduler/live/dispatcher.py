@@ -68,8 +68,7 @@ class Dispatcher:
         self._writer.start()
         self._tasks.spawn(self._run(), name="cycle")
 
-    # ---------------------------------------------------------------------------------------------- events of the
-    # cluster
+    # -------------------------------------------------------------------------------------------- events of the cluster
     def happened(self, change: Change) -> None:
         self._queue.event(change.event, self._now(), partial(self._helps, change))
         self._wake.set()
@@ -124,8 +123,7 @@ class Dispatcher:
             self._host.logger.exception("pod %s", pod.key)
             return True
 
-    # -----------------------------------------------------------------------------------------------------------
-    # attempts
+    # --------------------------------------------------------------------------------------------------------- attempts
     async def _run(self) -> None:
         while True:
             turn_end = self._now() + TURN_SECONDS
@@ -223,8 +221,7 @@ class Dispatcher:
                 pod, self._snapshot.document(pod), Report(reason, message, self._nominations.node_of(pod.uid))
             )
 
-    # ---------------------------------------------------------------------------------------------------------
-    # preemption
+    # ------------------------------------------------------------------------------------------------------- preemption
     def _ineligible(self, pod: PodInfo, decision: Decision) -> str:
         if not pod.may_preempt:
             return "not eligible due to preemptionPolicy=Never."
@@ -290,8 +287,7 @@ class Dispatcher:
             self._doomed.discard(victim.uid)
             self._wake_pod(pod)
 
-    # ------------------------------------------------------------------------------------------------------------
-    # binding
+    # ---------------------------------------------------------------------------------------------------------- binding
     def _commit(self, queued: QueuedPod, pod: PodInfo, node: str, began: float) -> None:
         self._queue.done(queued)
         self._assumed.add(pod.uid)

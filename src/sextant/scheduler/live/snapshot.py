@@ -110,8 +110,7 @@ class Snapshot:
             await self.informers.wait_synced()
             await registration.wait_synced()
 
-    # --------------------------------------------------------------------------------------------------- pods to be
-    # placed
+    # ------------------------------------------------------------------------------------------------ pods to be placed
     def document(self, pod: PodInfo) -> JSONObject:
         """The pod as it is cached; only its identity if it is gone."""
         found = self.pods.get(pod.key)
@@ -171,8 +170,7 @@ class Snapshot:
                 owned = label_selector(_selector_of(owner)).requirements
         return (*(Requirement(key, "=", (value,)) for key, value in sorted(wanted.items())), *owned)
 
-    # -------------------------------------------------------------------------------------------------------------
-    # events
+    # ----------------------------------------------------------------------------------------------------------- events
     def _pod(self, old: JSONObject | None, new: JSONObject | None) -> None:
         if old and (new is None or is_final(new) or old["metadata"]["uid"] != new["metadata"]["uid"]):
             self._recount(old["metadata"]["uid"], None)

@@ -77,8 +77,7 @@ def includes(many: Any, value: Any) -> bool:
     return any(equal(element, value) for element in many) if isinstance(many, list) else equal(many, value)
 
 
-# -------------------------------------------------------------------------------------------------------------------
-# shape
+# ---------------------------------------------------------------------------------------------------------------- shape
 @define("(list<A>).slice(int,int) list<A>", cost=each)
 def cut(many: list[Any], start: int, end: int) -> list[Any]:
     if start < 0 or end < 0:
@@ -145,8 +144,7 @@ def _end(many: list[Any], place: int) -> Any:
     return Optional(many[place], has_value=True) if many else NONE
 
 
-# --------------------------------------------------------------------------------------------------------------------
-# sets
+# ----------------------------------------------------------------------------------------------------------------- sets
 @define("sets.contains(list<A>,list<A>) bool", cost=product)
 def has_all(many: list[Any], wanted: list[Any]) -> bool:
     return all(any(equal(element, other) for other in many) for element in wanted)

@@ -70,8 +70,7 @@ def uint64(value: int) -> UInt:
     return UInt(value)
 
 
-# --------------------------------------------------------------------------------------------------------------
-# arithmetic
+# ----------------------------------------------------------------------------------------------------------- arithmetic
 @define(
     "_+_(int,int) int",
     "_+_(uint,uint) uint",
@@ -174,8 +173,7 @@ def invert(value: Any) -> bool:
     return not value
 
 
-# --------------------------------------------------------------------------------------------------------------
-# comparison
+# ----------------------------------------------------------------------------------------------------------- comparison
 @define("_==_(A,A) bool", cost=comparison_cost)
 def same(left: Any, right: Any) -> bool:
     return equal(left, right)
@@ -247,8 +245,7 @@ def key_in(many: Mapping[Any, Any], key: Any) -> bool:
     return key in many and (type(key) is str or any(equal(key, element) for element in many))
 
 
-# --------------------------------------------------------------------------------------------------------- text and
-# regexes
+# ----------------------------------------------------------------------------------------------------- text and regexes
 @define("size(string) int", "size(bytes) int", "size(list<A>) int", "size(map<A,B>) int")
 @define("(string).size() int", "(bytes).size() int", "(list<A>).size() int", "(map<A,B>).size() int")
 def size(value: Any) -> int:
@@ -285,8 +282,7 @@ def regex(pattern: str) -> Regex:
         raise EvaluationError(str(error)) from error
 
 
-# -------------------------------------------------------------------------------------------------------------
-# conversions
+# ---------------------------------------------------------------------------------------------------------- conversions
 @define(
     "int(int) int", "int(uint) int", "int(double) int", "int(string) int", "int(timestamp) int", "int(duration) int"
 )
@@ -397,8 +393,7 @@ def type_of(value: Any) -> TypeValue:
     return TypeValue(type_name(value))
 
 
-# -------------------------------------------------------------------------------------------------------------------
-# times
+# ---------------------------------------------------------------------------------------------------------------- times
 @define("duration(string) duration", "duration(duration) duration")
 def to_duration(value: str | Duration) -> Duration:
     try:

@@ -122,8 +122,7 @@ def find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
     return found if limit < 0 else found[:limit]
 
 
-# ------------------------------------------------------------------------------------------------------------------
-# format
+# --------------------------------------------------------------------------------------------------------------- format
 @define("(string).format(list<dyn>) string", cost=text_cost)
 def formatted(text: str, values: list[Any]) -> str:
     """``%s %d %f %e %b %x %X %o`` with a precision, as Go's implementation defines them."""
