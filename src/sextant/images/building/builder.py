@@ -9,6 +9,7 @@ from pathlib import Path
 import orjson
 
 from sextant.foundation.jsonio import JSONObject
+from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.host import host_layer, shared_libraries
 from sextant.images.building.layers import Tree, store_layer, tree_of
 from sextant.images.building.python import PACKAGES, project_tree
@@ -94,7 +95,10 @@ class _Draft:
             for name, first in (("PYTHONPATH", PACKAGES), ("PATH", f"{PACKAGES}/bin")):
                 self._env[name] = ":".join(dict.fromkeys([first, *filter(None, self._env.get(name, "").split(":"))]))
         if recipe.files:
-            trees = (tree_of(directory / file.source, file.to, file.exclude, file.owner) for file in recipe.files)
+            ignore = DockerIgnore.load(directory)
+            trees = (
+                tree_of(directory / copy.source, copy.to, copy.exclude, copy.owner, ignore) for copy in recipe.files
+            )
             self._add({path: entry for tree in trees for path, entry in tree.items()}, "files")
         if not self._layers:
             raise InvalidArgumentError("the image would be empty: give base, host, project or files")

@@ -12,6 +12,7 @@ from pathlib import Path, PurePosixPath
 
 from isal import isal_zlib
 
+from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.content import ContentStore
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.local import store_file
@@ -41,24 +42,38 @@ Tree = dict[str, Entry]
 """Entries by their absolute path in the image."""
 
 
-def tree_of(source: Path, target: str, exclude: Collection[str] = (), owner: int = 0) -> Tree:
+def tree_of(
+    source: Path, target: str, exclude: Collection[str] = (), owner: int = 0, ignore: DockerIgnore | None = None
+) -> Tree:
     """Return ``source`` placed at ``target``; ``exclude`` has patterns for names and for paths below ``source``."""
-    if not source.is_dir():
+    ignore = ignore or DockerIgnore(source)
+    if source.is_dir():
+        tree = _entries_below(source, target, [pattern.rstrip("/") for pattern in (*_NEVER, *exclude)], owner, ignore)
+        if tree or not ignore.excludes(source):
+            return {target: Entry(owner=owner)} | tree
+    elif not ignore.excludes(source):
         return {target + source.name if target.endswith("/") else target: Entry.of(source, owner)}
-    tree = {target: Entry(owner=owner)}
-    patterns, pending = [pattern.rstrip("/") for pattern in (*_NEVER, *exclude)], [source]
+    raise InvalidArgumentError(f"{source} is excluded by .dockerignore: to copy it, add an exception (!PATH) there")
+
+
+def _entries_below(source: Path, target: str, patterns: list[str], owner: int, ignore: DockerIgnore) -> Tree:
+    tree, pending = Tree(), [source]
     while pending:
         for path in pending.pop().iterdir():
-            relative = str(path.relative_to(source))
-            if any(fnmatch.fnmatchcase(name, pattern) for name in (path.name, relative) for pattern in patterns):
+            relative = path.relative_to(source)
+            if any(fnmatch.fnmatchcase(name, pattern) for name in (path.name, str(relative)) for pattern in patterns):
                 continue
+            is_directory, is_excluded = path.is_dir() and not path.is_symlink(), ignore.excludes(path)
+            if is_directory and (not is_excluded or ignore.may_include_below(path)):
+                pending.append(path)
+            if is_excluded:
+                continue
+            for parent in relative.parents[:-1]:  # an excluded directory is kept for what an exception brings back
+                tree.setdefault(posixpath.join(target, parent), Entry(owner=owner))
             if path.is_symlink():
                 entry = Entry(link=str(path.readlink()), owner=owner)
-            elif path.is_dir():
-                entry = Entry(owner=owner)
-                pending.append(path)
             else:
-                entry = Entry.of(path, owner)
+                entry = Entry(owner=owner) if is_directory else Entry.of(path, owner)
             tree[posixpath.join(target, relative)] = entry
     return tree
 

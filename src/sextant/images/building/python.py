@@ -1,15 +1,18 @@
 """Python packages in an image: a project installed by pip, or distributions as they are installed here."""
 
 import importlib.util
+import logging
 import struct
 import subprocess
 import sys
+import zipfile
 from collections.abc import Iterable
 from importlib import metadata
 from pathlib import Path
 
 from packaging.requirements import InvalidRequirement, Requirement
 
+from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.layers import Entry, Tree, tree_of
 from sextant.images.errors import InternalError, InvalidArgumentError
 
@@ -18,6 +21,8 @@ PACKAGES = "/opt/python"
 
 _OF_THIS_MACHINE = ("direct_url.json", "RECORD")
 _UNCHECKED_HASH = struct.pack("<I8x", 1)
+
+logger = logging.getLogger("sextant.images")
 
 
 def project_tree(project: str, directory: Path, version: str, interpreter: str, work: Path) -> Tree:
@@ -29,7 +34,17 @@ def project_tree(project: str, directory: Path, version: str, interpreter: str, 
     foreign = [] if is_own else ["--python-version", version, "--only-binary=:all:"]
     _pip("install", "--no-compile", "--target", str(work / "site"), *foreign, f"{wheel}{bracket}{extras}")
     tree = tree_of(work / "site", PACKAGES, [f"*.dist-info/{name}" for name in _OF_THIS_MACHINE])
+    for name in _ignored_members(wheel, directory / path, DockerIgnore.load(directory)):
+        logger.warning("%s of the project is left out of the image: .dockerignore excludes it", name)
+        tree.pop(f"{PACKAGES}/{name}", None)
     return tree | _scripts(metadata.distributions(path=[str(work / "site")]), interpreter)
+
+
+def _ignored_members(wheel: Path, project: Path, ignore: DockerIgnore) -> list[str]:
+    """Return the wheel's files whose source, in a flat or a src layout, is excluded: build backends do not know that."""
+    with zipfile.ZipFile(wheel) as archive:
+        sources = [(name, root / name) for name in archive.namelist() for root in (project, project / "src")]
+    return [name for name, source in sources if source.is_file() and ignore.excludes(source)]
 
 
 def _pip(*arguments: str) -> None:

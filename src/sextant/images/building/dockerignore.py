@@ -1,0 +1,84 @@
+"""``.dockerignore``: the files of a build context that stay out of an image, by Docker's pattern rules.
+
+Unlike ``.gitignore``, every pattern is anchored at the context's root, and ``!`` can bring back a file below an excluded
+directory. The last matching line decides.
+"""
+
+import os
+import posixpath
+import re
+from collections.abc import Iterable
+from pathlib import Path
+
+from sextant.images.errors import InvalidArgumentError
+from sextant.images.oci.documents import as_utf8
+
+FILE_NAME = ".dockerignore"
+_MEMBER = r"(?:\\.|[^\\\]-])"
+_TOKEN = re.compile(rf"\*\*/?|\\.|\[(?:\^|(?!\^))(?:{_MEMBER}(?:-{_MEMBER})?)+\]|.")
+_WILDCARDS = {"*": "[^/]*", "?": "[^/]", "**": "(?:.*/)?", "**/": "(?:.*/)?"}
+
+
+class DockerIgnore:
+    """The rules of one build context. Paths outside the context are never excluded."""
+
+    def __init__(self, context: Path, lines: Iterable[str] = ()) -> None:
+        self._context = Path(os.path.abspath(context))  # noqa: PTH100 - a symbolic link is matched by its own name
+        self._rules: list[tuple[str, re.Pattern[str], bool]] = []
+        for number, line in enumerate(lines, 1):
+            if line.startswith("#") or not (text := line.strip()):
+                continue
+            pattern = text.removeprefix("!").strip()
+            try:
+                pattern = (posixpath.normpath(pattern).lstrip("/") or "/") if pattern else ""
+                self._rules.append((pattern, _compile(pattern), text.startswith("!")))
+            except re.error as error:
+                raise InvalidArgumentError(
+                    f"{context / FILE_NAME}:{number}: bad pattern {text!r}: {error.msg}"
+                ) from error
+
+    @classmethod
+    def load(cls, context: Path) -> "DockerIgnore":
+        """Read the context's file; without one nothing is excluded."""
+        file = context / FILE_NAME
+        return cls(context, os.fsdecode(as_utf8(file.read_bytes())).split("\n") if file.exists() else ())
+
+    def excludes(self, path: Path) -> bool:
+        """Whether the last pattern that matches the path, or one of its parents, excludes it."""
+        name = self._name(path)
+        matching = (is_exception for _, regex, is_exception in reversed(self._rules) if regex.fullmatch(name))
+        return bool(name) and not next(matching, True)
+
+    def may_include_below(self, directory: Path) -> bool:
+        """Whether an exception could match below an excluded directory; if none can, it need not be read."""
+        name = f"{self._name(directory)}/"
+        prefixes = (re.split(r"[*?\[\\]", pattern)[0] for pattern, _, is_exception in self._rules if is_exception)
+        return any(prefix.startswith(name) or name.startswith(prefix) for prefix in prefixes)
+
+    def _name(self, path: Path) -> str:
+        """Return the path from the context's root, empty for the root itself and for what is outside."""
+        absolute = Path(os.path.abspath(path))  # noqa: PTH100 - as above
+        return "/".join(absolute.relative_to(self._context).parts) if absolute.is_relative_to(self._context) else ""
+
+
+def _compile(pattern: str) -> re.Pattern[str]:
+    """Translate Go's ``filepath.Match`` syntax, with ``**``, to an expression for a path and all that is below it."""
+    tokens = _TOKEN.findall(pattern)
+    if not tokens:
+        raise re.error("an exception needs a pattern")
+    parts = [_translate(token) for token in tokens]
+    if tokens[-1] == "**":
+        parts[-1] = ".*"
+    elif tokens[0] == "**" and not any(token[0] in "*?[]\\" for token in tokens[1:]):
+        parts[0] = ".*"  # Docker takes "**.log" for a suffix
+    return re.compile(f"{''.join(parts)}(?:/.*)?", re.DOTALL)
+
+
+def _translate(token: str) -> str:
+    if token in ("[", "\\"):
+        raise re.error("syntax error in pattern")
+    if token.startswith("["):
+        negation = "^" if token.startswith("[^") else ""
+        members = re.findall(r"\\.|.", token[1 + len(negation) : -1])
+        return f"[{negation}{''.join('-' if member == '-' else re.escape(member[-1]) for member in members)}]"
+    return _WILDCARDS.get(token) or re.escape(token[-1])
