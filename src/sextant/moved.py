@@ -172,6 +172,8 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.store.rewriting": "sextant.store.disk.compaction",
     "sextant.store.segment": "sextant.store.disk.segment",
     "sextant.store.takeover": "sextant.store.disk.sqlite_upgrade",
+    "sextant.telemetry.ottl.functions.murmur": ("sextant.telemetry.ottl.functions.hashes",),
+    "sextant.telemetry.ottl.functions.xxh3": ("sextant.telemetry.ottl.functions.hashes",),
     "sextant.wire.http.telemetry": "sextant.wire.http.observer",
     "sextant.store.crc32c": "sextant.foundation.crc32c",
     "sextant.api.strategies.fixed": "sextant.api.strategies.immutable",
@@ -461,9 +463,11 @@ A package's row is a prefix rule for the modules below it. The longest matching 
 """
 
 RENAMED: dict[str, str] = {
+    "sextant.foundation.crc32c:checksums": "sextant.metrics.tsdb.prometheus.decoding:checksums",
     "sextant.node.cleanup.sweep:Housekeeper": "Sweeper",
     "sextant.node.machine.heartbeat:NodeStatusKeeper": "NodeHeartbeat",
     "sextant.runtime.pods.sandboxes:Keeper": "SandboxContainers",
+    "sextant.store.raft_log.records:crc32c": "sextant.foundation.crc32c:checksum",
 }
 """Old name to new name. The module is given by its current path, or by its old one if it was split or removed.
 

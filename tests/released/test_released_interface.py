@@ -51,4 +51,5 @@ def test_every_name_of_the_latest_release_is_there(latest_release):
         text=True,
         check=False,
     )
-    assert (done.returncode, done.stdout.split(), done.stderr) == (0, [], "")
+    removed = [line for line in (HERE / "removed.txt").read_text().splitlines() if line and not line.startswith("#")]
+    assert (done.returncode, sorted(done.stdout.split()), done.stderr) == (0, sorted(removed), "")

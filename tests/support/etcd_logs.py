@@ -1,8 +1,9 @@
 """Write-ahead logs as an etcd writes them, for tests."""
 
+from sextant.foundation.crc32c import checksum
 from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.raft_log import read_raft_log
-from sextant.store.raft_log.records import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE, crc32c
+from sextant.store.raft_log.records import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
 from sextant.wire.proto.codec import encode_varint
 
 MEMBER, CLUSTER = 2**63 + 5, 9
@@ -34,7 +35,7 @@ class LogWriter:
         self.record(METADATA, self.metadata)
 
     def record(self, kind, data=b""):
-        self.crc = crc32c(data, self.crc)
+        self.crc = checksum(data, self.crc)
         body = numbers(kind, self.crc) + (b"\x1a" + encode_varint(len(data)) + data if data else b"")
         padding = -len(body) % 8
         length = len(body) | (0x80 | padding) << 56 if padding else len(body)
@@ -71,5 +72,5 @@ class LogWriter:
         conf_state = b"".join(b"\x08" + encode_varint(voter) for voter in voters)
         state = b"\x0a" + encode_varint(len(conf_state)) + conf_state + b"\x10" + encode_varint(index) + b"\x18\x02"
         data = b"\x12" + encode_varint(len(state)) + state
-        file = numbers(crc32c(data)) + b"\x12" + encode_varint(len(data)) + data
+        file = numbers(checksum(data)) + b"\x12" + encode_varint(len(data)) + data
         (self.snapshots / f"{2:016x}-{index:016x}.snap").write_bytes(file)

@@ -4,17 +4,16 @@ CRC-32C over every change that is left after compaction, in the order of revisio
 ``KeyValue`` message. Verified against etcd by a test.
 """
 
-import importlib
 from collections.abc import Callable, Iterable, Iterator
 from struct import Struct
 from typing import NamedTuple
 
+from sextant.foundation.crc32c import checksum
 from sextant.store.engine import KeyValue
 from sextant.store.etcd_proto.encode import kv_body
 from sextant.store.log import TOMBSTONE, Row
 from sextant.store.mvcc import MAX_SUB
 
-BLOCK_BYTES = 1 << 20
 _REVISION = Struct(">qcq")
 _BUCKET = b"key"
 
@@ -40,16 +39,11 @@ def hash_keys(scan: Callable[[], Iterable[Row]], compact_revision: int, revision
 
 
 def crc32c(pieces: Iterable[bytes]) -> int:
-    # numpy takes longer to load than the rest of the program: only who hashes waits for it
-    checksum = importlib.import_module("sextant.foundation.crc32c").checksum
-    crc, block, size = 0, list[bytes](), 0
+    """Return the CRC-32C of the pieces, concatenated."""
+    crc = 0
     for piece in pieces:
-        block.append(piece)
-        size += len(piece)
-        if size >= BLOCK_BYTES:
-            crc = checksum(b"".join(block), crc)
-            block, size = [], 0
-    return int(checksum(b"".join(block), crc))
+        crc = checksum(piece, crc)
+    return crc
 
 
 def _counts(row: Row, compact_revision: int, revision: int, kept: set[int]) -> bool:

@@ -5,9 +5,10 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from sextant.foundation.crc32c import checksum
 from sextant.store.errors import CorruptLogError
 from sextant.store.etcd_proto.messages import SCHEMA as API
-from sextant.store.raft_log.records import ENTRY, METADATA, SNAPSHOT, STATE, Record, crc32c, read_records
+from sextant.store.raft_log.records import ENTRY, METADATA, SNAPSHOT, STATE, Record, read_records
 from sextant.wire.proto.codec import Fields, Message, ProtoError, Schema
 
 _SCHEMA: Final = Schema(
@@ -178,7 +179,7 @@ def _newest_snapshot(directory: Path) -> tuple[int, Sequence[int]]:
     for path in sorted(directory.glob("*.snap"), reverse=True):
         try:
             file = _SCHEMA["SnapshotFile"].decode(path.read_bytes())
-            if file.get("data") and crc32c(file["data"]) == file.get("crc"):
+            if file.get("data") and checksum(file["data"]) == file.get("crc"):
                 metadata = _SCHEMA["Snapshot"].decode(file["data"])["metadata"]
                 return metadata["index"], metadata["conf_state"].get("voters", [])
         except (ProtoError, KeyError):

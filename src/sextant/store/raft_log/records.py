@@ -5,12 +5,12 @@ length's upper byte tells how many zeros. Files are made with zeros in advance, 
 is the CRC-32C of all data from the beginning of the log to here; each file begins with that of the ones before.
 """
 
-import importlib
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from sextant.foundation.crc32c import checksum
 from sextant.store.errors import CorruptLogError
 from sextant.wire.proto.codec import ProtoError, decode_varint
 
@@ -59,16 +59,11 @@ def read_records(paths: Sequence[Path]) -> Iterator[tuple[Path, Record]]:
             crc = block[-1].crc
 
 
-def crc32c(data: bytes, crc: int = 0) -> int:
-    # numpy takes longer to load than most logs to read
-    return int(importlib.import_module("sextant.foundation.crc32c").checksum(data, crc))
-
-
 def _whole(block: Sequence[Record], crc: int) -> int:
     """Return how many records of a block are whole; data that is damaged spoils the checksums of all that follow."""
 
     def differs(count: int) -> bool:
-        return count > 0 and crc32c(b"".join(record.data for record in block[:count]), crc) != block[count - 1].crc
+        return count > 0 and checksum(b"".join(record.data for record in block[:count]), crc) != block[count - 1].crc
 
     if not differs(len(block)):
         return len(block)

@@ -9,8 +9,8 @@ from opentelemetry.proto.logs.v1.logs_pb2 import ResourceLogs
 
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.errors import EvalError, ParseError
+from sextant.telemetry.ottl.functions.hashes import xxh3_64, xxh3_128
 from sextant.telemetry.ottl.functions.standard import functions_for
-from sextant.telemetry.ottl.functions.xxh3 import xxh3_64, xxh3_128
 from sextant.telemetry.ottl.signature import Environment
 from sextant.telemetry.ottl.statements import Parser
 from sextant.telemetry.ottl.values import Map, Slice, get_value, raw, set_value

@@ -7,13 +7,12 @@ from typing import Final
 
 import numpy as np
 
-from sextant.foundation.crc32c import checksums
 from sextant.metrics.model.samples import ABSENT
 from sextant.metrics.tsdb.core.errors import Damage, DamagedError
 from sextant.metrics.tsdb.disk.sections import map_file
 from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.prometheus.chunks import Samples, decode_chunks
-from sextant.metrics.tsdb.prometheus.decoding import Decoder
+from sextant.metrics.tsdb.prometheus.decoding import Decoder, checksums
 from sextant.metrics.tsdb.prometheus.indexfile import IndexedSeries, read_index
 
 CHUNKS_MAGIC: Final = 0x85BD40DD

@@ -6,7 +6,6 @@ from typing import BinaryIO, Final
 
 import numpy as np
 
-from sextant.foundation.crc32c import checksums
 from sextant.foundation.files import fsync_dir, make_dir
 from sextant.metrics.model.samples import is_absent
 from sextant.metrics.tsdb.core.merge import Found
@@ -15,7 +14,7 @@ from sextant.metrics.tsdb.disk.meta import BlockMeta, Compaction, Stats, encode_
 from sextant.metrics.tsdb.disk.sections import create_file, sync_file
 from sextant.metrics.tsdb.prometheus.blockfiles import CHUNKS_MAGIC
 from sextant.metrics.tsdb.prometheus.chunks import Encoding
-from sextant.metrics.tsdb.prometheus.decoding import encode_uvarint
+from sextant.metrics.tsdb.prometheus.decoding import checksums, encode_uvarint
 from sextant.metrics.tsdb.prometheus.histograms import encode_histograms
 from sextant.metrics.tsdb.prometheus.indexfile import ChunkPlace
 from sextant.metrics.tsdb.prometheus.indexwriter import write_index

@@ -3,6 +3,10 @@
 import struct
 from typing import Final
 
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.foundation.crc32c import checksum
 from sextant.prometheus.model.labels import Labels
 
 _FLOAT: Final = struct.Struct(">d")
@@ -80,3 +84,9 @@ def encode_uvarint(number: int) -> bytes:
 
 def encode_varint(number: int) -> bytes:
     return encode_uvarint(number << 1 if number >= 0 else (-number << 1) - 1)
+
+
+def checksums(data: NDArray[np.uint8], starts: NDArray[np.int64], sizes: NDArray[np.int64]) -> NDArray[np.uint32]:
+    """Return the CRC-32C of each slice of ``data``."""
+    whole, slices = data.tobytes(), zip(starts.tolist(), sizes.tolist(), strict=True)
+    return np.array([checksum(whole[start : start + size]) for start, size in slices], np.uint32)

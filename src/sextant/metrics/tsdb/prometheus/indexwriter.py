@@ -7,9 +7,9 @@ from typing import BinaryIO, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.foundation.crc32c import checksum, checksums
+from sextant.foundation.crc32c import checksum
 from sextant.metrics.tsdb.disk.sections import create_file, sync_file
-from sextant.metrics.tsdb.prometheus.decoding import encode_uvarint, encode_varint
+from sextant.metrics.tsdb.prometheus.decoding import checksums, encode_uvarint, encode_varint
 from sextant.metrics.tsdb.prometheus.indexfile import MAGIC, ChunkPlace
 from sextant.prometheus.model.labels import Labels
 

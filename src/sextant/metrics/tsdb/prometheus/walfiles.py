@@ -8,9 +8,9 @@ import cramjam
 import numpy as np
 import zstandard
 
-from sextant.foundation.crc32c import checksums
 from sextant.metrics.tsdb.core.errors import Damage
 from sextant.metrics.tsdb.disk.sections import map_file
+from sextant.metrics.tsdb.prometheus.decoding import checksums
 
 PAGE_BYTES: Final = 32 << 10
 MOST_RECORD_BYTES: Final = 256 << 20
@@ -49,7 +49,6 @@ def _read_file(path: Path, report: Callable[[Damage], None]) -> Iterator[bytes]:
     fragments = list(_fragments(data))
     starts = np.array([at + _HEAD_BYTES for at, _ in fragments], np.int64)
     sizes = np.array([size for _, size in fragments], np.int64)
-    # all at once: one by one would take most of the time
     found = checksums(np.frombuffer(data, np.uint8), starts, sizes).tolist()
     pieces: list[memoryview] = []
     damaged_page = -1

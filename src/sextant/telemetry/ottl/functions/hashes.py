@@ -6,9 +6,10 @@ import ipaddress
 import struct
 from typing import Final
 
+import mmh3
+import xxhash
+
 from sextant.telemetry.ottl.errors import EvalError
-from sextant.telemetry.ottl.functions.murmur import murmur32, murmur128
-from sextant.telemetry.ottl.functions.xxh3 import xxh3_64, xxh3_128
 from sextant.telemetry.ottl.signature import INT, STRING, Functions, declare
 
 HASHES: Final[Functions] = {}
@@ -45,6 +46,22 @@ def fnv(value: str) -> int:
     for byte in value.encode():
         digest = (digest ^ byte) * _FNV_PRIME & (1 << 64) - 1
     return digest - (1 << 64) if digest >> 63 else digest
+
+
+def murmur32(data: bytes) -> int:
+    return mmh3.hash(data, signed=False)
+
+
+def murmur128(data: bytes) -> tuple[int, int]:
+    return mmh3.hash64(data, signed=False)
+
+
+def xxh3_64(data: bytes) -> int:
+    return xxhash.xxh3_64_intdigest(data)
+
+
+def xxh3_128(data: bytes) -> int:
+    return xxhash.xxh3_128_intdigest(data)
 
 
 @declare(HASHES, "Murmur3Hash", _VALUE)
