@@ -1,4 +1,4 @@
-"""The metrics system: it scrapes, stores, answers PromQL, and alerts. Upstream counterpart: Prometheus.
+"""The metrics server: scraping, storage, PromQL and alerting. Upstream counterpart: Prometheus.
 
 ``Database`` reads stored samples without a server.
 """

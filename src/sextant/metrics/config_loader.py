@@ -1,4 +1,4 @@
-"""``prometheus.yml`` and the files that it names, read together, so that all of them take effect or none."""
+"""Loads ``prometheus.yml`` and the files it refers to together, so that a reload is all or nothing."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -23,7 +23,7 @@ Stamp = Mapping[str, tuple[int, int]]
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
-    """A configuration with everything that it names."""
+    """A configuration together with the scrape jobs and rule groups of the files it refers to."""
 
     config: Config
     jobs: Sequence[ScrapeConfig]
@@ -44,12 +44,12 @@ def dialect(flags: Flags, functions: tuple[Function, ...] = ()) -> Dialect:
 
 
 def load(flags: Flags, external_url: str, registry: Registry, functions: tuple[Function, ...] = ()) -> Loaded:
-    """Read all files.
+    """Load the configuration, scrape config files and rule files.
 
     Raises:
-        OSError: one cannot be read.
-        SettingsError: Prometheus would refuse one.
-        RulesError: so it would a file of rules.
+        OSError: a file cannot be read.
+        SettingsError: the configuration is invalid.
+        RulesError: a rule file is invalid.
 
     """
     config = read(Path(flags.text("config.file")), registry, os.environ, is_agent=flags.is_on("agent"))
@@ -82,7 +82,7 @@ def rule_files(config: Config) -> list[Path]:
 
 
 def stamps(flags: Flags, config: Config | None) -> Stamp:
-    """Return when the files were written last, to see whether they have changed."""
+    """Return the modification times of the configuration files, for change detection."""
     paths = [Path(flags.text("config.file"))]
     if config is not None:
         patterns = config.scrape_config_files
@@ -99,7 +99,7 @@ def stamps(flags: Flags, config: Config | None) -> Stamp:
 
 
 def storage_options(flags: Flags, config: Config | None) -> Options:
-    """Return how samples are kept: as the configuration says, else the flags."""
+    """Return the TSDB options. The configuration file takes precedence over flags."""
     name = "agent" if flags.is_on("agent") else "tsdb"
     options = Options(
         min_block_duration=flags.number("storage.tsdb.min-block-duration"),

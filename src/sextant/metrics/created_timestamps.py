@@ -13,7 +13,7 @@ _MOST_KNOWN: Final = 1_000_000
 
 
 class ZeroingStorage:
-    """Stands in front of a storage, which refuses a zero that comes too late."""
+    """Storage wrapper that inserts a zero sample at each counter's start time. The storage rejects late zeros."""
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage

@@ -1,4 +1,4 @@
-"""How the metrics system is made, and the program prometheus."""
+"""Factories for the metrics server component and the ``prometheus`` program."""
 
 import sys
 from collections.abc import Mapping, Sequence
@@ -21,7 +21,7 @@ _LEVELS: Final = {"warn": "warning"}
 
 
 class MetricsConfig(msgspec.Struct, frozen=True):
-    """The metrics system. ``flags`` are others of Prometheus', by their names."""
+    """Configuration of the metrics server. ``flags`` holds further Prometheus flags by name."""
 
     config_file: Path = Path("prometheus.yml")
     data: Path = Path("data")

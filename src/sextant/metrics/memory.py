@@ -1,4 +1,4 @@
-"""A storage in memory, for tests and for what need not outlive its process."""
+"""An in-memory sample storage, for tests and temporary data."""
 
 import math
 from bisect import bisect_left, bisect_right
@@ -28,7 +28,7 @@ class _Series:
 
 
 class MemoryStorage:
-    """Holds samples in order of time; older ones than the last of their series are refused. It is for one thread."""
+    """In-memory storage that rejects out-of-order samples. Not thread-safe."""
 
     def __init__(self) -> None:
         self._series: dict[Labels, _Series] = {}
@@ -80,7 +80,7 @@ class MemoryStorage:
         ]
 
     def _candidates(self, matcher_sets: Sequence[Sequence[Matcher]]) -> Iterable[_Series]:
-        """Return the series of one metric where that is asked for, else all."""
+        """Return the series of one metric if the matchers select by name, otherwise all series."""
         if len(matcher_sets) == 1:
             for matcher in matcher_sets[0]:
                 if matcher.name == NAME and matcher.op is MatchOp.EQUAL:
@@ -109,7 +109,7 @@ def _is_same(old: float | Histogram, new: float | Histogram) -> bool:
 
 
 def _with_hint(histogram: Histogram, before: float | Histogram | None) -> Histogram:
-    """Return a counter with what the sample before it tells: "no reset" is sure, a reset is left to whoever reads both."""
+    """Set a counter histogram's reset hint from the previous sample. Only "no reset" is set; readers detect resets."""
     is_next = isinstance(before, Histogram) and continues(before, histogram)
     return replace(histogram, reset_hint=ResetHint.NO_RESET if is_next else ResetHint.UNKNOWN)
 

@@ -1,4 +1,4 @@
-"""What a query may cost, and what it is likely to."""
+"""Query cost limits and cost estimation."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ from sextant.prometheus.model.labels import Matcher
 
 @dataclass(frozen=True, slots=True)
 class Budget:
-    """The ceilings of one query, of the API or of a rule. ``series`` and ``samples_read`` of 0 are unlimited."""
+    """The limits of one API or rule query. For ``series`` and ``samples_read``, 0 means unlimited."""
 
     seconds: float = 120.0
     samples: int = 50_000_000
@@ -29,7 +29,7 @@ class Budget:
 
 
 class Estimate(MemoryStorage):
-    """An empty storage that counts, from the index of ``source``, what a query would have read there."""
+    """A storage that returns no data, but estimates from the index of ``source`` how much a query would read."""
 
     def __init__(self, source: Queryable, scrape_seconds: float) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""The record of queries: the engine's metrics, and the file that ``query_log_file`` names."""
+"""The query log (``query_log_file``) and the engine's self-metrics."""
 
 import logging
 import os
@@ -16,7 +16,7 @@ _BOUNDS: Final = (0.001, 0.01, 0.1, 1, 10, 60)
 
 
 class QueryLog:
-    """One JSON object a query. The file is opened anew at every reload, so that it can be rotated."""
+    """The query log, in JSON Lines. The file is reopened on every reload, so that it can be rotated."""
 
     def __init__(self) -> None:
         self.meter = Meter()
@@ -27,7 +27,7 @@ class QueryLog:
         self._file: BinaryIO | None = None
 
     def open(self, name: str) -> None:
-        """Write to this file from now on; to none for an empty name."""
+        """Switch to this log file. An empty name turns logging off."""
         file = os.fdopen(os.open(name, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "ab", 0) if name else None
         self.close()
         self._file = file

@@ -1,4 +1,4 @@
-"""``prometheus.yml`` as a whole: read strictly, in the original's words, and shown without secrets.
+"""The ``prometheus.yml`` configuration: strict parsing with Prometheus' error messages, and redacted output.
 
-The part that says what is scraped is ``sextant.prometheus``'s. Upstream counterpart: Prometheus' ``config``.
+The scrape sections are in ``sextant.prometheus``. Upstream counterpart: Prometheus' ``config``.
 """

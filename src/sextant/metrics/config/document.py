@@ -22,7 +22,7 @@ _NOT_FOR_AGENTS: Final = ("alerting", "rule_files", "remote_read")
 
 @dataclass(slots=True, kw_only=True)
 class Config(Settings):
-    """Everything that ``prometheus.yml`` says. Read it with ``parse`` or ``read``."""
+    """A parsed ``prometheus.yml``. Create it with ``parse`` or ``read``."""
 
     global_: Global = field(default_factory=Global, metadata={"key": "global"})
     runtime: Runtime = field(default_factory=Runtime)
@@ -41,7 +41,7 @@ class Config(Settings):
     otlp: Otlp = field(default_factory=Otlp)
 
     def check(self) -> None:
-        """Let the jobs inherit, and refuse names that stand twice."""
+        """Apply the global defaults to the jobs, and reject duplicate names."""
         self.global_.check()
         for kind, files in (("rule", self.rule_files), ("scrape config", self.scrape_config_files)):
             for name in files:
@@ -68,10 +68,10 @@ def _check_names(direction: str, remotes: "list[RemoteWrite] | list[RemoteRead]"
 
 
 def parse(text: str | bytes, registry: Registry | None = None, environment: Mapping[str, str] | None = None) -> Config:
-    """Read a document; names of files stay as they are. External labels may name variables of ``environment``.
+    """Parse a configuration, leaving file paths unresolved. External labels may use variables of ``environment``.
 
     Raises:
-        SettingsError: Prometheus would refuse it; the words are its own.
+        SettingsError: the configuration is invalid; the message is Prometheus'.
 
     """
     config = load(text, Config, _kinds(registry))
@@ -82,7 +82,7 @@ def parse(text: str | bytes, registry: Registry | None = None, environment: Mapp
 
 
 def expand(text: str, environment: Mapping[str, str]) -> str:
-    """Replace ``$NAME`` and ``${NAME}`` by the values of variables, and ``$$`` by a dollar; what is not set is empty."""
+    """Expand ``$NAME`` and ``${NAME}``, and ``$$`` to a dollar sign. Unset variables expand to an empty string."""
     return _VARIABLE.sub(lambda match: "$" if match[0] == "$$" else environment.get(match[1] or match[2], ""), text)
 
 
@@ -93,7 +93,7 @@ def read(
     *,
     is_agent: bool = False,
 ) -> Config:
-    """Read a file; names of files in it are meant from its directory. See ``parse``.
+    """Read a configuration file, resolving relative paths against its directory. See ``parse``.
 
     Raises:
         OSError: the file cannot be read.
@@ -114,11 +114,11 @@ def read(
 
 
 def all_scrape_configs(config: Config, registry: Registry | None = None) -> list[ScrapeConfig]:
-    """Return the jobs of a configuration and of the files that it names, which are read at every call.
+    """Return all scrape jobs, including those in ``scrape_config_files``, which are reread on every call.
 
     Raises:
         OSError: a file cannot be read.
-        SettingsError: a file does not fit, or has a job that is there already.
+        SettingsError: a file is invalid, or repeats a job name.
 
     """
     jobs = list(config.scrape_configs)

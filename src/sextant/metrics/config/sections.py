@@ -1,4 +1,4 @@
-"""The sections of ``prometheus.yml`` beside the scrapes: alerting, storage, remote storages, OTLP, tracing."""
+"""The non-scrape sections of ``prometheus.yml``: alerting, storage, remote write and read, OTLP and tracing."""
 
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
@@ -30,13 +30,13 @@ WRITE_2: Final = "io.prometheus.write.v2.Request"
 
 @dataclass(slots=True, kw_only=True)
 class Runtime(Settings):
-    """``runtime``: ``gogc`` has no meaning here and is kept as it is."""
+    """``runtime``. ``gogc`` is accepted but has no effect."""
 
     gogc: int = 75
     log_level: str = "info"
 
     def check(self) -> None:
-        """Refuse a level that there is not."""
+        """Reject an unknown log level."""
         self.log_level = self.log_level.lower()
         if self.log_level not in {"debug", "info", "warn", "error"}:
             raise SettingsError(f"unrecognized log level {self.log_level}")
@@ -44,7 +44,7 @@ class Runtime(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class SigV4(Settings):
-    """Signatures for Amazon's services."""
+    """``sigv4``: AWS Signature Version 4 settings."""
 
     go_type: ClassVar[str] = "sigv4.plain"
 
@@ -60,7 +60,7 @@ class SigV4(Settings):
     tags: dict[str, str] = field(default_factory=dict)
 
     def check(self) -> None:
-        """Refuse half a pair of keys."""
+        """Require both or neither of the access key and the secret key."""
         if bool(self.access_key) != bool(self.secret_key):
             raise SettingsError(
                 "must provide a AWS SigV4 Access key and Secret Key if credentials are specified in the SigV4 config"
@@ -69,7 +69,7 @@ class SigV4(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Alertmanager(Settings):
-    """One item of ``alertmanagers``: where some are found, and how they are spoken to."""
+    """One item of ``alertmanagers``: service discovery and HTTP client settings."""
 
     http: HttpClient = field(default_factory=HttpClient, metadata=INLINE)
     sigv4: SigV4 | None = None
@@ -86,7 +86,7 @@ class Alertmanager(Settings):
     discovery: FoundKinds = field(default_factory=FoundKinds, metadata=INLINE)
 
     def check(self) -> None:
-        """Refuse the old API, two ways to authenticate, and targets that are URLs."""
+        """Reject API versions other than v2, multiple authentication methods, and targets that are URLs."""
         if self.api_version != "v2":
             raise SettingsError(f"expected Alertmanager api version to be one of [v2] but got {self.api_version}")
         self.http.check()
@@ -106,7 +106,7 @@ class Alerting(Settings):
     alertmanagers: list[Alertmanager] = field(default_factory=list)
 
     def validate(self, names: NameScheme) -> None:
-        """Validate all rules."""
+        """Validate all relabeling rules."""
         for rule in self.alert_relabel_configs:
             rule.validate(names)
         for manager in self.alertmanagers:
@@ -116,14 +116,14 @@ class Alerting(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Retention(Settings):
-    """How long, and how much, is kept."""
+    """``storage.tsdb.retention``: limits by time, size and percentage of the disk."""
 
     time: Duration = _NONE
     size: Size = _UNLIMITED
     percentage: float = 0.0
 
     def check(self) -> None:
-        """Refuse what is no size and no percentage."""
+        """Reject a negative size and a percentage out of range."""
         if self.size < 0:
             raise SettingsError(f"'storage.tsdb.retention.size' must be greater than or equal to 0, got {self.size}")
         if not 0 <= self.percentage <= 100:
@@ -134,7 +134,7 @@ class Retention(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class ChunkEncoding(Settings):
-    """How the original encodes floats; accepted, as our blocks have one encoding."""
+    """Prometheus' float chunk encoding. Accepted but ignored, as Sextant's blocks have one encoding."""
 
     go_type: ClassVar[str] = "config.ChunkEncodingConfig"
 
@@ -151,7 +151,7 @@ class Tsdb(Settings):
     retention: Retention = field(default_factory=Retention)
 
     def check(self) -> None:
-        """Refuse an encoding that there is not."""
+        """Reject an unknown chunk encoding."""
         if self.chunk_encoding.floats not in {"", "xor", "xor2"}:
             raise SettingsError(
                 "'storage.tsdb.chunk_encoding.floats' must be 'xor' or 'xor2', or the field must be omitted entirely, "
@@ -192,7 +192,7 @@ class Tracing(Settings):
     timeout: Duration = _NONE
 
     def check(self) -> None:
-        """Refuse what is sent nowhere."""
+        """Validate the tracing client settings."""
         if self.client_type not in {"http", "grpc"}:
             raise SettingsError(f"expected tracing client type to be to be http or grpc, but got {self.client_type}")
         check_headers(self.headers, "custom authorization header configuration is not yet supported")
@@ -204,7 +204,7 @@ class Tracing(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Queue(Settings):
-    """``queue_config``: how much is sent at once, and what waits."""
+    """``queue_config``: shards, capacity, batch size and backoff of a remote-write queue."""
 
     go_type: ClassVar[str] = "config.QueueConfig"
 
@@ -219,7 +219,7 @@ class Queue(Settings):
     sample_age_limit: Duration = _NONE
 
     def check(self) -> None:
-        """Refuse a queue through which nothing goes."""
+        """Reject queue sizes and shard counts that would prevent sending."""
         for name in ("max_shards", "min_shards"):
             if getattr(self, name) <= 0:
                 raise SettingsError(f"remote write queue {name} must be positive")
@@ -245,14 +245,14 @@ class SentMetadata(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class ManagedIdentity(Settings):
-    """An identity that Azure knows."""
+    """Azure managed identity settings."""
 
     client_id: str = ""
 
 
 @dataclass(slots=True, kw_only=True)
 class AzureOAuth(Settings):
-    """An application that Azure knows."""
+    """Azure OAuth client credentials."""
 
     client_id: str = ""
     client_secret: Secret = NO_SECRET
@@ -261,14 +261,14 @@ class AzureOAuth(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class AzureSdk(Settings):
-    """Credentials that Azure's library finds."""
+    """Settings for Azure SDK default credentials."""
 
     tenant_id: str = ""
 
 
 @dataclass(slots=True, kw_only=True)
 class WorkloadIdentity(Settings):
-    """A service account that Azure trusts."""
+    """Azure workload identity settings."""
 
     client_id: str = ""
     tenant_id: str = ""
@@ -277,7 +277,7 @@ class WorkloadIdentity(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class AzureCertificate(Settings):
-    """An application that shows a certificate."""
+    """Azure certificate authentication settings."""
 
     client_id: str = ""
     tenant_id: str = ""
@@ -340,7 +340,7 @@ class RemoteWrite(Settings):
     convert_nhcb_to_classic: bool = False
 
     def check(self) -> None:
-        """Refuse what goes nowhere, and two ways to authenticate."""
+        """Reject an empty URL, reserved headers and multiple authentication methods."""
         if not self.url:
             raise SettingsError("url for remote_write is empty")
         check_headers(self.headers, _AUTHORIZATION_WORDS)
@@ -381,7 +381,7 @@ class RemoteRead(Settings):
     filter_external_labels: bool = True
 
     def check(self) -> None:
-        """Refuse what asks nobody."""
+        """Reject an empty URL, reserved headers and invalid HTTP client settings."""
         if not self.url:
             raise SettingsError("url for remote_read is empty")
         check_headers(self.headers, _AUTHORIZATION_WORDS)
@@ -398,7 +398,7 @@ TRANSLATIONS: Final = (
 
 @dataclass(slots=True, kw_only=True)
 class Otlp(Settings):
-    """``otlp``: how metrics of OpenTelemetry become series."""
+    """``otlp``: how OpenTelemetry metrics are translated to series."""
 
     promote_all_resource_attributes: bool = False
     promote_resource_attributes: list[str] = field(default_factory=list)
@@ -411,7 +411,7 @@ class Otlp(Settings):
     label_name_preserve_multiple_underscores: bool = True
 
     def check(self) -> None:
-        """Refuse attributes that are promoted twice or not at all."""
+        """Reject conflicting, duplicate or empty resource attribute promotions."""
         if self.promote_all_resource_attributes:
             if self.promote_resource_attributes:
                 raise SettingsError(
@@ -427,10 +427,10 @@ class Otlp(Settings):
         self.promote_resource_attributes = _attributes("promote", self.promote_resource_attributes, "promoted")
 
     def validate(self, names: NameScheme) -> None:
-        """Refuse a strategy that there is not, or that makes names which are not valid.
+        """Reject a translation strategy that is unknown or incompatible with the name validation scheme.
 
         Raises:
-            SettingsError: in Prometheus' words.
+            SettingsError: with Prometheus' message.
 
         """
         strategy = quoted(self.translation_strategy)

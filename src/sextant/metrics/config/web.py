@@ -78,7 +78,7 @@ class HTTPServer(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class RateLimit(Settings):
-    """One request each ``interval``, and up to ``burst`` at once."""
+    """Rate limit: one request per ``interval``, with bursts of up to ``burst``."""
 
     go_type: ClassVar[str] = "web.RateLimiterConfig"
 
@@ -88,7 +88,7 @@ class RateLimit(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class WebConfig(Settings):
-    """The whole file."""
+    """The content of the ``--web.config.file`` file."""
 
     go_type: ClassVar[str] = "web.Config"
 

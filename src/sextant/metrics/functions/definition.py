@@ -28,10 +28,10 @@ class UserFunction:
         return replace(self.signature, body=lambda given, _check: self.evaluate(given))
 
     def evaluate(self, given: RangeInput | VectorInput) -> Floats:
-        """Return a value for each series and step, NaN where there is none.
+        """Return a value for each series and step, or NaN where there is none.
 
         Raises:
-            QueryError: the function raised, or returned something else.
+            QueryError: the function raised an exception or returned an invalid result.
 
         """
         try:

@@ -1,4 +1,4 @@
-"""The server's side of the worker: a function that crashes, leaks or never returns fails its query and nothing else."""
+"""Runs user functions in a worker process, so that one that crashes, leaks or hangs fails only its own query."""
 
 import subprocess
 import sys

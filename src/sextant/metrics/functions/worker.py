@@ -1,4 +1,7 @@
-"""The worker process: ``worker DESCRIPTOR SOURCE...``. It sends its signatures, then answers calls; a text is an error."""
+"""The worker process for user functions: ``worker DESCRIPTOR SOURCE...``.
+
+It sends the functions' signatures, then answers calls. A string response is an error message.
+"""
 
 import os
 import resource

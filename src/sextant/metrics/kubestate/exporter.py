@@ -45,7 +45,7 @@ KINDS: Final[Mapping[ResourceType, Callable[[JSONObject], Iterable[Point]]]] = {
 
 
 class StateExporter:
-    """A component and an HTTP handler. It reads neither Secrets nor ConfigMaps."""
+    """The kube-state-metrics exporter: a component and HTTP handler. It reads neither Secrets nor ConfigMaps."""
 
     def __init__(self, kubeconfig: Path) -> None:
         self._kubeconfig = kubeconfig

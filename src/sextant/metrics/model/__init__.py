@@ -1,5 +1,5 @@
-"""What the parts of the metrics system say to each other: samples as columns, and a storage's interface.
+"""Shared types of the metrics server: columnar samples and the storage interfaces.
 
-Pure data, no I/O. PromQL reads through ``storage.Queryable`` and knows no storage; rules, remote write and OTLP write through
-``storage.Appendable`` and know none either. Labels, matchers and histograms are ``sextant.prometheus``'s.
+PromQL reads through ``storage.Queryable``; rules, remote write and OTLP write through ``storage.Appendable``. Labels,
+matchers and histograms come from ``sextant.prometheus``.
 """

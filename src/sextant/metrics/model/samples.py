@@ -1,4 +1,4 @@
-"""Samples as columns: series that share their times stand in one matrix, so that a query works on all of them at once."""
+"""Columnar samples: series with the same timestamps share one matrix, so that queries can be vectorized."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -11,9 +11,9 @@ from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
 STALE_BITS: Final = 0x7FF0000000000002
-"""The NaN that says "this series ended here". NaNs are told apart by their bits alone; a computed NaN is a value."""
+"""Bit pattern of the stale marker, a special NaN. Other NaNs are ordinary values."""
 ABSENT_BITS: Final = 0x7FF00000000000A5
-"""The NaN that says "this series has no sample at this time". It never leaves the process."""
+"""Bit pattern of the NaN that means "no sample at this timestamp". It is internal to the process."""
 
 STALE: Final = float(np.uint64(STALE_BITS).view(np.float64))
 ABSENT: Final = float(np.uint64(ABSENT_BITS).view(np.float64))
@@ -33,17 +33,17 @@ def is_absent(values: NDArray[np.float64]) -> NDArray[np.bool_]:
 
 @dataclass(frozen=True, slots=True)
 class SeriesGroup:
-    """Series with the times that they share. No series stands in two groups of one answer.
+    """Series that share their timestamps. A series is in only one group of a result.
 
-    ``values[i, j]`` is the sample of ``labels[i]`` at ``times[j]``, or ``ABSENT``. ``histograms`` has, for a series that holds
-    native histograms, those by the index of their time; ``values`` is ``ABSENT`` there, or ``STALE``.
+    ``values[i, j]`` is the sample of ``labels[i]`` at ``times[j]``, or ``ABSENT``. Native histograms are in
+    ``histograms``; ``values`` is ``ABSENT`` or ``STALE`` at their positions.
     """
 
     labels: Sequence[Labels]
     times: NDArray[np.int64]
-    """Milliseconds since 1970, ascending, none twice."""
+    """Unix milliseconds, strictly ascending."""
     values: NDArray[np.float64]
     histograms: Mapping[int, Mapping[int, Histogram]] = field(default_factory=dict)
-    """By the series' index, then by the time's."""
+    """Native histograms by series index, then by timestamp index."""
     start_times: NDArray[np.int64] | None = None
-    """When the counters began, where known: the shape of ``values``, 0 for unknown."""
+    """Counter start timestamps, in the shape of ``values``. 0 means unknown."""

@@ -1,4 +1,4 @@
-"""What a storage of samples offers to those who read it and to those who write it. Times are milliseconds since 1970."""
+"""The storage interfaces, ``Queryable`` and ``Appendable``. Times are Unix milliseconds."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ from sextant.prometheus.model.labels import Labels, Matcher
 
 @dataclass(frozen=True, slots=True)
 class Incomplete:
-    """What ``Queryable.select`` returns when a part of the storage did not answer."""
+    """A partial result of ``Queryable.select``, returned when part of the storage failed."""
 
     groups: Iterable[SeriesGroup]
     warnings: Sequence[str]
@@ -23,9 +23,9 @@ class Incomplete:
 
 
 class Queryable(Protocol):
-    """The reading side: plain calls that may take processor time, safe in another thread than the writer's.
+    """The read interface of a storage. Calls may be CPU-heavy, and are safe outside the writer's thread.
 
-    ``start`` and ``end`` are both included. Every list is sorted; ``limit`` 0 means all. Several ``matcher_sets`` mean "or".
+    ``start`` and ``end`` are inclusive. Lists are sorted, a ``limit`` of 0 means all, and ``matcher_sets`` are ORed.
     """
 
     def select(self, matchers: Sequence[Matcher], start: int, end: int) -> Iterable[SeriesGroup]:
@@ -47,7 +47,7 @@ class Queryable(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One sample of one series on its way into a storage."""
+    """A sample to append, with the labels of its series."""
 
     labels: Labels
     time: int
@@ -57,7 +57,7 @@ class Sample:
 
 
 class Refusal(StrEnum):
-    """Why a sample was not taken; the values are Prometheus' words."""
+    """Why a sample was rejected. The values are Prometheus' error messages."""
 
     OUT_OF_ORDER = "out of order sample"
     DUPLICATE = "duplicate sample for timestamp"
@@ -67,13 +67,16 @@ class Refusal(StrEnum):
 
 
 class Appendable(Protocol):
-    """The writing side for rules, remote write and OTLP, on the event loop's thread; scrapes write through ``scrape.batch.Sink``."""
+    """The write interface for rules, remote write and OTLP, used on the event loop's thread.
+
+    Scrapes write through ``prometheus.model.batch.Sink`` instead.
+    """
 
     def append(self, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
-        """Take in samples of any series and return those that were refused. The same sample again is no fault.
+        """Append samples of any series and return the rejected ones. An exact duplicate is not an error.
 
         Raises:
-            OSError: nothing was taken, as it could not be logged.
+            OSError: the WAL write failed; nothing was appended.
 
         """
         ...

@@ -1,4 +1,4 @@
-"""Telling Alertmanagers of alerts, by their API v2.
+"""The notifier: sends alerts to Alertmanagers through API v2.
 
-Upstream counterpart: Prometheus' ``notifier``. When an alert is sent again, and until when it is taken for firing, the rules decide.
+Upstream counterpart: Prometheus' ``notifier``. The rule manager decides when alerts are resent and when they expire.
 """

@@ -1,4 +1,4 @@
-"""The Alertmanagers of one item of ``alertmanagers``: found, relabelled, and a queue before each."""
+"""The Alertmanager set of one ``alertmanagers`` item: discovery, relabeling and a send queue per Alertmanager."""
 
 import asyncio
 import logging
@@ -25,10 +25,10 @@ PATH: Final = "__alerts_path__"
 
 
 def alertmanager_url(settings: Alertmanager, group: TargetGroup, target: Mapping[str, str]) -> tuple[str, bool]:
-    """Return where alerts are posted, and whether relabelling keeps the Alertmanager.
+    """Return an Alertmanager's alerts URL, and whether relabeling keeps it.
 
     Raises:
-        SettingsError: its address is none.
+        SettingsError: its address is invalid.
 
     """
     prefix = settings.path_prefix.strip("/")
@@ -48,7 +48,7 @@ class AlertmanagerSet:
     def __init__(self, place: int, settings: Alertmanager, registry: Registry, clock: Clock, capacity: int) -> None:
         self.settings = settings
         self.queues: dict[str, SendQueue] = {}
-        """By URL."""
+        """Send queues by Alertmanager URL."""
         self.dropped: list[str] = []
         """URLs of Alertmanagers that relabelling drops."""
         self._capacity = capacity
@@ -63,7 +63,7 @@ class AlertmanagerSet:
         self._finder.start()
 
     async def stop(self, drain_seconds: float) -> None:
-        """Stop looking for Alertmanagers, and send what waits if that is done in time."""
+        """Stop discovery, and drain the queues for up to ``drain_seconds``."""
         await self._finder.stop()
         await self._tasks.cancel()
         try:

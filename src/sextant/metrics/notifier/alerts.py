@@ -1,4 +1,4 @@
-"""Alerts as Alertmanagers take them. Pure."""
+"""Alerts in Alertmanager's API format."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -12,13 +12,13 @@ from sextant.prometheus import relabel
 
 @dataclass(frozen=True, slots=True)
 class Notification:
-    """One alert on its way; times are seconds since 1970."""
+    """An alert to be sent to Alertmanager. Times are Unix seconds."""
 
     labels: Mapping[str, str]
     annotations: Mapping[str, str]
     starts_at: float
     ends_at: float
-    """When it was resolved, or when it may be taken for resolved if nothing more is heard."""
+    """When the alert was resolved, or when it expires unless it is resent."""
     generator_url: str
 
     def document(self) -> dict[str, Any]:
@@ -32,7 +32,7 @@ class Notification:
 
 
 def notification(alert: Alert, expr: str, external_url: str) -> Notification:
-    """Return what is told of an alert of a rule with this expression."""
+    """Convert a rule's alert to a notification whose generator URL links to ``expr``."""
     link = f"{external_url.rstrip('/')}/graph?g0.expr={quote_plus(expr)}&g0.tab=1"
     ends_at = alert.resolved_at or alert.valid_until
     return Notification(dict(alert.labels), alert.annotations, alert.fired_at, ends_at, link)
@@ -41,7 +41,7 @@ def notification(alert: Alert, expr: str, external_url: str) -> Notification:
 def relabelled(
     notifications: Iterable[Notification], rules: Sequence[relabel.Rule], external_labels: Mapping[str, str]
 ) -> list[Notification]:
-    """Add the labels of this server and apply rules; an alert that they drop is left out."""
+    """Add the external labels and apply alert relabeling, omitting dropped alerts."""
     found: list[Notification] = []
     for item in notifications:
         labels = {**external_labels, **item.labels}

@@ -1,4 +1,4 @@
-"""The notifier: a component that takes alerts from the rules and tells all Alertmanagers."""
+"""The notifier component, which forwards alerts from the rules to all Alertmanagers."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -20,7 +20,7 @@ DRAIN_SECONDS: Final = 5.0
 
 @dataclass(frozen=True, slots=True)
 class NotifierOptions:
-    """``external_url`` is where people find this server; ``capacity`` is of each Alertmanager's queue."""
+    """Notifier options: the server's external URL, and the queue capacity per Alertmanager."""
 
     external_url: str = ""
     capacity: int = DEFAULT_CAPACITY
@@ -49,7 +49,7 @@ class Notifier:
 
     @property
     def capacity(self) -> int:
-        """How many alerts may wait for each Alertmanager."""
+        """The queue capacity per Alertmanager."""
         return self._options.capacity
 
     @property
@@ -73,7 +73,7 @@ class Notifier:
         await asyncio.gather(*(group.stop(self._options.drain_seconds) for group in sets))
 
     async def apply(self, alerting: Alerting, external_labels: Mapping[str, str]) -> None:
-        """Tell these Alertmanagers from now on; those whose settings have not changed keep their queues."""
+        """Apply a new alerting configuration. Unchanged Alertmanager sets keep their queues."""
         self._alerting, self._external_labels = alerting, dict(external_labels)
         self._rules = alerting.alert_relabel_configs
         if self._host is None:

@@ -1,4 +1,4 @@
-"""What became of alerts for Alertmanagers, under the names of Prometheus."""
+"""Self-metrics of the notifier, under Prometheus' metric names."""
 
 from sextant.foundation.exposition import family
 from sextant.metrics.notifier.manager import Notifier
@@ -6,7 +6,7 @@ from sextant.prometheus.scrape.metrics import labelled
 
 
 def notification_lines(notifier: Notifier) -> list[str]:
-    """Return the figures of all Alertmanagers in the text format."""
+    """Return the notifier's metrics in the text exposition format."""
     queues = [queue for group in notifier.sets for queue in group.queues.values()]
     sent = [labelled(queue.statistics.sent, alertmanager=queue.url) for queue in queues]
     failed = [labelled(queue.statistics.failed, alertmanager=queue.url) for queue in queues]

@@ -1,4 +1,4 @@
-"""The queue before one Alertmanager, and what empties it."""
+"""The alert queue and send loop of one Alertmanager."""
 
 import asyncio
 import logging
@@ -15,22 +15,22 @@ from sextant.prometheus.httpclient.client import WebClient
 from sextant.prometheus.httpclient.errors import RequestError
 
 BATCH_SIZE: Final = 256
-"""Alerts in one request."""
+"""Maximum number of alerts per request."""
 
 
 @dataclass(slots=True)
 class SendStatistics:
-    """What became of the alerts for one Alertmanager."""
+    """Delivery counters for one Alertmanager."""
 
     sent: int = 0
     failed: int = 0
     dropped: int = 0
-    """Those that were never delivered: as sending failed, or the queue was full."""
+    """Alerts never delivered, because sending failed or the queue was full."""
     last_error: str = ""
 
 
 class SendQueue:
-    """Holds the newest ``capacity`` alerts. One that cannot be delivered is not tried again: the rules soon send it anew."""
+    """Holds the newest ``capacity`` alerts. Failed sends are not retried, as the rules resend alerts regularly."""
 
     def __init__(self, url: str, client: WebClient, timeout_seconds: float, capacity: int) -> None:
         self.url = url
@@ -46,7 +46,7 @@ class SendQueue:
         return len(self._waiting)
 
     def add(self, notifications: Sequence[Notification]) -> None:
-        """Queue alerts; when there is no room, the oldest go."""
+        """Queue alerts, dropping the oldest if the queue is full."""
         self._waiting.extend(notifications)
         surplus = len(self._waiting) - self._capacity
         if surplus > 0:
@@ -66,7 +66,7 @@ class SendQueue:
             await self.drain()
 
     async def drain(self) -> None:
-        """Send all that waits."""
+        """Send all queued alerts."""
         while self._waiting:
             batch = [self._waiting.popleft() for _ in range(min(BATCH_SIZE, len(self._waiting)))]
             try:

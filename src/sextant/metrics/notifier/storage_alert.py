@@ -1,4 +1,4 @@
-"""The one built-in alert. No rule can tell of a full disk: the samples that it would look at are not stored."""
+"""The built-in storage failure alert. A rule could not report a full disk, as its input would not be stored."""
 
 from dataclasses import replace
 from typing import Final

@@ -1,6 +1,7 @@
-"""PromQL: from the text of a query to its answer on any storage. Pure: no I/O, no clock.
+"""PromQL: parser and query engine, independent of the storage. No I/O and no clock.
 
-``parse`` gives the syntax tree, ``Engine`` evaluates it on a ``Queryable``, ``format_query`` and ``parse_tree`` show it.
+``parse`` returns the syntax tree, ``Engine`` evaluates it on a ``Queryable``, and ``format_query`` and ``parse_tree``
+render it.
 """
 
 from sextant.metrics.promql.engine import Engine

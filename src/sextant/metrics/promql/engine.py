@@ -1,4 +1,4 @@
-"""Answers queries: at an instant, or over a range of time."""
+"""The PromQL engine, for instant and range queries."""
 
 import numpy as np
 
@@ -27,11 +27,11 @@ class Engine:
         self.dialect = dialect
 
     def instant(self, query: str | Expr, source: Queryable, time: int, limits: Limits = NO_LIMITS) -> Result:
-        """Evaluate a query at one time, in milliseconds since 1970.
+        """Evaluate an instant query at ``time``, in Unix milliseconds.
 
         Raises:
-            ParseError: the query is none.
-            QueryError: it cannot be evaluated, or went beyond its limits.
+            ParseError: the query is invalid.
+            QueryError: evaluation failed or exceeded a limit.
 
         """
         expr = parse(query, self.dialect) if isinstance(query, str) else query
@@ -46,11 +46,11 @@ class Engine:
     def range(
         self, query: str | Expr, source: Queryable, start: int, end: int, step: int, limits: Limits = NO_LIMITS
     ) -> Result:
-        """Evaluate a query at ``start`` and every ``step`` until ``end``, all in milliseconds.
+        """Evaluate a range query from ``start`` to ``end`` at every ``step``, all in milliseconds.
 
         Raises:
-            ParseError: the query is none.
-            QueryError: it is of a type without a value at a step, cannot be evaluated, or went beyond its limits.
+            ParseError: the query is invalid.
+            QueryError: the expression is not a scalar or instant vector, or evaluation failed or exceeded a limit.
 
         """
         expr = parse(query, self.dialect) if isinstance(query, str) else query
@@ -65,7 +65,7 @@ class Engine:
 
 
 class _Run:
-    """One evaluation."""
+    """The state of one query evaluation."""
 
     def __init__(self, expr: Expr, query: str, times: Times, reader: Reader) -> None:
         self._expr = resolved(expr, times)
@@ -119,7 +119,7 @@ class _Run:
 
     @np.errstate(all="ignore")
     def matrix(self) -> Result:
-        """Return the samples of a range vector themselves."""
+        """Return the raw samples of a range vector."""
         expr = unwrap(self._expr)
         if isinstance(expr, Subquery):
             frame, grid = self._evaluator.subquery(expr)

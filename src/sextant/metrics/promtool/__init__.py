@@ -1,1 +1,1 @@
-"""What Prometheus' ``promtool`` does, a function for each command: it takes the arguments and returns the exit code."""
+"""Prometheus' ``promtool``. Each command is a function that takes its arguments and returns the exit code."""

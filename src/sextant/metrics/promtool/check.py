@@ -104,7 +104,7 @@ def _check_target_files(job: ScrapeConfig, output: TextIO) -> None:
 
 
 def check_metrics(source: BinaryIO, output: TextIO, errors: TextIO, *, is_extended: bool, has_lint: bool) -> int:
-    """Look for what is unusual in an exposition, and return the exit code."""
+    """Lint an exposition, and return the exit code."""
     try:
         found = families(source.read())
     except SextantError as error:

@@ -1,4 +1,4 @@
-"""Command lines with commands of several words, read as promtool reads them."""
+"""The parser for promtool's command line, with its multi-word subcommands."""
 
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -10,12 +10,15 @@ Defaults = Mapping[str, str | bool]
 
 
 class LineError(SextantError):
-    """The command line is not understood; the words are the original's."""
+    """The command line is invalid. The message is promtool's."""
 
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """``flags`` maps names to defaults; that of a switch is ``False``. The last of ``arguments`` may end in ``...``."""
+    """A promtool command.
+
+    ``flags`` maps names to defaults (``False`` for booleans); the last argument may end in ``...``.
+    """
 
     words: str
     text: str
@@ -32,7 +35,7 @@ class Command:
 
 
 def _shown(argument: str) -> str:
-    """Return an argument as usage texts have it; one whose name ends in ``?`` may be missing."""
+    """Format an argument for the usage text. A name that ends in ``?`` is optional."""
     many = "..." if argument.endswith("...") else ""
     name = argument.removesuffix("...")
     return f"[<{name.removesuffix('?')}>{many}]" if name.endswith("?") else f"<{name}>{many}"
@@ -40,7 +43,7 @@ def _shown(argument: str) -> str:
 
 @dataclass(slots=True)
 class Line:
-    """What was given to a command."""
+    """The parsed flags and arguments of a command."""
 
     command: Command
     arguments: list[str] = field(default_factory=list)

@@ -1,6 +1,6 @@
-"""``promtool check metrics``: finds what is unusual in names, types and help texts.
+"""``promtool check metrics``: lints metric names, types and help texts.
 
-Source of the rules: Prometheus' guide to names, and client_golang's promlint for their words.
+The rules follow Prometheus' naming guide, and the messages client_golang's promlint.
 """
 
 import re
@@ -55,7 +55,7 @@ _PARTS: Final = {"histogram": ("_bucket", "_count", "_sum"), "summary": ("_count
 
 @dataclass(slots=True)
 class Family:
-    """What an exposition says of one metric."""
+    """A metric family as the linter sees it."""
 
     name: str
     type: str = "untyped"
@@ -64,10 +64,10 @@ class Family:
 
 
 def families(text: bytes) -> list[Family]:
-    """Read the text format.
+    """Parse the text format into metric families.
 
     Raises:
-        ExpositionError: it is none.
+        ExpositionError: the text is malformed.
 
     """
     found: dict[str, Family] = {}
@@ -95,7 +95,7 @@ def _whole(found: dict[str, Family], name: str) -> Family | None:
 
 
 def problems(family: Family) -> Iterator[str]:
-    """Yield what is unusual about a metric."""
+    """Yield the lint problems of a metric family."""
     name, kind, lower = family.name, family.type, family.name.lower()
     if not family.has_help:
         yield "no help text"

@@ -28,7 +28,7 @@ class _Use(NamedTuple):
 
 
 def bucket_report(matrix: Sequence[JSONObject]) -> Iterator[str]:
-    """Yield the lines about the result of range selectors."""
+    """Yield the lines of the bucket usage report for a range vector result."""
     found = {"native": _native(matrix), "classic": _classic(matrix)}
     kinds = {kind: [use for use in uses if len(use.populated) > 1] for kind, uses in found.items()}
     yield _HEAD

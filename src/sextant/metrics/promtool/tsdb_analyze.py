@@ -1,4 +1,4 @@
-"""``promtool tsdb analyze``: which labels make many series, and which make series that do not last."""
+"""``promtool tsdb analyze``: label cardinality and series churn."""
 
 import sys
 from collections import Counter
@@ -114,7 +114,7 @@ class _Report:
         self._out.write(f"\n{title}:\n" + "".join(f"{count} {key}\n" for key, count in largest))
 
     def write_pages(self) -> None:
-        """Write how full the pages are, which take the place of chunks."""
+        """Report how full the pages are. Pages are Sextant's counterpart of chunks."""
         self._out.write("\nCompaction analysis:\n\n")
         pages = [source.pages for source in self._sources if isinstance(source, Block)]
         for title, field in (("samples per page", "samples"), ("bytes per page", "size")):

@@ -1,4 +1,4 @@
-"""``promtool tsdb create-blocks-from``: blocks of Prometheus' form, which both servers take in, from other samples."""
+"""``promtool tsdb create-blocks-from``: backfills blocks in Prometheus' format, which both servers can load."""
 
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -33,11 +33,11 @@ PART_LINES: Final = 100_000
 Columns = tuple[Sequence[Labels], Sequence[int], Sequence[float]]
 """Labels, milliseconds and value of each sample."""
 QueryRange = Callable[[str, float, float, float], Iterable[tuple[Labels, Iterable[tuple[float, float]]]]]
-"""Asks a server for an expression from a time to another in steps, all in seconds: series with times and values."""
+"""Runs a range query (expression, start, end, step, in seconds) and returns series with timestamps and values."""
 
 
 def compatible_duration(milliseconds: int) -> int:
-    """Return the longest time that a Prometheus' blocks span which is not above the one that is asked for."""
+    """Return the largest Prometheus block duration that does not exceed the requested one."""
     duration = DEFAULT_DURATION
     for _ in range(9):
         if duration * 3 <= milliseconds:
@@ -80,9 +80,9 @@ def create_blocks_from_storage(
     out: TextIO | None = None,
     clock: Clock | None = None,
 ) -> int:
-    """Write all that is in a data directory as blocks of Prometheus, which begins with them when ``output`` is its own.
+    """Export a data directory as Prometheus blocks, which Prometheus loads if ``output`` is its data directory.
 
-    The original has no such command; ``create-blocks-from sextant <db path> <output directory>`` fits in.
+    This is ``create-blocks-from sextant <db path> <output directory>``, which upstream promtool does not have.
     """
 
     def work() -> None:
@@ -98,7 +98,7 @@ def create_blocks_from_storage(
 
 
 def _read_openmetrics(body: bytes, more: Mapping[str, str]) -> Iterator[Columns]:
-    """Return the samples of a text part by part; each must have a time."""
+    """Parse OpenMetrics text in chunks. Every sample must have a timestamp."""
     known: dict[bytes, Labels] = {}
     lines = OPENMETRICS.content(body).split(b"\n")[:-1]
     for at in range(0, len(lines), PART_LINES):
@@ -124,7 +124,7 @@ def _read_openmetrics(body: bytes, more: Mapping[str, str]) -> Iterator[Columns]
 
 
 def _refuse(series: Sequence[Labels], rests: Sequence[bytes]) -> None:
-    """Say which sample has no time or no value."""
+    """Raise an error that names the sample without a timestamp or value."""
     for labels, rest in zip(series, rests, strict=True):
         numbers = read_numbers(rest + b"\n", 1)
         if numbers is None:
@@ -218,7 +218,7 @@ def _backfill(
     duration: int,
     clock: Clock,
 ) -> None:
-    """Write what a rule would have recorded, at the times of its group, a block at a time."""
+    """Backfill a recording rule at its group's evaluation times, one block at a time."""
     first, last = int(span[0]), int(span[1])
     seconds = duration // 1000
     printer = _Printer(directory, is_readable=False, is_quiet=True, out=sys.stdout)

@@ -1,4 +1,4 @@
-"""Samples to and from others: remote write 1.0 and 2.0 both ways, remote read, and metrics of OpenTelemetry.
+"""Remote storage: sending and receiving remote write 1.0 and 2.0, remote read, and OTLP ingestion.
 
-Upstream counterpart: Prometheus' ``storage/remote``. The forms are those of the published specifications.
+Upstream counterpart: Prometheus' ``storage/remote``. The wire formats follow the published specifications.
 """

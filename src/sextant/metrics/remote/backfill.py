@@ -1,4 +1,4 @@
-"""Samples that were stored while a receiver could not take them, read again from the storage."""
+"""Rereads from the storage the samples that a remote-write endpoint missed."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -14,9 +14,9 @@ _EVERYTHING: Final = (Matcher(NAME, MatchOp.NOT_EQUAL, ""),)
 
 
 def batches(storage: Queryable, start: int, end: int) -> Iterator[tuple[int, Batch]]:
-    """Yield what was stored in a range of time, both ends included, and the number of the group that it belongs to.
+    """Yield the stored samples of an inclusive time range as batches, each with its series group's number.
 
-    The batches of a group come in the order of their times.
+    The batches of a group are in time order.
     """
     for number, group in enumerate(storage.select(_EVERYTHING, start, end)):
         absent = is_absent(group.values)

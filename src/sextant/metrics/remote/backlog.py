@@ -1,4 +1,4 @@
-"""What a receiver of remote write has missed and is still to get. Pure."""
+"""Tracks the samples that a remote-write endpoint has missed and must catch up on."""
 
 from collections.abc import Hashable, Mapping
 from typing import Any, Final
@@ -6,29 +6,29 @@ from typing import Any, Final
 from sextant.prometheus.model.batch import Batch
 
 SLICE_MILLISECONDS: Final = 60_000
-"""How much of the past is read at once."""
+"""The time range read from the storage per catch-up slice."""
 NEAR_MILLISECONDS: Final = 5_000
-"""A slice that ends so close to the present is the last."""
+"""A slice that ends this close to the present is the last one."""
 LAG_MILLISECONDS: Final = 3_600_000
-"""How far before its scrape a sample with a time of its own is looked for in the storage."""
+"""How far before its scrape a sample with an explicit timestamp is searched for in the storage."""
 
 
 class Backlog:
-    """Samples from ``since`` on are left to the storage. Older ones, which no slice to come would find, are held.
+    """The catch-up state of an endpoint. Samples from ``since`` on are reread from storage; older ones are buffered.
 
-    When more than ``most`` are held, ``since`` goes back instead, and some samples are sent twice.
+    When the buffer exceeds its limit, ``since`` moves back instead, and some samples are sent twice.
     """
 
     def __init__(self, since: int, most: int) -> None:
         self.is_read = False
-        """Whether the last slice was given out: all that comes is held."""
+        """Whether the last slice was taken. From then on, all new batches are buffered."""
         self._since = self._newest = since
         self._most = most
         self._held: list[tuple[Hashable, Batch]] = []
         self._size = 0
 
     def add(self, source: Hashable, batch: Batch) -> None:
-        """Note a batch that was stored and not queued."""
+        """Record a batch that was stored but not queued."""
         self._newest = max([self._newest, batch.time, *batch.times.values()])
         if not self.is_read:
             if _oldest(batch) >= self._since:
@@ -41,7 +41,7 @@ class Backlog:
             self._since, self.is_read = min(self._since, oldest), False
 
     def take_held(self) -> list[tuple[Hashable, Batch]]:
-        """Return what is to be sent before the next slice."""
+        """Take the buffered batches, which must be sent before the next slice."""
         held, self._held, self._size = self._held, [], 0
         return held
 

@@ -1,4 +1,4 @@
-"""The frames in which remote read streams: a size, a checksum, the data. Pure."""
+"""The framing of streamed remote read responses: size, checksum, data."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -19,10 +19,10 @@ def frame(data: bytes) -> bytes:
 
 
 def frames(stream: bytes, largest: int) -> Iterator[bytes]:
-    """Yield the data of each frame.
+    """Yield the payload of each frame.
 
     Raises:
-        FrameError: see there.
+        FrameError: the stream is corrupt or truncated, or a frame is too large.
 
     """
     at = 0

@@ -1,15 +1,15 @@
-"""Bodies of requests, packed with snappy as the specifications want it."""
+"""Snappy compression of remote write and remote read bodies."""
 
 from typing import Final
 
 from cramjam import DecompressionError, snappy
 
 LARGEST_BODY: Final = 32 * 1024 * 1024
-"""Packed and unpacked."""
+"""Maximum body size, both compressed and decompressed."""
 
 
 class BodyError(ValueError):
-    """The body is not what its headers say."""
+    """The body is not valid Snappy data, or is too large."""
 
 
 def pack(data: bytes) -> bytes:
@@ -17,10 +17,10 @@ def pack(data: bytes) -> bytes:
 
 
 def unpack(data: bytes, largest: int = LARGEST_BODY) -> bytes:
-    """Return what was packed.
+    """Decompress a body.
 
     Raises:
-        BodyError: it is damaged, or has more than ``largest`` bytes; these are never made.
+        BodyError: it is corrupt, or would exceed ``largest`` bytes, which is checked before allocating.
 
     """
     try:

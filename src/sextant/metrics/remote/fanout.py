@@ -1,4 +1,4 @@
-"""A storage whose samples are also heard by others: remote write follows all that is stored."""
+"""Fanout storage: passes every stored sample on to listeners, such as remote write."""
 
 from collections.abc import Hashable, Sequence
 from typing import Protocol
@@ -9,25 +9,25 @@ from sextant.prometheus.model.labels import Labels
 
 
 class Listener(Protocol):
-    """Hears of samples right after they were stored; it must not wait."""
+    """Is notified of samples right after they are stored. It must not block."""
 
     def hear_batch(self, source: Hashable, batch: Batch) -> None:
-        """Hear of a scrape of ``source``."""
+        """Receive a scrape batch from ``source``."""
         ...
 
     def hear_samples(self, samples: Sequence[Sample]) -> None:
-        """Hear of samples of rules, of remote write or of OTLP."""
+        """Receive samples from rules, remote write or OTLP."""
         ...
 
     def hear_metadata(self, metric: str, metadata: Metadata) -> None: ...
 
 
 class Storage(Sink, Appendable, Protocol):
-    """What takes in all samples."""
+    """A storage that accepts both scrape batches and individual samples."""
 
 
 class HeardStorage:
-    """Implements ``scrape.batch.Sink`` and ``model.storage.Appendable`` on a storage, and tells listeners."""
+    """A storage wrapper that implements ``Sink`` and ``Appendable``, and notifies listeners of what is stored."""
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage

@@ -1,4 +1,4 @@
-"""Native histograms in the form of remote write: buckets in spans, counts as they are."""
+"""Conversion of native histograms to and from remote write messages."""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -45,20 +45,20 @@ def fill_spans(buckets: Mapping[int, float], spans: Any, counts: Any) -> None:
 
 
 def value_of(message: Any) -> Histogram | float:
-    """Return what a message of a histogram says: one, or that the series has ended.
+    """Convert a histogram message to a histogram or a stale marker.
 
     Raises:
-        HistogramError: see there.
+        HistogramError: the message is invalid.
 
     """
     return STALE if math.isnan(message.sum) and is_stale(np.array(message.sum)) else from_message(message)
 
 
 def from_message(message: Any) -> Histogram:
-    """Return the histogram of a message, with buckets no finer than queries know.
+    """Convert a message to a histogram, reducing its resolution to the finest supported schema.
 
     Raises:
-        HistogramError: spans and counts do not fit, or it has a schema that there is not.
+        HistogramError: spans and counts do not match, or the schema is invalid.
 
     """
     if message.schema not in _RANGES:

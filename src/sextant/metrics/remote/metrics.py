@@ -1,4 +1,4 @@
-"""What became of samples for other stores, under the names of Prometheus."""
+"""Self-metrics of remote write, under Prometheus' metric names."""
 
 from collections.abc import Sequence
 
@@ -8,7 +8,7 @@ from sextant.prometheus.scrape.metrics import labelled
 
 
 def write_lines(writers: Sequence[RemoteWriter]) -> list[str]:
-    """Return the figures of all receivers in the text format."""
+    """Return the metrics of all remote-write queues in the text exposition format."""
     lines: list[str] = []
     for name, is_counter, text in _FAMILIES:
         values = [

@@ -1,4 +1,4 @@
-"""Remote write to one receiver: what waits, who sends it, and what happens when the receiver cannot keep up."""
+"""The remote-write queue manager of one endpoint: queueing, parallel senders, and catching up after overload."""
 
 import asyncio
 import logging
@@ -25,16 +25,16 @@ from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.prompb import TYPES, V1
 
 IDLE_SECONDS: Final = 30.0
-"""A sender beyond the smallest number ends when there was nothing to do for so long."""
+"""A sender beyond ``min_shards`` exits after being idle for this long."""
 LOOK_SECONDS: Final = 0.1
 _SAMPLES: Final = "samples"
 
 
 class RemoteWriter:
-    """Implements ``subscription.Listener``.
+    """The remote-write queue of one endpoint. Implements ``fanout.Listener``.
 
-    Memory is bounded by ``capacity`` times ``max_shards`` samples. When there are more, nothing is queued until the receiver has taken
-    all; then the storage is asked for what it missed. Without a storage to ask, that is lost and counted.
+    It holds at most ``capacity`` times ``max_shards`` samples. On overflow, queueing pauses until the queue is drained,
+    and the missed samples are then reread from the storage. Without a storage, they are dropped and counted.
     """
 
     def __init__(
@@ -52,7 +52,7 @@ class RemoteWriter:
         self._makers: dict[Hashable, PartMaker] = {}
         self._senders = 0
         self.latest = 0
-        """The newest time that it has heard of, in milliseconds."""
+        """The highest timestamp received, in milliseconds."""
         self._idle = 0
         self._wake = asyncio.Condition()
         self._is_flushing = False
@@ -106,7 +106,7 @@ class RemoteWriter:
             self._tasks.spawn(self._send_metadata_always(), name="remote write metadata")
 
     async def stop(self, flush_seconds: float) -> None:
-        """Send what waits, if the receiver takes it in time."""
+        """Stop, flushing the queue for up to ``flush_seconds``."""
         self._is_flushing = True
         deadline = self._clock.monotonic() + flush_seconds
         while (self._is_busy() or self._backlog is not None) and self._clock.monotonic() < deadline:
@@ -121,7 +121,7 @@ class RemoteWriter:
 
     @property
     def pending(self) -> int:
-        """Samples that wait."""
+        """The number of queued samples."""
         return self._lanes.samples
 
     @property
@@ -143,7 +143,7 @@ class RemoteWriter:
         self._tasks.spawn(work, name="remote write")
 
     async def _send_always(self) -> None:
-        """Send until there is nothing to do for long. One more sender begins when this one leaves enough for it."""
+        """Send batches until idle for long. Start another sender if enough samples remain queued."""
         is_needed = self._senders <= self._queue.min_shards
         idle_since = self._clock.monotonic()
         while True:
@@ -168,7 +168,7 @@ class RemoteWriter:
             idle_since = self._clock.monotonic()
 
     def _is_due(self) -> bool:
-        """Whether there is enough for a request, or something has waited for long enough."""
+        """Whether a full batch is queued, or ``batch_send_deadline`` has passed."""
         oldest = self._lanes.oldest()
         if oldest is None:
             return False
@@ -189,7 +189,7 @@ class RemoteWriter:
     # the past
 
     async def _catch_up(self, backlog: Backlog) -> None:
-        """Send what was missed, slice by slice, until the present is near; then go on with what is queued."""
+        """Send the missed samples slice by slice until close to the present, then resume normal queueing."""
         try:
             await self._send_all(())
             while self._past is not None and not backlog.is_read:
@@ -204,7 +204,7 @@ class RemoteWriter:
             self._add(source, batch)
 
     async def _send_all(self, batches: Sequence[tuple[Hashable, Batch]]) -> None:
-        """Queue batches, and return when nothing waits or is under way."""
+        """Queue batches, and wait until nothing is queued or in flight."""
         for source, batch in batches:
             self._add(source, batch)
             while self._lanes.samples > self._most:

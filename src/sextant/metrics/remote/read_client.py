@@ -1,4 +1,4 @@
-"""Asks others by remote read, and shows a storage together with them as one."""
+"""The remote read client, and a storage that merges remote results with local ones."""
 
 import asyncio
 import logging
@@ -33,7 +33,7 @@ _HEADERS: Final = (
 
 
 class RemoteReader:
-    """One item of ``remote_read``. ``oldest`` says from when on the local storage has everything."""
+    """The client for one ``remote_read`` item. ``oldest`` gives the time from which the local storage is complete."""
 
     def __init__(
         self, settings: RemoteRead, external_labels: Mapping[str, str], clock: Clock, oldest: Callable[[], int]
@@ -48,10 +48,10 @@ class RemoteReader:
         await self._client.close()
 
     async def select(self, matchers: Sequence[Matcher], start: int, end: int) -> list[SeriesGroup]:
-        """Return what the other side has and the local storage has not.
+        """Query the remote endpoint for the time range that the local storage does not cover.
 
         Raises:
-            RequestError: there is no valid answer.
+            RequestError: there is no valid response.
 
         """
         if not self._is_wanted(matchers):
@@ -110,10 +110,10 @@ def _without(group: SeriesGroup, names: Mapping[str, Any]) -> SeriesGroup:
 
 
 class JointStorage:
-    """Implements ``Queryable``: what ``local`` has, and samples that only others have.
+    """A ``Queryable`` that merges the local storage with remote read endpoints.
 
-    Names and values of labels are those of the local storage. Where one of the others does not answer, its samples are missing
-    and the query gets a warning. To be queried from other threads than the event loop's.
+    Label names and values come from the local storage only. If an endpoint fails, its samples are missing and the query
+    gets a warning. Do not query it on the event loop's thread.
     """
 
     def __init__(self, local: Queryable, oldest: Callable[[], int]) -> None:
@@ -138,7 +138,7 @@ class JointStorage:
             await reader.close()
 
     async def apply(self, settings: Sequence[RemoteRead], external_labels: Mapping[str, str]) -> None:
-        """Ask these from now on."""
+        """Apply a new ``remote_read`` configuration."""
         self._settings, self._external_labels = settings, dict(external_labels)
         if self._host is None:
             return

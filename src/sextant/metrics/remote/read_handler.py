@@ -1,4 +1,4 @@
-"""Answers remote read: others query what is stored here."""
+"""The remote read endpoint."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
@@ -22,7 +22,7 @@ from sextant.wire.http.messages import BodyTooLargeError, Request, Response
 from sextant.wire.proto.codec import length_delimited
 
 OPERATORS: Final = (MatchOp.EQUAL, MatchOp.NOT_EQUAL, MatchOp.REGEX, MatchOp.NOT_REGEX)
-"""In the order of their numbers."""
+"""Matcher operators, indexed by their protobuf enum value."""
 MOST_SAMPLES: Final = 50_000_000
 MOST_AT_ONCE: Final = 10
 STREAM_TYPE: Final = "application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse"
@@ -32,7 +32,8 @@ _FORMS: Final = {SAMPLES: "SAMPLES", STREAMED_CHUNKS: "STREAMED_XOR_CHUNKS"}
 class ReadHandler:
     """The handler of ``/api/v1/read``.
 
-    ``external_labels`` are on every series of an answer, and a query for them finds the series without them.
+    ``external_labels`` are added to every returned series, and matchers on them also select the stored series, which
+    lack them.
     """
 
     def __init__(
@@ -85,15 +86,15 @@ class ReadHandler:
                     yield piece
 
     def _select(self, matchers: Sequence[Matcher], query: Any) -> Iterable[SeriesGroup]:
-        """Ask the storage as late as the first series is wanted, and so in the thread that wants it."""
+        """Query the storage lazily, so that the query runs in the consuming thread."""
         yield from self._storage.select(matchers, query.start_timestamp_ms, query.end_timestamp_ms)
 
 
 def _form(accepted: Sequence[int]) -> int:
-    """Return the first form that is known here.
+    """Return the first supported response type.
 
     Raises:
-        ValueError: there is none.
+        ValueError: none is supported.
 
     """
     if not accepted:
@@ -107,10 +108,10 @@ def _form(accepted: Sequence[int]) -> int:
 
 
 def _matchers(messages: Sequence[Any], external: Mapping[str, str]) -> list[Matcher]:
-    """Return conditions as the storage knows them, where external labels are not stored.
+    """Convert protobuf matchers to storage matchers, allowing for external labels, which are not stored.
 
     Raises:
-        ValueError: one has an operator that there is not, or no regular expression.
+        ValueError: an operator or regular expression is invalid.
 
     """
     found: list[Matcher] = []

@@ -1,4 +1,4 @@
-"""The two forms in which remote read answers: all samples at once, or a stream of compressed chunks. Pure."""
+"""Encoding and decoding of the two remote read response types: samples and streamed chunks."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
@@ -23,7 +23,7 @@ SAMPLES: Final = 0
 STREAMED_CHUNKS: Final = 1
 CHUNK_SAMPLES: Final = 120
 LARGEST_FRAME: Final = 1 << 20
-"""About so many bytes are in a frame, unless a single chunk has more."""
+"""Target frame size in bytes. A single chunk may exceed it."""
 _WIDEST_TIME: Final = 10
 
 Chunk = tuple[int, int, int, bytes]
@@ -31,7 +31,7 @@ Chunk = tuple[int, int, int, bytes]
 
 
 class TooManySamplesError(ValueError):
-    """An answer would have more samples than it may."""
+    """A remote read response would exceed the sample limit."""
 
 
 def _with(labels: Labels, external: Mapping[str, str]) -> Labels:
@@ -39,10 +39,10 @@ def _with(labels: Labels, external: Mapping[str, str]) -> Labels:
 
 
 def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], most_samples: int) -> bytes:
-    """Return a ``prometheus.QueryResult`` with all samples.
+    """Encode all samples as a ``prometheus.QueryResult``.
 
     Raises:
-        TooManySamplesError: see there.
+        TooManySamplesError: the sample limit is exceeded.
 
     """
     pieces: list[bytes] = []
@@ -113,7 +113,7 @@ def chunks_of(group: SeriesGroup) -> list[list[Chunk]]:
 
 
 def stream(groups: Iterable[SeriesGroup], external: Mapping[str, str], query: int) -> Iterator[bytes]:
-    """Yield frames with the series sorted, as they have to be; only compressed samples are held."""
+    """Yield response frames with the series sorted, as the protocol requires. Only compressed samples are buffered."""
     found = [
         (_with(labels, external), chunks)
         for group in groups
@@ -134,11 +134,11 @@ def stream(groups: Iterable[SeriesGroup], external: Mapping[str, str], query: in
 
 
 def read_result(data: bytes) -> list[SeriesGroup]:
-    """Return the series of the only result of a ``prometheus.ReadResponse``.
+    """Decode the single result of a ``prometheus.ReadResponse``.
 
     Raises:
-        ValueError: it has another number of results, or a histogram that is none.
-        DecodeError: it is no such message.
+        ValueError: there is not exactly one result, or a histogram is invalid.
+        DecodeError: the message is malformed.
 
     """
     response = V1["ReadResponse"].FromString(data)

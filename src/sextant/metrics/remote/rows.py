@@ -1,4 +1,4 @@
-"""Series one by one, as remote read sends them, and back to groups. Pure."""
+"""Conversion between series groups and the individual series of remote read."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -17,13 +17,13 @@ class Row:
     """The samples of one series. Where a time has a histogram its value is ``ABSENT``."""
 
     times: NDArray[np.int64]
-    """Ascending, none twice."""
+    """Strictly ascending timestamps."""
     values: NDArray[np.float64]
     histograms: Mapping[int, Histogram] = field(default_factory=dict)
-    """By their times."""
+    """Native histograms by timestamp."""
 
     def joined(self, other: "Row") -> "Row":
-        """Return all samples of both; of two of the same time the own one counts."""
+        """Merge two rows. For equal timestamps, this row's sample wins."""
         times, first = np.unique(np.concatenate([self.times, other.times]), return_index=True)
         values = np.concatenate([self.values, other.values])[first]
         own = set(self.times.tolist()) if other.histograms else set()
@@ -62,7 +62,7 @@ def grouped(rows: Mapping[Labels, Row]) -> list[SeriesGroup]:
 
 
 def joined(local: Iterable[SeriesGroup], others: Sequence[SeriesGroup]) -> Iterable[SeriesGroup]:
-    """Return the series of all groups; of two samples of the same series and time that of ``local`` counts."""
+    """Merge local and remote series. For the same series and timestamp, the local sample wins."""
     if not others:
         yield from local
         return

@@ -1,4 +1,4 @@
-"""What waits to be sent: a lane for each source, so that its samples stay in order while many requests are under way."""
+"""Remote-write shards: one queue per source, so that its samples stay in order despite concurrent requests."""
 
 from collections import deque
 from collections.abc import Hashable, Sequence
@@ -15,7 +15,7 @@ class _Lane:
 
 @dataclass(slots=True)
 class Load:
-    """What one request carries, and from which lanes."""
+    """The content of one request, and the shards it was taken from."""
 
     parts: list[Part]
     lanes: list[Hashable]
@@ -25,13 +25,13 @@ class Load:
 
 
 class Lanes:
-    """Parts by source. A lane from which something is under way waits until that has arrived."""
+    """One queue per source. A shard with a request in flight is blocked until that request completes."""
 
     def __init__(self) -> None:
         self._lanes: dict[Hashable, _Lane] = {}
         self._ready: deque[Hashable] = deque()
         self.samples = 0
-        """All that wait."""
+        """The number of queued samples."""
 
     def add(self, source: Hashable, parts: Sequence[Part], now: float) -> None:
         """Append what is to be sent for a source."""
@@ -43,11 +43,11 @@ class Lanes:
             self.samples += len(part)
 
     def oldest(self) -> float | None:
-        """Return since when the first of the lanes that are free has been waiting."""
+        """Return when the first unblocked shard's oldest entry was queued."""
         return self._lanes[self._ready[0]].waiting[0][1] if self._ready else None
 
     def take(self, most: int) -> Load | None:
-        """Take parts with at most so many samples, but at least one part; None if no lane is free."""
+        """Take at least one part, and more up to the sample limit. Return None if no shard is ready."""
         load = Load([], [])
         size = 0
         while self._ready:
@@ -66,7 +66,7 @@ class Lanes:
         return load if load.parts else None
 
     def release(self, load: Load) -> None:
-        """Free the lanes of a load that has arrived, or was given up."""
+        """Unblock the shards of a request that succeeded or was abandoned."""
         for source in load.lanes:
             lane = self._lanes[source]
             lane.is_taken = False
@@ -76,7 +76,7 @@ class Lanes:
                 del self._lanes[source]
 
     def clear(self) -> int:
-        """Drop all that waits and return how many samples that were."""
+        """Drop everything queued, and return the number of samples dropped."""
         dropped, self.samples = self.samples, 0
         self._ready.clear()
         for source, lane in list(self._lanes.items()):

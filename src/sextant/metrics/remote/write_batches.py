@@ -1,4 +1,4 @@
-"""From what a storage takes in to parts of requests, each of at most so many samples."""
+"""Splits stored batches into remote-write request parts of bounded size."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -31,7 +31,7 @@ _SUFFIXES: Final = ("_bucket", "_sum", "_count", "_total", "_created", "_info", 
 
 @dataclass(frozen=True, slots=True)
 class Single:
-    """A series that does not fit a template: with a histogram, exemplars, or a time long ago."""
+    """A series that cannot use a request template, because it has a histogram, exemplars or a very old timestamp."""
 
     labels: Labels
     time: int
@@ -46,7 +46,7 @@ class Part:
     """Samples for one request or a part of it."""
 
     latest: int
-    """The newest time in it."""
+    """The highest timestamp in the part."""
     template: Template | None = None
     columns: Columns | None = None
     singles: Sequence[Single] = ()
@@ -57,17 +57,17 @@ class Part:
 
 @dataclass(slots=True)
 class _View:
-    """What of a layout is sent, and by which labels."""
+    """The series of a batch that remain after write relabeling, with their labels."""
 
     series: Sequence[Labels]
     sent: list[Labels | None]
     special: frozenset[int]
-    """Places that fit no template."""
+    """Indexes of the series that cannot use a template."""
     templates: list[tuple[Template, Sequence[int]]]
 
 
 class PartMaker:
-    """Makes the parts of one source: of a target, of the rules. What stays the same from batch to batch is made once."""
+    """Builds the request parts of one source (a target, or the rules), caching what repeats between batches."""
 
     def __init__(
         self, settings: RemoteWrite, external_labels: Mapping[str, str], metadata: Mapping[str, Metadata]
@@ -117,7 +117,7 @@ class PartMaker:
         return _View(series, sent, special, templates)
 
     def _relabelled(self, labels: Labels) -> Labels | None:
-        """Return the labels by which a series is sent; None if it is not."""
+        """Apply external labels and write relabeling. Return None if the series is dropped."""
         rules = self._settings.write_relabel_configs
         if not rules and not self._external:
             return labels

@@ -1,4 +1,4 @@
-"""One receiver of remote write: requests that are repeated until they arrive, or cannot."""
+"""The remote-write client of one endpoint, with retries and backoff."""
 
 import logging
 from collections.abc import Sequence
@@ -16,30 +16,30 @@ from sextant.prometheus.httpclient.user_agent import USER_AGENT
 
 _WRITTEN: Final = tuple(f"x-prometheus-remote-write-{kind}-written" for kind in ("samples", "histograms", "exemplars"))
 LONGEST_WAIT: Final = 600.0
-"""A receiver may ask for a pause of so many seconds."""
+"""The longest ``Retry-After`` delay that is honoured, in seconds."""
 
 
 @dataclass(slots=True)
 class WriteStatistics:
-    """What became of samples for one receiver."""
+    """Sample counters of one remote-write endpoint."""
 
     sent: int = 0
     retried: int = 0
     dropped: int = 0
-    """Refused by the receiver for good, too old, or too many."""
+    """Samples permanently rejected by the endpoint, too old, or lost to queue overflow."""
     requests: int = 0
     bytes: int = 0
     latest_sent: int = 0
-    """The newest time that has arrived, in milliseconds."""
+    """The highest timestamp sent successfully, in milliseconds."""
     last_error: str = ""
 
 
 class UnconfirmedError(RequestError):
-    """A receiver answered with success and wrote nothing."""
+    """The endpoint returned success, but reported that it wrote nothing."""
 
 
 class UnsupportedSignatureError(SextantError):
-    """Requests would have to be signed in a way that this project does not know."""
+    """The configuration requires a request signing method that Sextant does not support."""
 
 
 class Endpoint:
@@ -73,7 +73,7 @@ class Endpoint:
         await self._client.close()
 
     async def send(self, parts: Sequence[Part]) -> None:
-        """Return when the samples have arrived, or never will."""
+        """Send the samples, returning once they are delivered or permanently dropped."""
         limit = self.settings.queue_config.sample_age_limit
         oldest = (self._clock.now() - limit) * 1000 if limit else 0
         wanted = [part for part in parts if part.latest >= oldest]
@@ -84,7 +84,7 @@ class Endpoint:
                 self.statistics.latest_sent = max(self.statistics.latest_sent, latest)
 
     async def post(self, body: bytes, count: int) -> bool:
-        """Send a body until it arrives; False if the receiver does not want it."""
+        """Post a body, retrying recoverable errors. Return False if the endpoint rejects it permanently."""
         queue = self.settings.queue_config
         backoff = Backoff(queue.min_backoff, max(queue.max_backoff, queue.min_backoff))
         statistics = self.statistics

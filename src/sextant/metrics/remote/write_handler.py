@@ -1,4 +1,4 @@
-"""Takes samples that others write: remote write 1.0 and 2.0."""
+"""The remote write receiver, for protocol versions 1.0 and 2.0."""
 
 import asyncio
 import logging
@@ -20,14 +20,14 @@ from sextant.prometheus.prompb import TYPES, V1, V2
 from sextant.wire.http.messages import BodyTooLargeError, Request, Response
 
 AHEAD_MILLISECONDS: Final = 10 * 60 * 1000
-"""A sample may be so far in the future."""
+"""How far in the future a sample's timestamp may be."""
 LONG_BODY: Final = 256 * 1024
-"""Longer bodies are read beside the event loop."""
+"""Larger bodies are decoded in a worker thread."""
 MOST_WAITING: Final = 10_000
-"""So many series may have exemplars that wait for a sample, and each has at most ``MOST_EACH``."""
+"""Maximum number of series with exemplars that are waiting for a sample."""
 MOST_EACH: Final = 10
 _MOST_TOLD: Final = 20
-"""Problems that a reply names."""
+"""Maximum number of errors listed in a response."""
 _MESSAGE_TYPES: Final = ("prometheus.WriteRequest", "io.prometheus.write.v2.Request")
 _MEDIA_TYPE: Final = "application/x-protobuf"
 _V1_NAME: Final = "prometheus.WriteRequest"
@@ -36,20 +36,20 @@ _V2_NAME: Final = "io.prometheus.write.v2.Request"
 
 @dataclass(slots=True)
 class Received:
-    """The samples of one request, and what in it was not valid."""
+    """The decoded samples of one request, and its validation errors."""
 
     samples: list[Sample] = field(default_factory=list)
     exemplars: dict[Labels, list[Exemplar]] = field(default_factory=dict)
-    """Those that came beside samples, or without any."""
+    """Exemplars by series, including series without samples in this request."""
     metadata: dict[str, Metadata] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
 
 
 def read_v1(body: bytes) -> Received:
-    """Read a ``prometheus.WriteRequest``.
+    """Decode a ``prometheus.WriteRequest``.
 
     Raises:
-        DecodeError: it is none.
+        DecodeError: the message is malformed.
 
     """
     request = V1["WriteRequest"].FromString(body)
@@ -71,10 +71,10 @@ def read_v1(body: bytes) -> Received:
 
 
 def read_v2(body: bytes) -> Received:
-    """Read an ``io.prometheus.write.v2.Request``.
+    """Decode an ``io.prometheus.write.v2.Request``.
 
     Raises:
-        DecodeError: it is none.
+        DecodeError: the message is malformed.
 
     """
     request = V2["Request"].FromString(body)
@@ -162,7 +162,7 @@ def _shown(labels: Iterable[tuple[str, str]]) -> str:
 
 
 class WriteReceiver:
-    """The handler of ``/api/v1/write``: what is not valid is left out and told, the rest is stored."""
+    """The handler of ``/api/v1/write``. Invalid data is skipped and reported, and the rest is stored."""
 
     def __init__(self, storage: Appendable, clock: Clock, accepted: Sequence[str] = _MESSAGE_TYPES) -> None:
         self._accepted = accepted
@@ -197,7 +197,7 @@ class WriteReceiver:
         return self.store(received, tells_counts=is_second)
 
     def store(self, received: Received, *, tells_counts: bool) -> Response:
-        """Store what was received and say what came of it."""
+        """Store the decoded samples and build the response."""
         latest = int(self._clock.now() * 1000) + AHEAD_MILLISECONDS
         samples = [sample for sample in received.samples if sample.time <= latest]
         self._join_exemplars(samples, received.exemplars)
@@ -224,7 +224,7 @@ class WriteReceiver:
         return _refusal(400, "\n".join([*problems[:_MOST_TOLD], *more]), headers)
 
     def _join_exemplars(self, samples: list[Sample], exemplars: Mapping[Labels, list[Exemplar]]) -> None:
-        """Put exemplars to samples of their series. Senders may tell both apart: then the next sample gets them."""
+        """Attach exemplars to samples of their series. Exemplars sent separately wait for the next sample."""
         waiting = self._exemplars
         for labels, found in exemplars.items():
             waiting.setdefault(labels, []).extend(found)
@@ -241,10 +241,10 @@ class WriteReceiver:
 
 
 def _is_second(content_type: str) -> bool:
-    """Whether a content type means remote write 2.0.
+    """Whether a content type selects remote write 2.0.
 
     Raises:
-        ValueError: it is not one of remote write.
+        ValueError: it is not a remote write content type.
 
     """
     media_type, *parameters = (part.strip() for part in content_type.split(";"))

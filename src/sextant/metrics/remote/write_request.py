@@ -1,7 +1,7 @@
-"""Requests of remote write made from columns. Pure.
+"""Encodes remote-write requests from columns, using byte templates.
 
-Between two scrapes of a target only values and times change: the bytes of its series are made once, and the numbers are put into
-their places. For this every number has a fixed width; protobuf's variable-length numbers may have zeros at their end.
+Between scrapes of a target only values and timestamps change, so its series are encoded once and the numbers are
+patched in. For this, every number has a fixed width, which works because protobuf varints may be zero-padded.
 """
 
 from collections.abc import Sequence
@@ -34,7 +34,7 @@ _START: Final = b"\x18" + _ZERO_TIME
 
 
 def fixed_numbers(numbers: Places, width: int) -> Bytes:
-    """Return numbers as variable-length ones of ``width`` bytes each."""
+    """Encode numbers as varints padded to ``width`` bytes each."""
     shifts = np.arange(width) * 7
     parts = (numbers[:, None] >> shifts) & 0x7F
     parts[:, :-1] |= 0x80
@@ -43,7 +43,7 @@ def fixed_numbers(numbers: Places, width: int) -> Bytes:
 
 @dataclass(frozen=True, slots=True)
 class Columns:
-    """Values and times of series, and when their counters began (0 for unknown)."""
+    """Values, timestamps and start timestamps (0 if unknown) of series."""
 
     values: NDArray[np.float64]
     times: Places
@@ -52,7 +52,7 @@ class Columns:
 
 @dataclass(frozen=True, slots=True)
 class Template:
-    """Some series with one sample each; ``symbols`` are the texts that remote write 2.0 refers to."""
+    """Pre-encoded series with room for one sample each. ``symbols`` is their remote write 2.0 symbol table."""
 
     data: Bytes
     value_places: Places

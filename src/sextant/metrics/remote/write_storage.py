@@ -1,4 +1,4 @@
-"""All receivers of remote write: a component that follows its configuration."""
+"""The component that runs all remote-write queues and applies configuration reloads."""
 
 import asyncio
 import logging
@@ -13,13 +13,13 @@ from sextant.metrics.remote.queue_manager import RemoteWriter
 from sextant.metrics.remote.write_client import UnsupportedSignatureError
 
 FLUSH_SECONDS: Final = 60.0
-"""How long a stop waits for receivers that are slow."""
+"""How long shutdown waits for the queues to flush."""
 
 
 class RemoteWriters:
-    """Sends what ``storage`` takes in. ``past`` is asked for what a receiver has missed.
+    """Sends everything that ``storage`` ingests by remote write. Missed samples are reread from ``past``.
 
-    ``apply`` may be called before the start and at any time after it; receivers whose settings have not changed notice nothing.
+    ``apply`` may be called before or after the start. Unchanged endpoints are not interrupted.
     """
 
     def __init__(
@@ -27,7 +27,7 @@ class RemoteWriters:
     ) -> None:
         self.writers: list[RemoteWriter] = []
         self.problems: list[str] = []
-        """Receivers to which nothing is sent, and why."""
+        """Error messages for the endpoints that could not be set up."""
         self._storage = storage
         self._past = past
         self._flush_seconds = flush_seconds
@@ -47,7 +47,7 @@ class RemoteWriters:
         await self._end(writers)
 
     async def apply(self, settings: Sequence[RemoteWrite], external_labels: Mapping[str, str]) -> None:
-        """Send to these receivers from now on."""
+        """Apply a new ``remote_write`` configuration."""
         self._settings, self._external_labels = settings, dict(external_labels)
         if self._host is None:
             return

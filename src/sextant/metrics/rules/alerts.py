@@ -1,4 +1,4 @@
-"""Alerts as plain data, and who is told of them."""
+"""Alerts, and the interface for sending them."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from sextant.prometheus.model.labels import Labels
 
 
 class AlertState(IntEnum):
-    """How far an alert is; a rule has the highest of its alerts."""
+    """The state of an alert. A rule's state is the highest of its alerts' states."""
 
     UNKNOWN = 0
     INACTIVE = 1
@@ -33,7 +33,7 @@ class Alert:
     resolved_at: float = 0.0
     last_sent_at: float = 0.0
     valid_until: float = 0.0
-    """When whoever was told may take the alert for resolved, if nothing more is heard."""
+    """When receivers may consider the alert resolved, unless it is resent."""
     keep_firing_since: float = 0.0
 
     def is_due(self, now: float, resend_delay: float) -> bool:
@@ -44,7 +44,7 @@ class Alert:
 
 
 class Notify(Protocol):
-    """Takes alerts to be sent to the Alertmanagers; it must not wait for them."""
+    """Accepts alerts for delivery to Alertmanager. It must not block."""
 
     def __call__(self, expr: str, alerts: Sequence[Alert]) -> None:
         """Take copies of alerts that fire or have been resolved; ``expr`` is their rule's expression."""

@@ -1,4 +1,4 @@
-"""``promtool check rules``, with promtool's words and exit codes."""
+"""``promtool check rules``, with promtool's messages and exit codes."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -17,7 +17,7 @@ LINT_FAILURE: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class CheckOptions:
-    """What ``promtool check rules`` may be told. ``finds_duplicates`` is its lint of that name, which is on by default."""
+    """Options of ``promtool check rules``. ``finds_duplicates`` is the duplicate rules lint, which is on by default."""
 
     finds_duplicates: bool = True
     is_lint_fatal: bool = False

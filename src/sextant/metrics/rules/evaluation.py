@@ -1,4 +1,4 @@
-"""How one rule is evaluated: samples from its expression, and the state of its alerts."""
+"""Evaluation of a single recording or alerting rule."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -26,12 +26,12 @@ _DUPLICATE_RECORD: Final = "vector contains metrics with the same labelset after
 
 
 class RuleError(SextantError):
-    """A rule cannot be evaluated; ``str()`` is what its ``lastError`` shows."""
+    """A rule evaluation failed. The message becomes the rule's ``lastError``."""
 
 
 @dataclass(slots=True)
 class RuleStatus:
-    """How the last evaluation went; times are seconds."""
+    """The outcome of a rule's last evaluation. Times are in seconds."""
 
     health: str = "unknown"
     last_error: str = ""
@@ -51,10 +51,10 @@ class RecordingRule:
     """The series of the last evaluation."""
 
     def ask(self, query: Query, time: float, offset: float) -> list[Sample]:
-        """Return the samples of one evaluation. It changes nothing, and may run in another thread.
+        """Run the rule's query and return its samples. This changes no state and may run in another thread.
 
         Raises:
-            RuleError: two series become one.
+            RuleError: the result has duplicate label sets.
 
         """
         samples: dict[Labels, Sample] = {}
@@ -68,7 +68,7 @@ class RecordingRule:
         return list(samples.values())
 
     def settle(self, found: list[Sample], _time: float, _offset: float, limit: int) -> list[Sample]:
-        """Return what is to be written.
+        """Check the rule group's limit and return the samples to write.
 
         Raises:
             RuleError: there are too many series.
@@ -81,7 +81,7 @@ class RecordingRule:
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """What alerts know of their server."""
+    """The server's external labels and URL, as alert templates see them."""
 
     external_labels: Mapping[str, str] = field(default_factory=dict)
     external_url: str = ""
@@ -94,7 +94,7 @@ class AlertingRule:
     name: str
     expr: Expr
     hold: float
-    """Seconds for which an alert is pending before it fires."""
+    """The ``for`` duration: seconds that an alert is pending before it fires."""
     keep_firing_for: float
     labels: Mapping[str, str]
     annotations: Mapping[str, str]
@@ -105,7 +105,7 @@ class AlertingRule:
     active: dict[Labels, Alert] = field(default_factory=dict)
     """Alerts that are pending or firing, and those resolved a short time ago."""
     is_restored: bool = True
-    """Only after its state was restored does a rule write it."""
+    """The rule writes its ``ALERTS`` series only after its state has been restored."""
 
     @property
     def state(self) -> AlertState:
@@ -119,7 +119,7 @@ class AlertingRule:
         return [replace(alert) for alert in self.active.values() if not alert.resolved_at]
 
     def settle(self, found: "dict[Labels, Alert]", time: float, offset: float, limit: int) -> list[Sample]:
-        """Bring the alerts up to date and return the series that tell of them.
+        """Update the alerts' states, and return their ``ALERTS`` and ``ALERTS_FOR_STATE`` samples.
 
         Raises:
             RuleError: there are too many alerts.
@@ -146,10 +146,10 @@ class AlertingRule:
         return samples
 
     def ask(self, query: Query, time: float, offset: float) -> dict[Labels, Alert]:
-        """Return the alerts that the expression asks for. It changes nothing, and may run in another thread.
+        """Run the rule's query and return an alert per series. This changes no state and may run in another thread.
 
         Raises:
-            RuleError: two of them have the same labels.
+            RuleError: two alerts have the same labels.
 
         """
         found: dict[Labels, Alert] = {}
@@ -170,7 +170,7 @@ class AlertingRule:
         return found
 
     def _is_kept(self, alert: Alert, time: float, *, is_found: bool) -> bool:
-        """Whether an alert is still pending or firing; one that is not any more gets resolved, and later forgotten."""
+        """Whether an alert is still pending or firing. If not, it is resolved, and later deleted."""
         if is_found:
             alert.keep_firing_since = 0.0
             return True
@@ -201,7 +201,7 @@ class AlertingRule:
         return Sample(state, moment, 1.0), Sample(since, moment, float(int(alert.active_at)))
 
     def send(self, notify: Notify, now: float, resend_delay: float, interval: float) -> None:
-        """Hand on the alerts that are due."""
+        """Pass the alerts that are due for sending to ``notify``."""
         due = [alert for alert in self.active.values() if alert.is_due(now, resend_delay)]
         for alert in due:
             alert.last_sent_at = now

@@ -1,4 +1,4 @@
-"""Groups of rules that are evaluated together, and their samples written."""
+"""Rule groups: evaluation of their rules in order, and writing of the results."""
 
 import logging
 from collections.abc import Sequence
@@ -14,12 +14,12 @@ from sextant.metrics.rules.evaluation import AlertingRule, Query, Rule, RuleErro
 from sextant.prometheus.model.labels import Labels
 
 EXPECTED: Final = (Refusal.OUT_OF_ORDER, Refusal.TOO_OLD, Refusal.DUPLICATE)
-"""Why a stale marker may be refused: another rule writes the series."""
+"""Rejections that are expected for a stale marker when another rule writes the same series."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outlet:
-    """Where the results of rules go."""
+    """The destinations of rule results: the storage and the notifier."""
 
     storage: Appendable
     notify: Notify
@@ -28,7 +28,7 @@ class Outlet:
 
 @dataclass(slots=True)
 class Group:
-    """Rules with one interval. Times are seconds."""
+    """A rule group: rules evaluated in order at one interval. Times are in seconds."""
 
     name: str
     file: str
@@ -40,7 +40,7 @@ class Group:
     duration: float = 0.0
     """How long the last evaluation took."""
     ended: set[Labels] = field(default_factory=set)
-    """Series of rules that are gone: they get a stale marker with the next evaluation."""
+    """Series of removed rules, which get a stale marker at the next evaluation."""
 
     @property
     def key(self) -> tuple[str, str]:
@@ -51,14 +51,17 @@ class Group:
         return [rule for rule in self.rules if isinstance(rule, AlertingRule)]
 
     def slot(self, now: float) -> float:
-        """Return the last time at which the group was to be evaluated; groups are spread over their interval by name."""
+        """Return the latest scheduled evaluation time.
+
+        Groups are offset within their interval by a hash of the name.
+        """
         interval = round(self.interval * 1e9)
         offset = hash_labels((("file", self.file), ("name", self.name))) % interval
         elapsed = round(now * 1e9) - offset
         return (elapsed - elapsed % interval + offset) // 1_000_000 / 1000
 
     def ask(self, rule: Rule, query: Query, time: float) -> "Any | RuleError | QueryError | ParseError | OSError":
-        """Return what a rule's expression gives, or the error. It changes nothing, and may run in another thread."""
+        """Run a rule's query and return the result or the error. This changes no state and is thread-safe."""
         try:
             return rule.ask(query, time, self.query_offset)
         except (RuleError, QueryError, ParseError, OSError) as error:
@@ -69,7 +72,7 @@ class Group:
             return RuleError(f"unexpected error: {error}")
 
     def settle(self, rule: Rule, found: Any, time: float, outlet: Outlet) -> str:
-        """Write what ``ask`` found and tell of alerts; return what went wrong, if it is worth a line in the log."""
+        """Write the result of ``ask`` and send alerts. Return an error message if there is one to log."""
         if isinstance(found, Exception):
             return self._failed(rule, found)
         try:
@@ -123,7 +126,7 @@ class Group:
         self.end_series(time, outlet.storage)
 
     def take_over(self, old: "Group") -> None:
-        """Go on where another form of the group ended: rules are the same if name and labels are."""
+        """Copy the state of the group's previous version. Rules are matched by name and labels."""
         self.evaluated_at, self.duration = old.evaluated_at, old.duration
         self.ended |= old.ended
         left: dict[tuple[str, tuple[tuple[str, str], ...]], list[Rule]] = {}

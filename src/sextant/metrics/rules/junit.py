@@ -1,4 +1,4 @@
-"""Results of tests as JUnit's XML, in promtool's form."""
+"""JUnit XML reports of rule unit tests, in promtool's format."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -7,7 +7,7 @@ from xml.sax.saxutils import escape, quoteattr
 
 @dataclass(slots=True)
 class Case:
-    """One test group and what was wrong."""
+    """A JUnit test case: one test group and its failures."""
 
     name: str
     failures: list[str] = field(default_factory=list)
@@ -16,7 +16,7 @@ class Case:
 
 @dataclass(slots=True)
 class Suite:
-    """One file."""
+    """A JUnit test suite: one test file."""
 
     name: str
     started: str = ""

@@ -1,4 +1,4 @@
-"""Groups from rule files."""
+"""Loads rule groups from rule files."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ from sextant.prometheus.model.names import NameScheme
 
 
 class RulesError(SextantError):
-    """Rule files are not what Prometheus takes; ``problems`` has one line for each fault."""
+    """Rule files are invalid. ``problems`` has one line per error."""
 
     def __init__(self, problems: tuple[str, ...]) -> None:
         super().__init__("\n".join(problems))
@@ -22,7 +22,7 @@ class RulesError(SextantError):
 
 @dataclass(frozen=True, slots=True)
 class Defaults:
-    """What groups and rules have that do not say it themselves."""
+    """Default settings for loading rule groups."""
 
     interval: float = 60.0
     query_offset: float = 0.0
@@ -34,10 +34,10 @@ class Defaults:
 
 
 def load_groups(paths: Iterable[Path], defaults: Defaults) -> list[Group]:
-    """Read rule files.
+    """Load rule files.
 
     Raises:
-        RulesError: one of them does not fit; none is taken then.
+        RulesError: a file is invalid, in which case none is loaded.
 
     """
     groups: list[Group] = []

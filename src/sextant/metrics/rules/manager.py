@@ -1,4 +1,4 @@
-"""Evaluates groups of rules, each at its own interval."""
+"""The rule manager, which evaluates each rule group at its own interval."""
 
 import asyncio
 import logging
@@ -20,7 +20,7 @@ from sextant.metrics.rules.groups import Group, Outlet
 from sextant.metrics.rules.restore import Tolerance, restore
 
 _CLEANUP_INTERVALS: Final = 2
-"""After how many intervals the series of a removed group end: until then a renamed one may go on with them."""
+"""Intervals to wait before marking a removed group's series stale, so that a renamed group can continue them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,17 +44,17 @@ class _Running:
         return not self.has_ended and (self.is_evaluating or self.group.interval == group.interval)
 
     def hand_over(self) -> None:
-        """Put the successor in the group's place, unless an evaluation is under way."""
+        """Replace the group by its reloaded version, unless an evaluation is in progress."""
         if self.successor is not None and not self.is_evaluating:
             self.successor.take_over(self.group)
             self.group, self.successor = self.successor, None
 
 
 class RuleManager:
-    """A component that evaluates the groups it was last given.
+    """The component that schedules and evaluates rule groups.
 
-    ``groups`` and everything in it may be read at any time on the event loop's thread; it is plain data. Expressions are evaluated in
-    threads, alerts change on the event loop's thread alone.
+    ``groups`` and everything in it may be read at any time on the event loop's thread; it is plain data. Expressions
+    are evaluated in threads, alerts change on the event loop's thread alone.
     """
 
     def __init__(
@@ -103,7 +103,7 @@ class RuleManager:
         self._host = None
 
     async def update(self, groups: Sequence[Group]) -> None:
-        """Evaluate these groups from now on; those that stay finish a running evaluation, and alerts keep their state."""
+        """Replace the rule groups. Groups that remain finish their current evaluation and keep their alert state."""
         if self._host is None:
             self._waiting = list(groups)
             return
@@ -140,7 +140,7 @@ class RuleManager:
             running.has_ended = True
 
     async def _repeat(self, running: _Running) -> None:
-        """Evaluate a group for ever. After a start its alerts get their old state with the second evaluation."""
+        """Evaluate a group until cancelled. After startup, alert state is restored at the second evaluation."""
         assert self._host is not None
         clock = self._host.clock
         slot = running.group.slot(clock.now()) + running.group.interval
@@ -202,7 +202,7 @@ class RuleManager:
                 rule.is_restored = True
 
     async def _clean(self, group: Group) -> None:
-        """End the series of a group that is gone."""
+        """Mark the series of a removed group stale."""
         assert self._host is not None
         clock = self._host.clock
         time = clock.now()
@@ -213,9 +213,9 @@ class RuleManager:
 
 
 def querying(engine: Engine, source: Queryable, limits: Limits) -> Query:
-    """Return what evaluates expressions for rules: a number counts as a series without labels.
+    """Return the query function for rules. A scalar result becomes a series without labels.
 
-    It raises ``QueryError`` for what is neither vector nor number.
+    The function raises ``QueryError`` if the result is neither a vector nor a scalar.
     """
 
     def query(expr: str | Expr, time: float) -> Vector:

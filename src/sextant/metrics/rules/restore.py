@@ -1,4 +1,4 @@
-"""How long alerts were pending before a restart, from the series that rules write about it."""
+"""Restores the ``for`` state of alerts after a restart, from the ``ALERTS_FOR_STATE`` series."""
 
 from dataclasses import dataclass
 
@@ -13,16 +13,16 @@ from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp
 
 @dataclass(frozen=True, slots=True)
 class Tolerance:
-    """How much is taken over, in seconds."""
+    """Limits on restoring alert state, in seconds."""
 
     outage: float = 3600.0
-    """How long the server may have been away."""
+    """``--rules.alert.for-outage-tolerance``: the longest downtime after which state is restored."""
     grace: float = 600.0
-    """How long an alert stays pending at least after a restart, if its rule asks for as much."""
+    """``--rules.alert.for-grace-period``: the minimum pending time after a restart, for rules with a longer ``for``."""
 
 
 def restore(rule: AlertingRule, storage: Queryable, now: float, tolerance: Tolerance) -> None:
-    """Let the alerts of a rule be pending since they first were.
+    """Restore the times at which a rule's alerts became active.
 
     Raises:
         OSError: the storage cannot be read.

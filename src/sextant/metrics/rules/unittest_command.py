@@ -1,4 +1,4 @@
-"""``promtool test rules``: runs rules on given series and compares alerts and samples, with promtool's words and exit codes."""
+"""``promtool test rules``: runs rule unit tests, with promtool's messages and exit codes."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -22,7 +22,7 @@ _MINUTE: Final = Duration(60)
 
 @dataclass(frozen=True, slots=True)
 class RunOptions:
-    """What ``promtool test rules`` may be told."""
+    """Options of ``promtool test rules``."""
 
     run: Sequence[str] = ()
     """Patterns of which the name of a test group has to match one."""

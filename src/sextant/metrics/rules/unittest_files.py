@@ -1,4 +1,4 @@
-"""Files of ``promtool test rules``, as they stand."""
+"""The schema of ``promtool test rules`` files."""
 
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -17,10 +17,10 @@ class StartTime(float):
 
     @classmethod
     def parse(cls, text: str) -> "StartTime":
-        """Read a time.
+        """Parse a time.
 
         Raises:
-            ValueError: it is none; the message is promtool's.
+            ValueError: it is invalid; the message is promtool's.
 
         """
         try:
@@ -40,16 +40,16 @@ _NO_START: Final = StartTime(0)
 
 
 class Number(float):
-    """A float, also in forms that YAML takes for a text: ``1e3``."""
+    """A float, including forms such as ``1e3`` that YAML reads as strings."""
 
     __slots__ = ()
 
     @classmethod
     def parse(cls, text: str) -> "Number":
-        """Read a number.
+        """Parse a number.
 
         Raises:
-            ValueError: it is none.
+            ValueError: it is invalid.
 
         """
         try:
@@ -88,7 +88,7 @@ class AlertTest(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class ExpectedSample(Settings):
-    """A sample; with ``histogram`` its ``value`` is not looked at."""
+    """An expected sample. If ``histogram`` is set, ``value`` is ignored."""
 
     go_type: ClassVar[str] = "main.sample"
 
@@ -108,7 +108,7 @@ class ExprTest(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Scenario(Settings):
-    """Series and what rules and expressions are to make of them."""
+    """A test group: input series, and the expected alerts and query results."""
 
     go_type: ClassVar[str] = "main.testGroup"
 
@@ -123,14 +123,14 @@ class Scenario(Settings):
 
     @property
     def last_time(self) -> float:
-        """The last time that a test asks for, from the start."""
+        """The latest ``eval_time`` of any test."""
         times = [test.eval_time for test in self.alert_rule_test] + [test.eval_time for test in self.promql_expr_test]
         return float(max(times, default=0.0))
 
 
 @dataclass(slots=True, kw_only=True)
 class ScenarioFile(Settings):
-    """A whole file."""
+    """A rule unit test file."""
 
     go_type: ClassVar[str] = "main.unitTestFile"
 

@@ -20,7 +20,7 @@ _DEFINITIONS = (
 
 @dataclass(frozen=True, slots=True)
 class AlertData:
-    """What the templates of an alert see."""
+    """The data available to an alert's templates."""
 
     Labels: Mapping[str, str]
     ExternalLabels: Mapping[str, str]
@@ -30,7 +30,7 @@ class AlertData:
 
 @dataclass(frozen=True, slots=True)
 class Where:
-    """What functions of templates may ask: samples, the time in seconds since 1970, the server's address."""
+    """The context of template functions: the query function, the Unix time and the external URL."""
 
     query: Callable[[str], Sequence[Sample]]
     time: float
@@ -43,10 +43,10 @@ def _parsed(name: str, text: str) -> Template:
 
 
 def expand(name: str, text: str, data: object, where: Where) -> str:
-    """Return a template filled with ``data``.
+    """Expand a template with ``data``.
 
     Raises:
-        TemplateError: it is no template, or cannot be filled.
+        TemplateError: parsing or execution failed.
 
     """
     try:
@@ -60,7 +60,7 @@ def expand(name: str, text: str, data: object, where: Where) -> str:
 
 
 def expand_alert(alert: str, text: str, data: AlertData, where: Where) -> str:
-    """Return a label or an annotation of an alert, with a remark in its place if it cannot be filled."""
+    """Expand an alert's label or annotation. On failure, return the error text instead."""
     if "{{" not in text:
         return text
     try:
@@ -70,10 +70,10 @@ def expand_alert(alert: str, text: str, data: AlertData, where: Where) -> str:
 
 
 def check_alert(alert: str, text: str) -> None:
-    """Refuse what is no template.
+    """Check that an alert template parses.
 
     Raises:
-        TemplateError: in Go's words.
+        TemplateError: with Go's message.
 
     """
     _parsed(f"__alert_{alert}", _DEFINITIONS + text)

@@ -1,10 +1,10 @@
-"""What can go wrong with a template. The texts are those of Go's package."""
+"""Template errors, with the messages of Go's ``text/template``."""
 
 from sextant.foundation.errors import SextantError
 
 
 class TemplateError(SextantError, ValueError):
-    """The text is no template, or cannot be filled."""
+    """A template cannot be parsed or executed."""
 
 
 class CallError(ValueError):

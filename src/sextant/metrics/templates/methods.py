@@ -1,4 +1,4 @@
-"""What a template may ask of times, durations and native histograms, by Go's names. Times are in UTC."""
+"""The Go methods that templates can call on times, durations and native histograms. Times are in UTC."""
 
 import re
 from collections.abc import Callable
@@ -15,12 +15,12 @@ _FIELDS: Final = {
     "01": "%m", "02": "%d", "03": "%I", "04": "%M", "05": "%S", "06": "%y", "15": "%H", "_2": "%e",
     "1": "%-m", "2": "%-d", "3": "%-I", "4": "%-M", "5": "%-S", "PM": "%p", "pm": "%P",
 }  # fmt: skip
-"""The parts of Go's reference time; a longer one stands before those that it begins with."""
+"""The elements of Go's reference time layout. Longer ones precede their prefixes."""
 _PART: Final = re.compile(r"[Z-]07(?::?00){0,2}|[.,](?:0+|9+)(?!\d)|" + "|".join(_FIELDS))
 
 
 def format_time(time: datetime, layout: str) -> str:
-    """Return a time in the form that ``layout`` gives to 2 January 2006, 15:04:05."""
+    """Format a time with a Go layout string."""
 
     def fill(match: re.Match[str]) -> str:
         part = match[0]

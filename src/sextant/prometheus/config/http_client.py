@@ -208,7 +208,7 @@ class HttpClient(Settings):
     http_headers: dict[str, Header] = field(default_factory=dict)
 
     def check(self) -> None:
-        """Refuse several ways to authenticate; what is left of the old ones becomes ``authorization``."""
+        """Reject multiple authentication methods, and convert bearer token fields to ``authorization``."""
         bearer = (self.bearer_token, self.bearer_token_file)
         at_most_one("at most one of bearer_token & bearer_token_file must be configured", *bearer)
         if any(bearer) and (self.basic_auth or self.oauth2):

@@ -72,7 +72,7 @@ class TargetSink(Protocol):
 
 @runtime_checkable
 class ForewarnedSink(Protocol):
-    """A ``TargetSink`` that can be told of many new series in parts, between which others get their turn."""
+    """A ``TargetSink`` that can register new series in chunks before a batch, to avoid blocking the event loop."""
 
     def expect(self, series: Sequence[Labels]) -> None:
         """Register series that the next batch will contain, as the same label objects.

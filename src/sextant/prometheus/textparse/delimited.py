@@ -1,4 +1,4 @@
-"""Cuts a protobuf exposition into pieces that are safe to decode: a message can take 50 times its size in memory."""
+"""Splits a protobuf exposition into pieces that are safe to decode, as decoding can take 50 times the memory."""
 
 from collections.abc import Iterator
 from typing import Final

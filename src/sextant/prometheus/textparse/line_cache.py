@@ -90,7 +90,7 @@ class Lines(Generic[E]):
         return Lines(heads, self.lengths[start:end], self.are_samples[start:end], self.entries[samples])
 
     def values_in(self, piece: Piece, start: int) -> Integers | None:
-        """Return the places of the values in ``piece`` if its lines are those from ``start`` on, else None."""
+        """Return the value offsets in ``piece`` if its lines match the cached lines from ``start``, else None."""
         end = start + len(piece)
         if end > len(self):
             return None

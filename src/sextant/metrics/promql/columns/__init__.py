@@ -1,1 +1,1 @@
-"""Functions of range vectors on all windows of many float series at once."""
+"""Vectorized range functions: all windows of many float series at once."""

@@ -1,4 +1,4 @@
-"""``rate`` and ``increase`` of a native histogram whose buckets stay the same, for all windows at once."""
+"""Vectorized ``rate`` and ``increase`` for native histogram series with a constant bucket layout."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -13,12 +13,12 @@ from sextant.prometheus.model.histogram import Histogram, ResetHint
 _TOTALS: Final = 3
 """The columns of the count, the sum and the zero bucket."""
 _MOST_EMPTY: Final = 8
-"""How many times more places than buckets a table may have."""
+"""Maximum ratio of table cells to populated buckets."""
 
 
 @dataclass(slots=True)
 class Table:
-    """All samples of a series as rows of numbers."""
+    """A native histogram series as a matrix, with one row per sample."""
 
     model: Histogram
     times: Ints
@@ -26,11 +26,11 @@ class Table:
     positive: list[int]
     negative: list[int]
     resets: Ints
-    """How often the counter has begun anew until each sample."""
+    """The cumulative number of counter resets at each sample."""
 
     @classmethod
     def of(cls, series: MixedSeries) -> "Table | None":
-        """Return the table, or None if samples cannot be compared number by number."""
+        """Build the table, or return None if the samples' bucket layouts are not comparable."""
         histograms = [value for value in series.values if isinstance(value, Histogram)]
         if len(histograms) < 2 or len(histograms) < len(series.values) or series.start_times:
             return None
@@ -63,7 +63,7 @@ class Table:
         return cls(model, np.array(series.times), numbers, positive, negative, resets)
 
     def increases(self, moments: Ints, length: int, *, is_rate: bool) -> tuple[dict[int, Histogram], Bools]:
-        """Return the result of each window that has one, and in which windows the counter began anew: these are left out."""
+        """Return the result of each window, and a mask of the windows skipped because they contain a counter reset."""
         first = np.searchsorted(self.times, moments - length, side="right")
         last = np.searchsorted(self.times, moments, side="right") - 1
         is_long = last > first
@@ -78,7 +78,7 @@ class Table:
         return dict(zip(chosen.tolist(), self._histograms(change * factor[:, np.newaxis]), strict=True)), began_anew
 
     def _factor(self, first: Ints, last: Ints, moments: Ints, length: int, growth: Floats) -> Floats:
-        """Return by how much a change grows when it is taken to the window's borders, but not before the counter was zero."""
+        """Return the factor that extrapolates a change to the window boundaries, but not past the counter's zero."""
         sampled = (self.times[last] - self.times[first]) / 1000
         average = sampled / (last - first)
         to_start = (self.times[first] - (moments - length)) / 1000
@@ -122,7 +122,7 @@ def _is_alike(model: Histogram, other: Histogram) -> bool:
 
 
 def _resets(histograms: list[Histogram], numbers: Floats) -> Bools:
-    """Return before which samples but the first one the counter began anew."""
+    """Return, for each sample after the first, whether a counter reset precedes it."""
     falls = numbers[1:] < numbers[:-1]
     falls[:, 1] = False  # the sum may fall
     hints = np.fromiter((histogram.reset_hint for histogram in histograms[1:]), np.int64, len(histograms) - 1)

@@ -1,4 +1,4 @@
-"""The functions that end in ``_over_time``, and others that look at all samples, of all windows at once."""
+"""Vectorized ``*_over_time`` functions, and other range functions that use every sample of a window."""
 
 from typing import Final
 
@@ -13,14 +13,14 @@ from sextant.metrics.promql.values.samples import rows_of
 from sextant.metrics.promql.windows.overtime import float_mean
 
 _ACCURACY: Final = 1e-12
-"""Relative error from which on a sum is computed sample by sample."""
+"""Relative error above which a sum is recomputed sample by sample."""
 _EXACT: Final = 2.0**53
 """Sums of whole numbers below this one are exact."""
 _EPSILON: Final = float(np.finfo(np.longdouble).eps)
 
 
 def _sums(windows: ColumnWindows) -> Floats:
-    """Return the sum of each window: the difference of running sums where that is exact enough."""
+    """Return the sum of each window, from prefix sums where those are accurate enough."""
     values = windows.block.values
     with np.errstate(all="ignore"):
         if (values == np.trunc(values)).all() and np.abs(values).sum(axis=1).max(initial=0.0) < _EXACT:
@@ -92,7 +92,7 @@ def _ts_of_last(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, 
 
 
 def _extreme(windows: ColumnWindows, *, is_max: bool) -> tuple[Floats, Bools]:
-    """Return the largest or smallest value from those of runs whose lengths are powers of two."""
+    """Return each window's maximum or minimum, using a sparse table of power-of-two runs."""
     better = np.fmax if is_max else np.fmin
     levels = np.frexp(np.maximum(windows.counts, 1).astype(np.float64))[1] - 1
     best = windows.block.values
@@ -118,7 +118,7 @@ def _min_over_time(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Float
 
 
 def _variances(windows: ColumnWindows) -> Floats:
-    """Return the variance of each window from the distances to its first value, so that equal values have exactly none."""
+    """Return each window's variance, computed relative to its first value so that equal values give exactly 0."""
     start = windows.at(windows.block.values, windows.first)
     with np.errstate(all="ignore"):
         total = np.zeros(windows.shape)
@@ -165,7 +165,7 @@ def _quantile_over_time(windows: ColumnWindows, parameters: tuple[Floats, ...]) 
 
 
 def _ranked(ordered: Floats, rank: Floats, counts: Ints) -> Floats:
-    """Return what stands at a rank in each sorted row, between two values if need be."""
+    """Return the value at a rank in each sorted row, interpolating linearly."""
     lower = np.floor(rank).astype(np.int64)
     upper, weight = np.minimum(lower + 1, np.maximum(counts - 1, 0)), rank - lower
     rows = np.arange(len(ordered))
@@ -185,7 +185,7 @@ def _resets(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bool
 
 
 def _neighbours(windows: ColumnWindows, is_counted: Bools) -> tuple[Floats, Bools]:
-    """Return how many samples of each window, but the first, differ from the one before them in a way."""
+    """Count, per window, the pairs of consecutive samples that ``is_counted`` marks."""
     marks = np.zeros(windows.block.values.shape, dtype=np.int64)
     marks[:, 1:] = is_counted
     total = windows.total(marks) - windows.at(marks, windows.first)
@@ -193,7 +193,7 @@ def _neighbours(windows: ColumnWindows, is_counted: Bools) -> tuple[Floats, Bool
 
 
 def _regression(windows: ColumnWindows) -> tuple[Floats, Floats, Floats, Floats]:
-    """Return slope, mean time after the first sample, mean value less the first one, and that value."""
+    """Return slope, mean time and mean value (both relative to the first sample), and the first value."""
     start = windows.at(windows.block.values, windows.first)
     sum_x, sum_y, sum_xy, sum_xx = (np.zeros(windows.shape) for _ in range(4))
     with np.errstate(all="ignore"):

@@ -1,4 +1,4 @@
-"""``rate``, ``increase``, ``delta``, ``irate`` and ``idelta`` of all windows at once."""
+"""Vectorized ``rate``, ``increase``, ``delta``, ``irate`` and ``idelta``."""
 
 import numpy as np
 
@@ -6,7 +6,7 @@ from sextant.metrics.promql.columns.windows import ColumnWindows
 from sextant.metrics.promql.values.frames import Bools, Floats
 
 _FEW_RESETS = 16
-"""So many in a window are added one by one: in a running sum, a large value of long ago would swallow them."""
+"""Up to this many resets per window are summed directly, as prefix sums lose precision to old large values."""
 
 
 def rate(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
@@ -22,7 +22,7 @@ def delta(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]
 
 
 def _lost_in_resets(windows: ColumnWindows) -> Floats | float:
-    """Return what counters had reached before the resets in each window: exactly 0 in a window without one."""
+    """Return each window's counter reset correction: the sum of the values before resets, or exactly 0."""
     values = windows.block.values
     drops = values[:, 1:] < values[:, :-1]
     columns = np.flatnonzero(drops.any(axis=0))
@@ -41,7 +41,7 @@ def _lost_in_resets(windows: ColumnWindows) -> Floats | float:
 
 
 def _extrapolated(windows: ColumnWindows, *, is_counter: bool, seconds: float = 1.0) -> tuple[Floats, Bools]:
-    """Return the change in each window, taken to its borders if samples are near them."""
+    """Return the change in each window, extrapolated to its boundaries if samples are near them."""
     begin = windows.at(windows.block.values, windows.first)
     change = windows.at(windows.block.values, windows.last) - begin
     if is_counter:

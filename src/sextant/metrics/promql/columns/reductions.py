@@ -1,4 +1,4 @@
-"""Reduces the floats of each group of series to one, at every step at once."""
+"""Vectorized aggregation of float series by group, for all steps at once."""
 
 from collections.abc import Callable, Iterator
 from typing import Final
@@ -9,11 +9,11 @@ from sextant.metrics.promql.values.frames import Bools, Floats, Ints
 from sextant.metrics.promql.windows.overtime import float_mean, float_sum
 
 FEW_SAMPLES: Final = 512
-"""So many of one instant are taken one by one, in Prometheus' order of operations: tests of rules compare to the last bit."""
+"""Up to this many samples of an instant are added in Prometheus' order, as rule tests compare to the last bit."""
 
 
 class Groups:
-    """Rows in order of their groups."""
+    """Row indexes sorted by aggregation group."""
 
     def __init__(self, ids: Ints, count: int) -> None:
         self.count = count
@@ -64,7 +64,7 @@ def _running_variance(values: list[float]) -> float:
 
 
 def sums(groups: Groups, values: Floats, present: Bools) -> Floats:
-    """Return the sum of each group, as exact as adding with compensation is."""
+    """Return the sum of each group, as accurate as Kahan summation."""
     if _is_small(values):
         return _one_by_one(groups, values, present, float_sum)
     if not present.all():
@@ -81,7 +81,7 @@ def sums(groups: Groups, values: Floats, present: Bools) -> Floats:
 
 
 def compensated_columns(increment: Floats, total: Floats, rest: Floats) -> tuple[Floats, Floats]:
-    """Add to sums whose rounding errors are kept in ``rest``."""
+    """Do one vectorized step of Kahan summation. ``rest`` holds the compensation."""
     new = total + increment
     is_larger = np.abs(total) >= np.abs(increment)
     lost = np.where(is_larger, (total - new) + increment, (increment - new) + total)
@@ -129,7 +129,7 @@ def variances(groups: Groups, values: Floats, present: Bools, counts: Ints) -> F
 
 
 def quantiles(groups: Groups, values: Floats, present: Bools, q: Floats) -> Floats:
-    """Return a quantile of each group, between two values if need be; NaNs are the smallest."""
+    """Return an interpolated quantile of each group. NaN sorts lowest."""
     result = np.empty((groups.count, values.shape[1]))
     for group in range(groups.count):
         rows = _rows(groups, group)

@@ -1,4 +1,4 @@
-"""All windows of a block of series, as positions of their first and last samples."""
+"""The range windows of a block of series, as indexes of their first and last samples."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ class ColumnWindows:
     moments: Ints
     length: int
     times: Ints
-    """When the query is evaluated, for each step."""
+    """The evaluation timestamp of each step."""
     first: Ints
     counts: Ints
 
@@ -41,7 +41,7 @@ class ColumnWindows:
         return np.broadcast_to(self.counts >= count, self.shape)
 
     def at(self, source: NDArray[Any], positions: Ints) -> NDArray[Any]:
-        """Return what stands at these positions of each series; a position outside is taken to the border."""
+        """Return each series' values at these indexes, which are clipped to the valid range."""
         positions = np.clip(positions, 0, source.shape[1] - 1)
         if positions.shape[0] == 1:
             return source[:, positions[0]]
@@ -51,7 +51,7 @@ class ColumnWindows:
         return np.take_along_axis(source, positions, axis=1)
 
     def walk(self) -> Iterator[tuple[Bools, Floats, Floats]]:
-        """Yield the first sample of every window, then the second, and so on: where it is one, its seconds, its value."""
+        """Yield the n-th sample of every window for each n: a presence mask, the times in seconds, and the values."""
         start = self.at(self.block.times, self.first)
         for place in range(int(self.counts.max(initial=0))):
             positions = self.first + place
@@ -59,7 +59,7 @@ class ColumnWindows:
             yield place < self.counts, seconds, self.at(self.block.values, positions)
 
     def total(self, source: NDArray[Any]) -> NDArray[Any]:
-        """Return the sum over each window of what belongs to the samples, exact for whole numbers."""
+        """Return the sum of ``source`` over each window. It is exact for integers."""
         sums = np.zeros((source.shape[0], source.shape[1] + 1), dtype=source.dtype)
         np.cumsum(source, axis=1, out=sums[:, 1:])
         difference: NDArray[Any] = self.at(sums, self.first + self.counts) - self.at(sums, self.first)
@@ -67,4 +67,4 @@ class ColumnWindows:
 
 
 ColumnFunction = Callable[[ColumnWindows, tuple[Floats, ...]], tuple[Floats, Bools]]
-"""Returns a value for each window, and which of them count."""
+"""A vectorized range function. It returns a value per window and a mask of the valid ones."""

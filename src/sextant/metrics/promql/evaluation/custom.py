@@ -1,4 +1,4 @@
-"""Calls of functions that are not built in. They see float samples only, and NaN stands for a missing value."""
+"""Calls of user-defined functions. They get float samples only, with NaN for a missing value."""
 
 from collections.abc import Callable
 from typing import NamedTuple
@@ -22,7 +22,7 @@ class VectorInput(NamedTuple):
 
 
 class RangeInput(NamedTuple):
-    """Times and values of each series, and the windows on them."""
+    """A range vector argument: each series' timestamps and values, and the windows over them."""
 
     series: list[tuple[Ints, Floats]]
     ends: Ints

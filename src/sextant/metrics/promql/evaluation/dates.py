@@ -1,4 +1,4 @@
-"""The functions of dates: what the calendar says at seconds since 1970, in UTC and for any year."""
+"""PromQL's date functions, such as ``day_of_week``: calendar fields of Unix times, in UTC and for any year."""
 
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
@@ -10,7 +10,7 @@ from sextant.metrics.promql.values.frames import Floats, Ints
 
 _DAY: Final = 86400
 _END_OF_TIME: Final = divmod(2**63, _DAY)
-"""Day and second of what is no number or out of range: Prometheus' clock goes round there."""
+"""The day and second used for NaN and out-of-range values, matching the overflow in Prometheus."""
 _CYCLE: Final = 146097
 """Days after which the calendar repeats itself: 400 years."""
 
@@ -31,7 +31,7 @@ def _clock(values: Floats) -> tuple[Ints, Ints]:
 
 
 def _date(values: Floats) -> _Date:
-    """Return the date; the calendar of one cycle answers for all of them."""
+    """Return the calendar date, computed within one 400-year cycle."""
     days, _ = _clock(values)
     cycle, day = np.divmod(days, _CYCLE)
     moment = day.astype("datetime64[D]")

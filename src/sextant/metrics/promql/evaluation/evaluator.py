@@ -1,4 +1,4 @@
-"""Evaluates a prepared expression over a grid of times."""
+"""The evaluator, which evaluates a preprocessed expression at all steps of a query."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
@@ -57,11 +57,11 @@ COUNTER_SUFFIXES: Final = ("_total", "_sum", "_count", "_bucket")
 
 
 _UNPLACED: Final = (0, 0)
-"""Prometheus' notes on the samples of a subquery point to the beginning of the query."""
+"""Position for annotations on subquery samples, which Prometheus attributes to the start of the query."""
 
 
 class Evaluator:
-    """Evaluates on one grid; subqueries and what is constant get evaluators of their own."""
+    """Evaluates expressions on one grid of steps. Subqueries and step-invariant parts get their own evaluators."""
 
     def __init__(self, grid: Grid, reader: Reader, notes: Annotations, constancy: Constancy) -> None:
         self._grid = grid
@@ -81,7 +81,7 @@ class Evaluator:
         return value
 
     def evaluate(self, expr: Expr) -> Value:
-        """Return the value of an expression at every step; what is the same at all of them is evaluated once."""
+        """Return an expression's value at every step. Step-invariant expressions are evaluated once."""
         self._reader.guard.check()
         if not self._grid.is_instant and self._constancy.is_worth_hoisting(expr):
             once = self._on(Grid(self._grid.start, self._grid.step, 1)).evaluate(expr)
@@ -114,7 +114,7 @@ class Evaluator:
         raise AssertionError(f"{value_type(expr)} has no value at a step")
 
     def _moments(self, shift: TimeShift) -> Ints:
-        """Return the times that modifiers lead to."""
+        """Return the evaluation timestamps after applying ``@`` and ``offset``."""
         assert isinstance(shift.offset, int)
         if shift.at is None:
             return self._grid.times - shift.offset
@@ -149,7 +149,7 @@ class Evaluator:
         return self._without_name(Frame(value.labels, -value.values, value.present, histograms, value.drops_name))
 
     def _without_name(self, frame: Frame) -> Frame:
-        """Return the frame with its names gone, or marked to go at the end."""
+        """Drop the metric names, or mark them for delayed removal."""
         drops = np.ones(len(frame.labels), dtype=np.bool_)
         if self._options.removes_names_late:
             return Frame(frame.labels, frame.values, frame.present, frame.histograms, drops)
@@ -380,7 +380,7 @@ class Evaluator:
         return Frame([labels], np.ones((1, len(missing))), missing[np.newaxis, :]).without_empty_rows()
 
     def _note_odd_counters(self, frame: Frame, span: Span) -> None:
-        """Say which metrics do not look like counters."""
+        """Add an annotation for metrics that do not look like counters."""
         has_float = frame.floats_only().present.any(axis=1)
         for name, kind in {_name_and_type(frame.labels[row]) for row in np.flatnonzero(has_float).tolist()}:
             if not name:

@@ -1,4 +1,4 @@
-"""``info``: gives series the labels of metrics that describe their target."""
+"""The ``info`` function, which adds labels from info metrics such as ``target_info`` to series."""
 
 import re
 from collections import defaultdict
@@ -42,15 +42,15 @@ class InfoSelector:
 
     @property
     def may_be_missing(self) -> bool:
-        """Whether series without any info stay."""
+        """Whether series without a matching info series are kept."""
         return all(matcher.matches("") for matcher in self.labels)
 
 
 def enriched(frame: Frame, selector: InfoSelector, select: Callable[[tuple[Matcher, ...]], Lookup]) -> Frame:
-    """Return the series with the labels of their info metrics; info metrics themselves stay as they are.
+    """Add the labels of matching info metrics to the series. Info metrics themselves are unchanged.
 
     Raises:
-        QueryError: two info series of one metric, or two metrics, say different things at the same time.
+        QueryError: info series conflict at the same step.
 
     """
     is_info = [all(matcher.matches(metric_name(labels)) for matcher in selector.names) for labels in frame.labels]
@@ -77,7 +77,7 @@ def _identity(labels: Labels) -> _Identity:
 
 
 def _identity_matchers(wanted: set[_Identity]) -> list[tuple[Matcher, ...]]:
-    """Return matchers for each pattern of labels that are there and that are not."""
+    """Return matchers for each combination of present and absent identifying labels."""
     by_pattern: defaultdict[tuple[bool, ...], list[_Identity]] = defaultdict(list)
     for identity in sorted(wanted):
         by_pattern[tuple(map(bool, identity))].append(identity)
@@ -95,7 +95,7 @@ def _any_of(name: str, values: list[str]) -> Matcher:
 
 
 class _Newest:
-    """Info series by what they describe; of several of one metric the one with the newest sample counts."""
+    """Info series by identifying labels. Among several of one metric, the one with the newest sample wins."""
 
     def __init__(self) -> None:
         self._series: defaultdict[_Identity, list[tuple[Labels, Floats, Floats]]] = defaultdict(list)
@@ -107,7 +107,7 @@ class _Newest:
             self._series[_identity(labels)].append((labels, lookup.frame.present[row], lookup.times[row]))
 
     def split(self, identity: _Identity, columns: list[int]) -> Iterable[tuple[tuple[Labels, ...], list[int]]]:
-        """Return the steps put together by the info series that hold there."""
+        """Group the steps by the info series that apply at them."""
         found: defaultdict[tuple[Labels, ...], list[int]] = defaultdict(list)
         series = self._series.get(identity, []) if any(identity) else []
         for column in columns:
@@ -144,7 +144,7 @@ def _with_infos(labels: Labels, infos: tuple[Labels, ...], names: frozenset[str]
 
 
 class _Rows:
-    """Builds a frame whose series may get samples of several others."""
+    """Builds a frame in which one output series may receive samples from several input series."""
 
     def __init__(self, source: Frame) -> None:
         self._source = source

@@ -1,4 +1,4 @@
-"""Functions of instant vectors that look at each sample alone."""
+"""Element-wise functions of instant vectors."""
 
 import math
 from collections.abc import Callable, Sequence
@@ -66,7 +66,7 @@ def of_each_histogram(name: str, frame: Frame) -> Frame:
 
 
 def clamped(frame: Frame, lowest: Floats, highest: Floats) -> Frame:
-    """Return floats brought between two limits; nothing where they are the wrong way round."""
+    """Clamp floats between two limits. There is no result where the minimum exceeds the maximum."""
     floats = frame.floats_only()
     values = greater(lowest, lesser(highest, floats.values))
     return Frame(floats.labels, values, floats.present & ~(highest < lowest), None, floats.drops_name)
@@ -91,7 +91,7 @@ def as_scalar(frame: Frame) -> Floats:
 
 
 def sorted_by_value(frame: Frame, *, is_descending: bool) -> Frame:
-    """Return the series of an instant in order of their floats, NaNs last; histograms are left out."""
+    """Sort an instant vector by value, with NaN last. Histograms are dropped."""
     floats = frame.floats_only()
     values = floats.values[:, 0]
     order = np.lexsort((-values if is_descending else values, np.isnan(values)))

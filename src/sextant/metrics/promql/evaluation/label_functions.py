@@ -19,7 +19,7 @@ def replaced(frame: Frame, target: str, replacement: str, source: str, pattern: 
     """Evaluate ``label_replace``.
 
     Raises:
-        QueryError: the pattern or the target is none, or two series become one.
+        QueryError: the regular expression or label name is invalid, or the result has duplicate label sets.
 
     """
     try:
@@ -46,7 +46,7 @@ def joined(frame: Frame, target: str, separator: str, sources: list[str]) -> Fra
     """Evaluate ``label_join``.
 
     Raises:
-        QueryError: a label's name is empty, or two series become one.
+        QueryError: a label name is invalid, or the result has duplicate label sets.
 
     """
     wrong = next((source for source in sources if not is_label_name(source)), None)
@@ -79,7 +79,7 @@ def sorted_by_labels(frame: Frame, names: list[str], *, is_descending: bool) -> 
 
 
 def is_before(left: str, right: str) -> bool:
-    """Whether ``left`` comes first when numbers in texts count as numbers."""
+    """Whether ``left`` precedes ``right`` in natural sort order."""
     ours, theirs = _CHUNK.findall(left), _CHUNK.findall(right)
     for one, other in zip(ours, theirs, strict=False):
         is_number = one.isdecimal() and other.isdecimal()
@@ -91,7 +91,7 @@ def is_before(left: str, right: str) -> bool:
 
 
 def labels_of_matchers(matchers: tuple[Matcher, ...]) -> Labels:
-    """Return the labels that a selector asks for by one equality alone, for series that stand for none."""
+    """Return the labels of an ``absent`` result: those that the selector fixes with a single equality matcher."""
     values: dict[str, str] = {}
     seen: set[str] = set()
     for matcher in matchers:

@@ -1,4 +1,4 @@
-"""Range vectors as results: the samples themselves, with their own times."""
+"""Range vectors as query results: raw samples with their own timestamps."""
 
 from collections.abc import Iterable
 

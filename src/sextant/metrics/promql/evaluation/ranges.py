@@ -1,4 +1,4 @@
-"""Functions of range vectors over a grid: each window of each series gives one sample."""
+"""Evaluation of range functions: each window of each series produces one sample."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -39,28 +39,28 @@ _AT_ONCE: Final = 1 << 17
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """How windows lie: each ends at one of ``moments`` and is ``length`` long; its start is not part of it."""
+    """The windows of a range vector. Each ends at one of ``moments``, is ``length`` long and is left-open."""
 
     moments: Ints
     length: int
     times: Ints
-    """When the query is evaluated, for each window."""
+    """The evaluation timestamp of each window."""
     lookback: int
     extension: str
     span: Span
-    """Where the range vector stands in the query."""
+    """The position of the range vector in the query text."""
     check: Callable[[], None]
-    """Raises when the query has to end."""
+    """Raises an exception if the query is cancelled or has timed out."""
     parameters: tuple[Floats, ...] = ()
-    """Numbers given to the function, for each window."""
+    """The function's scalar arguments, per window."""
     parameter_spans: tuple[Span, ...] = ()
 
 
 def check_extension(name: str, extension: str) -> None:
-    """Refuse a function that cannot take an extended range.
+    """Check that a function supports the ``anchored`` or ``smoothed`` modifier.
 
     Raises:
-        QueryError: it cannot.
+        QueryError: it does not.
 
     """
     allowed = {"anchored": ANCHORED, "smoothed": SMOOTHED}.get(extension)
@@ -90,7 +90,7 @@ def apply(name: str, samples: Samples, windows: Range, notes: Annotations) -> Fr
 
 
 def _by_column(name: str, block: Block, windows: Range, notes: Annotations) -> Frame:
-    """Apply a function to a few series at a time, so that what lies between its steps stays in the processor's cache."""
+    """Apply a vectorized function to a few series at a time, so that intermediate arrays fit the CPU cache."""
     shape = (len(block.labels), len(windows.moments))
     values, present = np.empty(shape), np.empty(shape, dtype=np.bool_)
     rows = max(_AT_ONCE // max(shape[1], block.values.shape[1]), 1)
@@ -104,7 +104,7 @@ def _by_column(name: str, block: Block, windows: Range, notes: Annotations) -> F
 
 
 def _quick_histograms(name: str, series: MixedSeries, windows: Range) -> tuple[dict[int, Histogram], Sequence[int]]:
-    """Return results that could be found at once, and the windows that are to be looked at one by one."""
+    """Return the results of the vectorized histogram path, and the windows left for the per-window path."""
     every = range(len(windows.moments))
     if name not in ("rate", "increase") or windows.extension:
         return {}, every

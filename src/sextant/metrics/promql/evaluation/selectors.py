@@ -1,4 +1,4 @@
-"""Instant vectors from stored samples: the last sample that is not too old."""
+"""Instant vector selectors: the latest sample within the lookback delta."""
 
 from bisect import bisect_left, bisect_right
 from dataclasses import dataclass
@@ -21,7 +21,7 @@ from sextant.prometheus.model.labels import NAME
 
 @dataclass(frozen=True, slots=True)
 class Lookup:
-    """What an instant selector gives, with the time of each sample (milliseconds) and when its counter began."""
+    """The result of an instant selector, with each sample's timestamp and start timestamp in milliseconds."""
 
     frame: Frame
     times: Ints
@@ -29,7 +29,7 @@ class Lookup:
 
 
 def last_samples(samples: Samples, moments: Ints, lookback: int) -> Lookup:
-    """Return for each moment the last sample that is younger than ``lookback``, unless the series ended with it."""
+    """Return for each timestamp the latest sample within ``lookback``, unless it is a stale marker."""
     lookups = [_block_lookup(block, moments, lookback) for block in samples.blocks]
     lookup = joined_lookups([*lookups, _mixed_lookup(samples.mixed, moments, lookback)])
     used = lookup.frame.is_used
@@ -89,7 +89,7 @@ def _mixed_lookup(series: list[MixedSeries], moments: Ints, lookback: int) -> Lo
 
 
 def smoothed_samples(samples: Samples, moments: Ints, lookback: int, span: Span, notes: Annotations) -> Frame:
-    """Return for each moment the value on the line between the samples around it."""
+    """Return for each timestamp the value interpolated linearly between the surrounding samples."""
     rows = [*samples.mixed, *(series for block in samples.blocks for series in series_of(block))]
     shape = (len(rows), len(moments))
     values, present = np.zeros(shape), np.zeros(shape, dtype=np.bool_)
@@ -158,7 +158,7 @@ def series_of(block: Block) -> list[MixedSeries]:
 
 
 def window_of(series: MixedSeries, after: int, until: int, span: Span, notes: Annotations) -> Window:
-    """Return the samples of a series later than ``after`` and not later than ``until``, with these as borders."""
+    """Return the window of a series' samples in the interval (``after``, ``until``]."""
     floats, histograms = FloatPoints(), HistogramPoints()
     for index in range(bisect_right(series.times, after), bisect_right(series.times, until)):
         value = series.values[index]

@@ -1,1 +1,1 @@
-"""Native histograms in calculations: buckets, arithmetic, quantiles and trimming. Every function gives a new histogram."""
+"""Native histogram math: buckets, arithmetic, quantiles and trimming. No function modifies its arguments."""

@@ -1,4 +1,4 @@
-"""Sums, differences and products of native histograms, and whether a counter began anew between two."""
+"""Arithmetic on native histograms, and counter reset detection."""
 
 import math
 import struct
@@ -15,17 +15,17 @@ class IncompatibleHistogramsError(ValueError):
 
 
 class Combined(NamedTuple):
-    """A result, and what was odd about its parts."""
+    """The result of combining histograms, with flags for the annotations it needs."""
 
     histogram: Histogram
     has_conflict: bool
-    """One part says that its counter was reset, the other that it was not."""
+    """The operands' counter reset hints contradict each other."""
     is_reconciled: bool
-    """The custom bounds differed; the result has those that both have."""
+    """The custom bounds differed, and the result uses their intersection."""
 
 
 def _zero_count(histogram: Histogram) -> float:
-    """Custom buckets have none for zero; what a division by zero leaves there goes with the next operation."""
+    """Return the zero bucket's count, which is always 0 for custom buckets."""
     return 0.0 if is_custom(histogram) else histogram.zero_count
 
 
@@ -42,7 +42,7 @@ def scaled(histogram: Histogram, factor: float) -> Histogram:
 
 
 def divided(histogram: Histogram, divisor: float) -> Histogram:
-    """Return the quotient; one by zero has no buckets any more."""
+    """Divide a histogram by a number. Division by zero removes all buckets."""
     if divisor == 0:
         zero_count, count, total = (
             number * math.copysign(math.inf, divisor)
@@ -91,7 +91,7 @@ def _merged(left: Mapping[int, float], right: Mapping[int, float], sign: float) 
 
 
 def combined_hint(left: ResetHint, right: ResetHint) -> tuple[ResetHint, bool]:
-    """Return what is known of resets in a sum, and whether its parts contradict each other."""
+    """Return the counter reset hint of a sum, and whether the operands' hints conflict."""
     if left is right or left is ResetHint.GAUGE:
         return left, False
     if right is ResetHint.GAUGE:
@@ -100,7 +100,7 @@ def combined_hint(left: ResetHint, right: ResetHint) -> tuple[ResetHint, bool]:
 
 
 def aligned(left: Histogram, right: Histogram) -> tuple[Histogram, Histogram, bool]:
-    """Return both with the same buckets, and whether custom bounds had to be dropped for it.
+    """Convert two histograms to the same bucket layout, and report whether custom bounds were dropped.
 
     Raises:
         IncompatibleHistogramsError: only one of them has custom buckets.
@@ -123,7 +123,7 @@ def aligned(left: Histogram, right: Histogram) -> tuple[Histogram, Histogram, bo
 
 
 def _outside_zero(histogram: Histogram) -> Histogram:
-    """Return the histogram without buckets that lie wholly in the one for zero."""
+    """Remove buckets that lie entirely inside the zero bucket."""
     sides, schema, width = (histogram.positive, histogram.negative), histogram.schema, histogram.zero_threshold
     if all(exponential_bound(min(side), schema) > width for side in sides if side):
         return histogram
@@ -134,7 +134,7 @@ def _outside_zero(histogram: Histogram) -> Histogram:
 
 
 def with_bounds(histogram: Histogram, bounds: tuple[float, ...]) -> Histogram:
-    """Return custom buckets put together so that they end only at ``bounds``."""
+    """Merge custom buckets so that their only bounds are ``bounds``."""
     buckets: dict[int, float] = {}
     for index, count in sorted(histogram.positive.items()):
         end = bound(histogram, index)
@@ -144,7 +144,7 @@ def with_bounds(histogram: Histogram, bounds: tuple[float, ...]) -> Histogram:
 
 
 def with_wider_zero(histogram: Histogram, threshold: float) -> Histogram:
-    """Return the histogram with a zero bucket of at least this width; it ends where another bucket does."""
+    """Widen the zero bucket to at least ``threshold``, rounding up to a bucket boundary."""
     if histogram.zero_threshold == threshold:
         return histogram
     sides = (histogram.positive, histogram.negative)
@@ -190,7 +190,7 @@ def _coarser(buckets: Mapping[int, float], steps: int) -> dict[int, float]:
 
 
 def is_reset(current: Histogram, previous: Histogram) -> bool:
-    """Whether the counter behind both began anew after ``previous``."""
+    """Whether there was a counter reset between ``previous`` and ``current``."""
     if current.reset_hint in (ResetHint.RESET, ResetHint.NO_RESET):
         return current.reset_hint is ResetHint.RESET
     if current.count < previous.count:
@@ -215,7 +215,7 @@ def _has_less(current: Mapping[int, float], previous: Mapping[int, float]) -> bo
 
 
 def is_same(left: Histogram, right: Histogram) -> bool:
-    """Whether both hold the same data, whatever is known of resets; a NaN is equal to the same NaN."""
+    """Whether two histograms hold the same data, ignoring reset hints. NaNs are compared by their bits."""
     numbers = [(h.count, h.sum, h.zero_count, h.zero_threshold) for h in (left, right)]
     return (
         left.schema == right.schema
@@ -247,7 +247,7 @@ def compensated(increment: float, total: float, rest: float) -> tuple[float, flo
 
 @dataclass(slots=True)
 class HistogramSum:
-    """A sum of histograms that keeps its rounding errors, and what was odd about its parts."""
+    """A running Kahan sum of histograms, with flags for the annotations it needs."""
 
     total: Histogram
     rest: Histogram | None = None
@@ -255,10 +255,10 @@ class HistogramSum:
     is_reconciled: bool = False
 
     def add(self, histogram: Histogram) -> None:
-        """Add one more.
+        """Add a histogram to the sum.
 
         Raises:
-            IncompatibleHistogramsError: the sum is of another kind of buckets.
+            IncompatibleHistogramsError: exponential and custom buckets would be mixed.
 
         """
         hint, has_conflict = combined_hint(self.total.reset_hint, histogram.reset_hint)
@@ -287,7 +287,7 @@ class HistogramSum:
 
     @staticmethod
     def _fitted(rest: Histogram, model: Histogram) -> Histogram:
-        """Return the rounding errors in the buckets of ``model``."""
+        """Convert the Kahan compensation to the bucket layout of ``model``."""
         if is_custom(model):
             return rest if rest.custom_values == model.custom_values else with_bounds(rest, model.custom_values)
         return with_schema(with_wider_zero(rest, model.zero_threshold), model.schema)
@@ -313,7 +313,7 @@ def _compensated_buckets(
 
 
 def mean(histograms: list[Histogram]) -> HistogramSum:
-    """Return the mean; a sum that would overflow is replaced by a mean that grows with each part.
+    """Return the mean, switching to an incremental mean if the sum would overflow.
 
     Raises:
         IncompatibleHistogramsError: not all have the same kind of buckets.

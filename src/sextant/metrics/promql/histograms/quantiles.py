@@ -12,7 +12,7 @@ from sextant.prometheus.model.histogram import Histogram
 
 
 class NanEffect(Enum):
-    """What observations that were no numbers did to a result."""
+    """How NaN observations affected a result."""
 
     NONE = 0
     RESULT = 1
@@ -25,7 +25,7 @@ class Quantile(NamedTuple):
 
 
 def histogram_quantile(q: float, histogram: Histogram) -> Quantile:
-    """Return the value below which the part ``q`` of the observations lies."""
+    """Return the ``q``-quantile of a native histogram."""
     if q < 0 or q > 1:
         return Quantile(math.copysign(math.inf, q))
     if histogram.count == 0 or math.isnan(q):
@@ -80,7 +80,7 @@ def _power_of_two(exponent: float) -> float:
 
 
 def one_sided_zero(histogram: Histogram, bucket: Bucket) -> Bucket:
-    """Return the zero bucket as the half that has neighbours, if only one has; other buckets as they are."""
+    """Halve the zero bucket if the histogram has only positive or only negative buckets. Others are unchanged."""
     if not (bucket.lower <= 0 <= bucket.upper):
         return bucket
     if histogram.positive and not histogram.negative:
@@ -91,7 +91,7 @@ def one_sided_zero(histogram: Histogram, bucket: Bucket) -> Bucket:
 
 
 def histogram_fraction(lower: float, upper: float, histogram: Histogram) -> Quantile:
-    """Return which part of the observations lies between both bounds."""
+    """Return the fraction of observations between the two bounds."""
     if histogram.count == 0 or math.isnan(lower) or math.isnan(upper):
         return Quantile(math.nan)
     if lower >= upper:

@@ -38,7 +38,7 @@ def trimmed(histogram: Histogram, limit: float, *, keeps_lower: bool) -> Histogr
 
 
 def _part(bucket: Bucket, limit: float, *, keeps_lower: bool, is_linear: bool) -> tuple[float, float]:
-    """Return how many observations of a bucket stay, and the value in their middle."""
+    """Return how many of a bucket's observations survive trimming, and their estimated midpoint."""
     if (bucket.upper <= limit) if keeps_lower else (bucket.lower >= limit):
         return bucket.count, _middle(bucket.lower, bucket.upper, is_linear=is_linear)
     if not ((bucket.lower < limit) if keeps_lower else (bucket.upper > limit)):
@@ -52,7 +52,7 @@ def _part(bucket: Bucket, limit: float, *, keeps_lower: bool, is_linear: bool) -
 
 
 def _open_part(bucket: Bucket, limit: float, *, keeps_lower: bool) -> tuple[float, float]:
-    """Do the same for a bucket that is open on one side: it counts from zero, or stays whole, or goes whole."""
+    """Trim a bucket with an infinite bound: it is treated as starting at zero, kept whole, or dropped whole."""
     if bucket.upper == math.inf and bucket.lower != -math.inf:
         return (0.0, 0.0) if keeps_lower else (bucket.count, limit)
     if keeps_lower:

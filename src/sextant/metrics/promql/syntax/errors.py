@@ -1,11 +1,11 @@
-"""What can go wrong with a query. The texts are Prometheus'."""
+"""PromQL errors. The messages are Prometheus'."""
 
 from sextant.foundation.errors import SextantError
 from sextant.metrics.promql.syntax.ast import Span
 
 
 class ParseError(SextantError, ValueError):
-    """The text is no expression; ``str()`` begins with the place as ``line:column``."""
+    """The query cannot be parsed. The message begins with the position, as ``line:column``."""
 
     def __init__(self, query: str, span: Span, reason: str) -> None:
         self.query = query
@@ -15,11 +15,11 @@ class ParseError(SextantError, ValueError):
 
 
 class QueryError(SextantError):
-    """The expression cannot be evaluated on these samples."""
+    """The evaluation of a query failed."""
 
 
 class TooManySamplesError(QueryError):
-    """The query needs more samples at once than it may."""
+    """The query would load more samples into memory than allowed."""
 
 
 class CostLimitError(QueryError):
@@ -31,7 +31,7 @@ class QueryTimeoutError(QueryError):
 
 
 class QueryCanceledError(QueryError):
-    """Whoever asked no longer wants the answer."""
+    """The query was cancelled by its caller."""
 
 
 def place(query: str, index: int) -> str:

@@ -10,7 +10,7 @@ Body: TypeAlias = Callable[[Any, Callable[[], None]], Any]
 
 
 class ValueType(StrEnum):
-    """What an expression gives; the values are the API's words."""
+    """The type of an expression. The values are those of the HTTP API."""
 
     NONE = "none"
     VECTOR = "vector"
@@ -26,7 +26,7 @@ class ValueType(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Function:
-    """One function: ``variadic`` more arguments like the last one may be left out or added; -1 means any number."""
+    """A function signature. ``variadic`` is the number of optional arguments of the last type; -1 means unlimited."""
 
     name: str
     arguments: tuple[ValueType, ...]

@@ -1,4 +1,4 @@
-"""Where numbers, durations and strings of a query end."""
+"""Scanning of number, duration and string literals."""
 
 from typing import Final
 
@@ -9,7 +9,7 @@ _HEX_DIGITS: Final = "0123456789abcdefABCDEF"
 
 
 class Scanner:
-    """A position in a text. What it has passed when it fails is what a message shows."""
+    """A cursor in the query text. On failure, the text consumed so far appears in the error message."""
 
     def __init__(self, text: str, at: int) -> None:
         self._text = text
@@ -32,7 +32,7 @@ class Scanner:
         return char.isascii() and (char.isalnum() or char == "_")
 
     def number(self) -> bool:
-        """Pass a number; it is not necessarily a valid one."""
+        """Consume a number, without fully validating it."""
         start, digits = self.at, _DIGITS
         if self._accept("0") and self._accept("xX"):
             self._accept("_")
@@ -60,7 +60,7 @@ class Scanner:
         return self.at > start and not self._is_in_word()
 
     def units(self) -> bool:
-        """Pass the rest of a duration, behind its first number."""
+        """Consume the rest of a duration after its first number."""
         if not self._accept("smhdwy"):
             return False
         self._accept("s")
@@ -75,10 +75,10 @@ class Scanner:
         return True
 
     def string(self) -> None:
-        """Pass a string with its quotes.
+        """Consume a quoted string.
 
         Raises:
-            ValueError: it does not end, or has a wrong escape sequence.
+            ValueError: it is unterminated, or has an invalid escape sequence.
 
         """
         mark = self._text[self.at]

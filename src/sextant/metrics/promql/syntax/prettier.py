@@ -1,4 +1,4 @@
-"""Lays long expressions out over lines, as ``format_query`` and ``promtool promql format`` give them."""
+"""The PromQL pretty-printer, used by ``format_query`` and ``promtool promql format``."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Faults of regular expressions in the words of Go's package, which Prometheus shows."""
+"""Regular expression errors in the wording of Go's ``regexp`` package, as Prometheus reports them."""
 
 from typing import Final
 

@@ -45,7 +45,7 @@ def with_selectors(expr: Expr, change: Callable[[TimeShift], TimeShift]) -> Expr
 
 
 def rewritten(expr: Expr, change: Callable[[Expr], Expr | None]) -> Expr:
-    """Return the expression with what ``change`` gives in place of nodes; below those it is not asked again."""
+    """Rewrite a tree, replacing each node for which ``change`` returns one. Replaced nodes are not descended into."""
     changed = change(expr)
     if changed is not None:
         return changed

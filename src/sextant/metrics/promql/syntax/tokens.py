@@ -1,4 +1,4 @@
-"""Reads tokens one after the other and tells what was expected."""
+"""The parser's token stream, with "unexpected token" error reporting."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 class TokenReader:
-    """A position in a list of tokens. The first fault that was noted is the one that is told."""
+    """A cursor in a list of tokens. The first recorded error is the one reported."""
 
     def __init__(self, query: str, tokens: list[Token]) -> None:
         self.query = query
@@ -35,7 +35,7 @@ class TokenReader:
         return self.tokens[max(self._at - 1, 0)].span[1]
 
     def take(self) -> Token:
-        """Return the current token and go on; the last one stays."""
+        """Return the current token and advance, stopping at the last token."""
         token = self.peek
         self._at = min(self._at + 1, len(self.tokens) - 1)
         return token
@@ -48,16 +48,16 @@ class TokenReader:
 
     @contextmanager
     def inside(self, context: str, expected: str = "") -> Iterator[None]:
-        """Name ``context`` and what it expects in faults that know no better one."""
+        """Set the context and expected tokens that error messages mention, unless an inner context overrides them."""
         self._contexts.append((context, expected))
         yield
         self._contexts.pop()
 
     def whole(self, rule: Callable[[], T]) -> T:
-        """Apply a rule to all tokens.
+        """Apply a grammar rule that must consume all tokens.
 
         Raises:
-            ParseError: the rule does not fit, or a fault was noted on the way.
+            ParseError: the rule fails, or an error was recorded.
 
         """
         result = rule()
@@ -68,7 +68,7 @@ class TokenReader:
         return result
 
     def note(self, span: Span, reason: str) -> None:
-        """Note a fault that does not keep the rest from being read."""
+        """Record an error and continue parsing."""
         if self._first_fault is None:
             self._first_fault = ParseError(self.query, span, reason)
 

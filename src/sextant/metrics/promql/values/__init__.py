@@ -1,1 +1,1 @@
-"""What an evaluation reads, passes on and returns."""
+"""The value types of PromQL evaluation: inputs, intermediate frames and results."""

@@ -1,4 +1,4 @@
-"""Vectors over a grid of times: what every part of an expression evaluates to."""
+"""Frames: instant vectors at all steps of a query, the intermediate result of every subexpression."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -17,7 +17,7 @@ Ints: TypeAlias = NDArray[np.int64]
 Objects: TypeAlias = NDArray[Any]
 
 RESERVED: Final = frozenset((NAME, "__type__", "__unit__"))
-"""Labels that say what a metric is; they go when its meaning changes."""
+"""The name, type and unit labels, which are dropped by operations that drop the metric name."""
 SAME_LABELS: Final = "vector cannot contain metrics with the same labelset"
 
 
@@ -48,19 +48,19 @@ class Grid:
 
 @dataclass(slots=True)
 class Frame:
-    """Series as rows, times as columns. Where ``present`` is false the value is without meaning."""
+    """A matrix with a row per series and a column per step. Values are undefined where ``present`` is false."""
 
     labels: list[Labels]
     values: Floats
     present: Bools
     histograms: Objects | None = None
-    """Objects of the shape of ``values``, None where the sample is a float; None as a whole without any histogram."""
+    """Histograms in the shape of ``values``, with None for floats. None if the frame has no histograms."""
     drops_name: Bools | None = None
-    """By series: whether its reserved labels go at the end. Only used when names are removed late."""
+    """Per series, whether its reserved labels are dropped at the end. Used only with delayed name removal."""
 
     @property
     def is_histogram(self) -> Bools:
-        """Where a histogram stands."""
+        """A mask of the samples that are histograms."""
         if self.histograms is None:
             return np.zeros_like(self.present)
         found: Bools = self.histograms != None  # noqa: E711 - by element
@@ -103,7 +103,7 @@ def empty_frame(count: int) -> Frame:
 
 
 def stacked(frames: Sequence[Frame], count: int) -> Frame:
-    """Return the series of all frames below each other."""
+    """Concatenate the rows of several frames."""
     used = [frame for frame in frames if frame.labels]
     if not used:
         return empty_frame(count)
@@ -140,10 +140,10 @@ def without_names(all_labels: list[Labels]) -> list[Labels]:
 
 
 def merged(frame: Frame) -> Frame:
-    """Return the frame with series of the same labels made one.
+    """Merge series that have the same labels.
 
     Raises:
-        QueryError: two of them have a sample at the same time.
+        QueryError: two of them have a sample at the same step.
 
     """
     if len(frame.labels) < 2 or _is_distinct(frame.labels):

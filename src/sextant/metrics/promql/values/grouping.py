@@ -12,7 +12,7 @@ Key: TypeAlias = Callable[[Labels], Labels]
 
 
 def keeping(names: Iterable[str]) -> Key:
-    """Return what leaves only the labels of these names."""
+    """Return a grouping key function that keeps only these labels, as for ``by`` and ``on``."""
     kept = frozenset(names)
     if not kept:
         return lambda _: ()
@@ -23,7 +23,7 @@ def keeping(names: Iterable[str]) -> Key:
 
 
 def dropping(names: Iterable[str]) -> Key:
-    """Return what takes away the labels of these names and those that say what a metric is."""
+    """Return a grouping key function that drops these labels and the reserved ones, as for ``without``."""
     gone = RESERVED | frozenset(names)
     return lambda labels: tuple(pair for pair in labels if pair[0] not in gone)
 

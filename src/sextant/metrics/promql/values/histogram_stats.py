@@ -1,6 +1,7 @@
-"""Native histograms without their buckets, where a query asks only for count and sum.
+"""Strips the buckets from native histograms when a query needs only count and sum.
 
-Prometheus reads them so, and it shows: resets are settled before the buckets go, and bounds that differ need no reconciling.
+Prometheus does the same, and it affects results: counter resets are detected before the buckets are dropped, and
+mismatched bounds need no reconciling.
 """
 
 from collections.abc import Iterator
@@ -19,7 +20,7 @@ _NEED_BUCKETS: Final = (
 
 
 def selectors_of_totals(expr: Expr) -> Iterator[Span]:
-    """Yield the places of the selectors whose buckets nothing looks at."""
+    """Yield the positions of the selectors whose histogram buckets are never used."""
     waiting = [(expr, False)]
     while waiting:
         node, is_enough = waiting.pop()

@@ -1,4 +1,4 @@
-"""What a query gives."""
+"""Query results."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -16,10 +16,10 @@ NO_HISTOGRAMS: Final[Mapping[int, Mapping[int, Histogram]]] = {}
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """Series as rows over one grid of times.
+    """A query result: one row per series, over shared timestamps.
 
-    ``type`` is ``vector``, ``scalar`` or ``string`` of an instant query, or ``matrix``. A range vector asked for at an instant is a
-    matrix too, whose grid has the times of its samples. A scalar is one row without labels.
+    ``type`` is ``vector``, ``scalar``, ``string`` or ``matrix``. An instant query for a range vector gives a matrix
+    over the timestamps of its samples. A scalar is one row without labels.
     """
 
     type: ValueType
@@ -28,18 +28,18 @@ class Result:
     times: NDArray[np.int64]
     """Milliseconds since 1970, ascending."""
     values: NDArray[np.float64]
-    """By series and time; without meaning where ``present`` is false, or a histogram stands."""
+    """Values by series and timestamp. Undefined where ``present`` is false or the sample is a histogram."""
     present: NDArray[np.bool_]
     histograms: Mapping[int, Mapping[int, Histogram]] = field(default_factory=lambda: NO_HISTOGRAMS)
-    """By the index of the series, then of the time."""
+    """Native histograms by series index, then by timestamp index."""
     text: str = ""
-    """What a string is."""
+    """The value of a string result."""
     warnings: tuple[str, ...] = ()
     infos: tuple[str, ...] = ()
     samples: int = 0
     """How many samples were read."""
     peak_samples: int = 0
-    """How many were held at once."""
+    """The peak number of samples in memory."""
     series: int = 0
     """How many series were read."""
 

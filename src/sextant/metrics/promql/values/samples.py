@@ -1,4 +1,4 @@
-"""Samples as they were stored, ready for windows: series that share their times as matrices, the others by size."""
+"""Selected samples, arranged as matrices for window evaluation: by shared timestamps, or else by length."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
@@ -12,15 +12,15 @@ from sextant.prometheus.model.histogram import Histogram, ResetHint
 from sextant.prometheus.model.labels import Labels
 
 NEVER: Final = np.iinfo(np.int64).max
-"""The time of the cells behind the last sample of a row."""
+"""The padding timestamp after the last sample of a row."""
 
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """Float series packed to the left: the n-th column has the n-th sample of each.
+    """Float series as a left-aligned matrix: column n holds the n-th sample of each series.
 
-    ``times`` has one row when all series share their times, and one for each series otherwise; then ``counts`` tells how many
-    samples a series has.
+    ``times`` has one row if all series share their timestamps. Otherwise it has a row per series, and ``counts`` gives
+    each series' number of samples.
     """
 
     labels: list[Labels]
@@ -34,7 +34,7 @@ class Block:
         return self.counts is None
 
     def positions(self, moments: Ints) -> Ints:
-        """Return how many samples are not later than each moment: one row if times are shared, else one a series."""
+        """Count the samples at or before each timestamp. The result has one row if timestamps are shared."""
         if self.counts is None:
             return np.searchsorted(self.times[0], moments, side="right")[np.newaxis, :]
         rows = len(self.labels)
@@ -74,7 +74,7 @@ def part_of(block: Block, rows: slice) -> Block:
 
 @dataclass(slots=True)
 class MixedSeries:
-    """A series with native histograms, or with start times that count."""
+    """A series that needs per-sample evaluation, because it has native histograms or start timestamps."""
 
     labels: Labels
     times: list[int]
@@ -86,7 +86,7 @@ class MixedSeries:
 
 @dataclass(slots=True)
 class Samples:
-    """What a selector found."""
+    """The samples that a selector matched."""
 
     blocks: list[Block]
     mixed: list[MixedSeries]
@@ -94,7 +94,7 @@ class Samples:
 
 
 def read(groups: Iterable[SeriesGroup], *, keeps_stale: bool, uses_start_times: bool = False) -> Samples:
-    """Sort the series of a storage's answer into blocks; without stale markers unless ``keeps_stale``."""
+    """Arrange the series from a storage into blocks, dropping stale markers unless ``keeps_stale``."""
     blocks: list[Block] = []
     loose = _Loose()
     mixed: list[MixedSeries] = []
@@ -114,7 +114,7 @@ def read(groups: Iterable[SeriesGroup], *, keeps_stale: bool, uses_start_times: 
 
 
 def _sort_floats(group: SeriesGroup, rows: Bools, blocks: list[Block], loose: "_Loose", *, keeps_stale: bool) -> None:
-    """Put series with a sample at every time of their group into a block of their own, the others aside."""
+    """Put series without gaps into a block with shared timestamps, and the others into ``loose``."""
     values = group.values
     is_missing = np.isnan(values)
     if is_missing.any():
@@ -149,7 +149,7 @@ def _mixed(group: SeriesGroup, row: int, *, keeps_stale: bool, starts: bool) -> 
 
 
 class _Loose:
-    """Collects series with times of their own and puts those of similar length into blocks."""
+    """Collects series with individual timestamps, and packs those of similar length into blocks."""
 
     def __init__(self) -> None:
         self._by_size: dict[int, list[tuple[Labels, Ints, Floats, bool]]] = {}
@@ -175,7 +175,7 @@ def _padded(series: Sequence[tuple[Labels, Ints, Floats, bool]]) -> Block:
 
 
 def from_frame(frame: Frame, times: Ints) -> Samples:
-    """Return the result of a subquery as samples; histograms lose what they say of resets, as samples may lie between them."""
+    """Convert a subquery result to samples. Reset hints are cleared, as the steps may have skipped samples."""
     blocks: list[Block] = []
     loose = _Loose()
     mixed: list[MixedSeries] = []

@@ -1,4 +1,4 @@
-"""How an evaluation reads its storage, and how far it may go."""
+"""Engine options, query limits, and batched reading from the storage."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -19,7 +19,7 @@ from sextant.metrics.promql.values.samples import Samples, read
 from sextant.prometheus.model.labels import Matcher
 
 BATCH: Final = 1 << 22
-"""About how many stored samples are worked on at once."""
+"""Approximate number of samples processed per batch."""
 _DURING: Final = "expression evaluation"
 
 
@@ -29,35 +29,35 @@ def _every_minute(_range: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """How expressions are evaluated; durations are milliseconds."""
+    """Engine options. Durations are in milliseconds."""
 
     lookback: int = 300_000
-    """How old a sample may be to count as the present one."""
+    """The lookback delta: how far back an instant selector looks for a sample."""
     subquery_step: Callable[[int], int] = _every_minute
-    """Gives the step of subqueries without one, from their range; it is the interval of rules by default."""
+    """Returns the default subquery step for a range; normally the rule evaluation interval."""
     removes_names_late: bool = False
     """Prometheus' feature ``promql-delayed-name-removal``."""
     has_type_labels: bool = False
-    """Its feature ``type-and-unit-labels``."""
+    """Prometheus' feature ``type-and-unit-labels``."""
     uses_start_times: bool = False
-    """Its feature ``use-start-timestamps``."""
+    """Prometheus' feature ``use-start-timestamps``."""
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """How far one query may go. ``is_timed_out`` and ``is_canceled`` are asked often and must be quick."""
+    """The limits of one query. ``is_timed_out`` and ``is_canceled`` are called often and must be fast."""
 
     max_samples: int = 50_000_000
     is_timed_out: Callable[[], bool] = lambda: False
     is_canceled: Callable[[], bool] = lambda: False
     max_series: int = 0
     max_read: int = 0
-    """Series and samples read from the storage in all; 0 is any number."""
+    """Limit on the total series and samples read from the storage. 0 means unlimited."""
 
 
 @dataclass(slots=True)
 class Guard:
-    """Ends a query that goes too far, and counts what it does."""
+    """Enforces a query's limits and collects its statistics."""
 
     limits: Limits
     read: int = 0
@@ -65,11 +65,11 @@ class Guard:
     series: int = 0
 
     def check(self) -> None:
-        """Return if the query may go on.
+        """Check for timeout and cancellation.
 
         Raises:
-            QueryTimeoutError: it took too long.
-            QueryCanceledError: it is no longer wanted.
+            QueryTimeoutError: the query timed out.
+            QueryCanceledError: the query was cancelled.
 
         """
         if self.limits.is_canceled():
@@ -78,10 +78,10 @@ class Guard:
             raise QueryTimeoutError(f"query timed out in {_DURING}")
 
     def expect(self, samples: int) -> None:
-        """Refuse a result of so many samples before there is memory for it.
+        """Check the sample limit before allocating a result of this size.
 
         Raises:
-            TooManySamplesError: it is too large.
+            TooManySamplesError: the limit would be exceeded.
 
         """
         if samples > self.limits.max_samples:
@@ -110,7 +110,7 @@ class Reader:
     of_totals: frozenset[Span] = frozenset()
     """The selectors that need no buckets of native histograms."""
     warnings: set[str] = field(default_factory=set)
-    """Why samples may be missing."""
+    """Storage warnings that explain why samples may be missing."""
 
     def batches(
         self, matchers: tuple[Matcher, ...], first: int, last: int, steps: int, *, keeps_stale: bool, span: Span | None

@@ -1,1 +1,1 @@
-"""Functions of range vectors on one window of one series, sample by sample: the way for native histograms and start times."""
+"""Per-window range functions: the non-vectorized path, used for native histograms and start timestamps."""

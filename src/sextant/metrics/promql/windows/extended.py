@@ -1,4 +1,4 @@
-"""``rate``, ``increase`` and ``delta`` of ``anchored`` and ``smoothed`` windows: values at the borders instead of extrapolation."""
+"""``rate``, ``increase`` and ``delta`` for ``anchored`` and ``smoothed`` ranges, which do not extrapolate."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable
@@ -13,7 +13,7 @@ from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 
 class Edge(NamedTuple):
-    """A value at a border, and when its counter began."""
+    """The value at a window boundary, with its start timestamp."""
 
     value: float
     start: int
@@ -52,7 +52,7 @@ def _extended(window: Window, *, is_counter: bool, is_rate: bool) -> Sample | No
 
 
 def used_points(window: Window, points: Points) -> tuple[int, int] | None:
-    """Return the first and the last sample that count: those at or next to the borders; None if there is no change to tell."""
+    """Return the indexes of the first and last samples at or next to the boundaries, or None if there is no result."""
     last = len(points.times) - 1
     first = max(0, min(bisect_right(points.times, window.start), last) - 1)
     if window.extension == "smoothed":
@@ -81,7 +81,7 @@ def _float_change(window: Window, *, is_counter: bool) -> float | None:
 
 
 def _lost(window: Window, left: Edge, right: Edge, inner: range) -> float:
-    """Return what the counter had counted before each reset between the borders."""
+    """Return the counter reset correction between the window boundaries."""
     points = window.floats
     steps = [(points.values[index], points.times[index], points.start(index)) for index in inner]
     lost = 0.0
@@ -140,20 +140,20 @@ def right_edge(window: Window, index: int, *, is_counter: bool) -> Edge:
 
 
 def _between(time: int, value: float, later: int, later_value: float, at: int, *, is_counter: bool = False) -> float:
-    """Return the value on the line between two samples; a counter that fell began at zero."""
+    """Interpolate linearly between two samples. A counter that decreased is taken to restart from zero."""
     if is_counter and later_value < value:
         value = 0.0
     return value + (later_value - value) * (at - time) / (later - time)
 
 
 def float_between(points: Floats, index: int, at: int) -> float:
-    """Return the value at ``at`` between the sample before ``index`` and the one there."""
+    """Interpolate the value at ``at`` between samples ``index - 1`` and ``index``."""
     before = index - 1
     return _between(points.times[before], points.values[before], points.times[index], points.values[index], at)
 
 
 def histogram_between(window: Window, index: int, at: int, *, is_counter: bool) -> Histogram | None:
-    """Return the histogram at ``at`` between the one before ``index`` and the one there; None with a warning if they do not fit."""
+    """Interpolate between histograms ``index - 1`` and ``index``. Warn and return None if they are incompatible."""
     points = window.histograms
     (time, earlier), (later_time, later) = ((points.times[i], points.values[i]) for i in (index - 1, index))
     if at in (time, later_time):
@@ -204,7 +204,7 @@ def _is_valid(window: Window, histograms: list[Histogram], *, is_counter: bool) 
 
 
 def _lost_histograms(window: Window, used: tuple[int, int], left: Histogram, right: Histogram) -> list[Histogram]:
-    """Return what the counter had counted before each reset; one that the left border was computed from is done already."""
+    """Return the counter reset corrections, except for a reset already applied to the left boundary."""
     points = window.histograms
     first, last = used[0] + 1, used[1] - 1
     previous = left

@@ -22,7 +22,7 @@ def delta(window: Window) -> Sample | None:
 
 
 def _extrapolated(window: Window, *, is_counter: bool, is_rate: bool) -> Sample | None:
-    """Return the change in a window, taken to its borders if samples are near them."""
+    """Return the change in a window, extrapolated to its boundaries if samples are near them."""
     if window.is_mixed:
         window.warn(mixed_samples(window.metric))
         return None
@@ -55,7 +55,7 @@ def _extrapolated(window: Window, *, is_counter: bool, is_rate: bool) -> Sample 
 def _to_start(
     window: Window, result: Sample | None, to_start: float, sampled: float, count: int, *, is_counter: bool
 ) -> float:
-    """Return how far before its first sample a series is taken to begin; a counter not before it was zero."""
+    """Return how far to extrapolate before the first sample. A counter is not extrapolated below zero."""
     if to_start >= sampled / count * 1.1:
         to_start = sampled / count / 2
     if not is_counter or result is None:
@@ -68,7 +68,7 @@ def _to_start(
 
 
 def _from_zero(window: Window, result: Sample | None) -> Sample | None:
-    """Return the change with that from the counter's start to its first sample."""
+    """Add the increase from the counter's start, at zero, to its first sample."""
     if window.floats.values:
         return window.floats.values[0] + (result if isinstance(result, float) else 0.0)
     first = window.histograms.values[0]
@@ -78,7 +78,7 @@ def _from_zero(window: Window, result: Sample | None) -> Sample | None:
 
 
 def _change(window: Window, *, is_counter: bool) -> Sample | None:
-    """Return the last sample less the first, with what was lost at resets; 0 or None for a single one."""
+    """Return the last sample minus the first, corrected for resets. A single sample gives 0 or None."""
     if window.histograms.values:
         return _histogram_change(window, is_counter=is_counter) if len(window.histograms.values) > 1 else None
     points = window.floats
@@ -132,7 +132,7 @@ def _is_reset_at(points: Histograms, index: int) -> bool:
 
 
 def _with_lost(window: Window, result: Histogram | None, first: Histogram) -> Histogram | None:
-    """Return the change with what the counter had counted before each reset."""
+    """Add the counter reset corrections to a histogram's change."""
     points = window.histograms
     has_overlap = False
     previous = first
@@ -157,7 +157,7 @@ def idelta(window: Window) -> Sample | None:
 
 
 def _last_change(window: Window, *, is_rate: bool) -> Sample | None:
-    """Return the difference of the last two samples, by the second for a rate."""
+    """Return the difference between the last two samples, per second if ``is_rate``."""
     points = [
         (time, kind.start(index), kind.values[index])
         for kind in (window.floats, window.histograms)

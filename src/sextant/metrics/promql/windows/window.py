@@ -1,4 +1,4 @@
-"""One window of one series."""
+"""The samples of one series within one range window."""
 
 from dataclasses import dataclass, field
 from typing import TypeAlias
@@ -22,7 +22,7 @@ Sample: TypeAlias = float | Histogram
 
 @dataclass(slots=True)
 class Points:
-    """Samples of one kind, with the time of each, and when its counter began (0 where that is unknown)."""
+    """Float or histogram samples, with their timestamps and start timestamps (0 if unknown)."""
 
     times: list[int] = field(default_factory=list)
     starts: list[int] = field(default_factory=list)
@@ -43,7 +43,7 @@ class Histograms(Points):
 
 @dataclass(slots=True)
 class Window:
-    """The samples later than ``start`` and not later than ``end``; more on both sides with an extension."""
+    """The samples in (``start``, ``end``]. Anchored and smoothed windows also have samples outside it."""
 
     start: int
     end: int
@@ -53,7 +53,7 @@ class Window:
     span: Span
     notes: Annotations
     moment: int = 0
-    """When the query is evaluated."""
+    """The evaluation timestamp."""
     lookback: int = 0
     extension: str = ""
     parameters: tuple[float, ...] = ()
@@ -96,10 +96,11 @@ class Window:
 
 
 def began_anew(previous_start: int, previous: int, start: int, time: int) -> bool:
-    """Whether a counter's start times say that it was reset between two samples.
+    """Whether start timestamps indicate a counter reset between two samples.
 
-    A start that is unknown (0), not before its sample, or before the previous one says nothing. One that is the time of the previous
-    sample means a reset if that one's own start was known: so delta counters are written.
+    A start that is unknown (0), not before its own sample, or before the previous sample is ignored. A start equal to
+    the previous sample's timestamp is a reset if that sample's start was known, which is how delta counters are
+    written.
     """
     if start in (previous_start, 0) or start >= time or start < previous:
         return False
@@ -107,10 +108,10 @@ def began_anew(previous_start: int, previous: int, start: int, time: int) -> boo
 
 
 def began_after(moment: int, start: int, time: int) -> bool:
-    """Whether a counter is known to have begun after ``moment`` and before its sample."""
+    """Whether a counter's start timestamp lies between ``moment`` and its sample."""
     return start > moment and time > moment and began_anew(moment, moment, start, time)
 
 
 def overlaps(previous_start: int, previous: int, start: int) -> bool:
-    """Whether a counter is said to have begun anew before its last sample."""
+    """Whether a new start timestamp lies before the previous sample."""
     return start not in (0, previous_start) and start < previous

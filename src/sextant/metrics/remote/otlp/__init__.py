@@ -1,1 +1,1 @@
-"""Takes metrics of OpenTelemetry."""
+"""The OTLP metrics receiver of the metrics server."""

@@ -1,4 +1,4 @@
-"""Exemplars of OpenTelemetry as those of Prometheus. Pure."""
+"""Conversion of OTLP exemplars to Prometheus exemplars."""
 
 from collections.abc import Iterable
 from typing import Any, Final
@@ -8,9 +8,9 @@ from sextant.prometheus.model.batch import Exemplar
 from sextant.prometheus.model.labels import labels_of
 
 MOST_CHARACTERS: Final = 128
-"""Of all names and values together; beyond it only the trace is told."""
+"""Maximum total length of an exemplar's label names and values. Beyond it, only the trace labels are kept."""
 NANOSECONDS: Final = 1_000_000
-"""In a millisecond."""
+"""Nanoseconds per millisecond."""
 
 
 def exemplars_of(messages: Iterable[Any]) -> list[Exemplar]:

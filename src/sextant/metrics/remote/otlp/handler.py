@@ -28,9 +28,9 @@ _IDS: Final = ("traceId", "spanId", "trace_id", "span_id")
 
 
 class OtlpReceiver:
-    """Stores metrics of OpenTelemetry: what is not valid is left out and told, the rest is stored.
+    """Ingests OTLP metrics. Invalid data is skipped and reported, and the rest is stored.
 
-    ``settings`` returns the configuration as it is at the time of a request.
+    ``settings`` returns the current configuration.
     """
 
     def __init__(self, storage: Appendable, clock: Clock, settings: Callable[[], Otlp]) -> None:
@@ -64,10 +64,10 @@ def _read(body: bytes, kind: str, settings: Otlp) -> Received:
 
 
 def from_json(body: bytes) -> Any:
-    """Return the message of a JSON request.
+    """Decode an OTLP/JSON request.
 
     Raises:
-        ValueError: it is none.
+        ValueError: the request is invalid.
 
     """
     document = json.loads(body, object_hook=_with_usual_ids)
@@ -82,7 +82,7 @@ def from_json(body: bytes) -> Any:
 
 
 def _with_usual_ids(value: dict[str, Any]) -> dict[str, Any]:
-    """Write ids as protobuf's JSON has them; OpenTelemetry's has hexadecimal digits."""
+    """Convert OTLP's hexadecimal IDs to the base64 that protobuf JSON expects."""
     for name in _IDS:
         if isinstance(value.get(name), str):
             value[name] = base64.b64encode(bytes.fromhex(value[name])).decode()

@@ -1,4 +1,4 @@
-"""Histograms of OpenTelemetry as native ones. Pure."""
+"""Conversion of OTLP histograms to native histograms."""
 
 from typing import Any, Final
 
@@ -6,16 +6,16 @@ from sextant.metrics.model.samples import STALE
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 
 NO_VALUE: Final = 1
-"""The flag of data points that only say that there is none."""
+"""The data point flag for "no recorded value"."""
 ZERO_THRESHOLD: Final = 1e-128
 SCHEMAS: Final = range(-4, 9)
 
 
 def exponential(point: Any) -> Histogram | float:
-    """Return a data point of an exponential histogram.
+    """Convert an exponential histogram data point.
 
     Raises:
-        ValueError: its buckets are too wide.
+        ValueError: its scale is too low.
 
     """
     if point.flags & NO_VALUE:
@@ -38,7 +38,7 @@ def exponential(point: Any) -> Histogram | float:
 
 
 def _merged(buckets: Any, shift: int) -> dict[int, float]:
-    """Return buckets of which ``2 ** shift`` have become one. Theirs are counted by the lower bound, ours by the upper one."""
+    """Merge each ``2 ** shift`` buckets into one, and convert OTLP's lower-bound indexes to upper-bound indexes."""
     found: dict[int, float] = {}
     for index, count in enumerate(buckets.bucket_counts, buckets.offset):
         if count:
@@ -48,10 +48,10 @@ def _merged(buckets: Any, shift: int) -> dict[int, float]:
 
 
 def custom(point: Any) -> Histogram | float:
-    """Return a data point of a histogram with bounds of its own.
+    """Convert an explicit-bounds histogram data point to custom buckets.
 
     Raises:
-        ValueError: its buckets do not fit its bounds.
+        ValueError: its counts do not match its bounds.
 
     """
     if point.flags & NO_VALUE:

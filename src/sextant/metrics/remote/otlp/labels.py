@@ -1,4 +1,4 @@
-"""Which labels a data point gets: its own attributes, and what is known of its resource and its scope. Pure."""
+"""Builds a data point's labels from its attributes, its resource and its scope."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -34,15 +34,15 @@ class LabelMaker:
             keeps_underscores=settings.label_name_preserve_multiple_underscores,
         )
         self.collisions: dict[str, str] = {}
-        """Names that several attributes have in common after their translation, and why."""
+        """Label names that several attributes translate to, each with an explanation."""
         self._settings = settings
         self._known: dict[str, str] = {}
 
     def name(self, attribute: str) -> str:
-        """Return the label of an attribute.
+        """Translate an attribute name to a label name.
 
         Raises:
-            TranslationError: nothing valid is left of its name.
+            TranslationError: the result is empty or invalid.
 
         """
         found = self._known.get(attribute)
@@ -86,7 +86,7 @@ class LabelMaker:
         return labels
 
     def target_info(self, resource: Resource) -> Labels | None:
-        """Return the series that tells the resource's attributes; None if there is nothing to tell."""
+        """Return the labels of a resource's ``target_info`` series, or None if it has only identifying attributes."""
         if not resource.attributes.keys() - set(IDENTITY):
             return None
         is_kept = self._settings.keep_identifying_resource_attributes
