@@ -1,8 +1,8 @@
-"""Between the served versions of kinds that are kept once: autoscalers v1 and v2, the two forms of events.
+"""Version conversion for HorizontalPodAutoscaler (v1, v2) and Event (core, events.k8s.io).
 
-Promises: pure; what the other version cannot say travels in annotations, so a round trip loses nothing.
-Does not: write those annotations in upstream's internal shape (clients of autoscaling/v1 that parse them are not
-served); other kinds have one version only.
+The functions are pure. Fields that the target version lacks are kept in annotations, so a round trip is lossless. The
+annotations do not have upstream's internal format, so autoscaling/v1 clients that parse them are not supported. All
+other kinds have a single version.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The catalogue: every resource that a Kubernetes 1.37 API server serves by default, as data.
+"""Catalogue of the resources that a Kubernetes 1.37 API server serves by default.
 
-Promises: stable versions only (1.37 turns beta versions off by default); built once, on first use, in a few ms.
-Does not: know custom resources; those are the API server's, with the same `Resource` type.
+It holds stable versions only (1.37 disables beta versions by default) and is built on first use, in a few ms. Custom
+resources are registered by the API server, with the same `Resource` type.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from sextant.api import traits
 
 @dataclass(frozen=True, slots=True)
 class Subresource:
-    """One row like `deployments/scale`: its own kind, which may live in another group."""
+    """A subresource such as `deployments/scale`. Its kind may belong to another API group."""
 
     name: str
     group: str
@@ -30,7 +30,7 @@ class Subresource:
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """One served (group, version, plural)."""
+    """An API resource, identified by group, version and plural name."""
 
     group: str
     version: str
@@ -56,7 +56,7 @@ class Resource:
 
     @property
     def persistent(self) -> bool:
-        """False for reviews, bindings and the like: a create that answers and keeps nothing."""
+        """Whether objects of this resource are stored. False for create-only resources such as reviews and bindings."""
         return "create" in self.verbs and "get" in self.verbs
 
     def subresource(self, name: str) -> Subresource | None:
@@ -76,7 +76,7 @@ class Group:
 
 
 class Catalog:
-    """All served built-in resources; look-ups are dict hits."""
+    """All served built-in resources, indexed for constant-time lookup."""
 
     def __init__(self, rows: tuple[Resource, ...]) -> None:
         self._rows = rows
@@ -94,11 +94,11 @@ class Catalog:
         return self._by_gvk.get((group, version, kind))
 
     def groups(self) -> tuple[Group, ...]:
-        """In discovery order, the core group (empty name) first."""
+        """Return the API groups in discovery order, the core group (empty name) first."""
         return self._groups
 
     def storage_of(self, resource: Resource) -> Resource:
-        """Return the resource in whose version the objects are kept (`sextant.api.conversion` moves between them)."""
+        """Return the storage version of a resource. `sextant.api.conversion` converts between versions."""
         key = (resource.group, resource.version, resource.plural)
         return self._by_gvr[traits.STORED_ELSEWHERE.get(key, key)]
 

@@ -1,4 +1,4 @@
-"""What a pod asks for in total: the sums that limits and quotas are held against."""
+"""A pod's total resource requests and limits, as LimitRanges and ResourceQuotas count them."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -13,14 +13,15 @@ def parse_list(raw: Mapping[str, Any] | None) -> ResourceList:
 
 
 def container_resources(container: Mapping[str, Any], which: str) -> ResourceList:
-    """``which`` is "requests" or "limits"."""
+    """Return a container's requests or limits; ``which`` is "requests" or "limits"."""
     return parse_list((container.get("resources") or {}).get(which))
 
 
 def pod_resources(spec: Mapping[str, Any], which: str) -> ResourceList:
-    """The pod's total: all containers together, or the most demanding step of initialisation, and the overhead.
+    """Return a pod's effective requests or limits, including the pod overhead.
 
-    Sidecars (init containers that restart always) run beside everything that starts after them.
+    This is the larger of the sum over all containers and the largest init step. Sidecars (restartable init containers)
+    count towards everything that starts after them.
     """
     total: ResourceList = {}
     for container in spec.get("containers") or []:

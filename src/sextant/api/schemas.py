@@ -43,7 +43,7 @@ def names() -> list[str]:
 
 @lru_cache(maxsize=1024)
 def published(name: str) -> dict[str, Any]:
-    """Return the definition as the package has it, `required` included; KeyError for a name that is not served."""
+    """Return a schema definition as published, including `required`. Raises KeyError for an unknown name."""
     node: dict[str, Any] = orjson.loads(_lines("schemas.z")[name])
     return node
 
@@ -76,7 +76,7 @@ def resolve(ref: str) -> dict[str, Any]:
 
 @lru_cache(maxsize=256)
 def descriptions(name: str) -> dict[str, str]:
-    """Field name -> text for `kubectl explain`; the empty name is the type's own text. A second asset, read on demand."""
+    """Return the field descriptions for `kubectl explain`; the empty key describes the type. Loaded on demand."""
     text = _lines("descriptions.z").get(name)
     found: dict[str, str] = orjson.loads(text) if text else {}
     return found
@@ -137,7 +137,7 @@ def _with_texts(name: str, *, wrap_refs: bool) -> dict[str, Any]:
 
 
 def _publish(node: Any, *, wrap_refs: bool) -> Any:
-    """Copy for clients: no marker of ours on opaque types, references in the document version's form."""
+    """Copy a schema for publication: drop internal markers and write references in the OpenAPI version's form."""
     if isinstance(node, list):
         return [_publish(value, wrap_refs=wrap_refs) for value in node]
     if not isinstance(node, dict):

@@ -1,4 +1,4 @@
-"""What the OpenAPI document does not say about a resource: our own table, keyed by (group, plural).
+"""Resource properties that the OpenAPI document lacks, keyed by (group, plural).
 
 Sources: `kubectl api-resources` of 1.37 and the storage strategies of kubernetes/kubernetes.
 """

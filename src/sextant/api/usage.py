@@ -1,4 +1,4 @@
-"""What one object charges to a resource quota, by the quota's own names. Pure."""
+"""Quota evaluators: pure functions that compute an object's ResourceQuota usage."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -16,7 +16,7 @@ _FINISHED = frozenset({"Failed", "Succeeded"})
 
 
 def usage_of(group: str, plural: str, obj: Mapping[str, Any]) -> ResourceList:
-    """Everything a quota could count of an object; a finished pod counts only as an object."""
+    """Return an object's quota usage. A terminated pod counts only towards the object count."""
     used: ResourceList = {f"count/{plural}.{group}" if group else f"count/{plural}": _ONE}
     if group:
         return used
@@ -34,7 +34,7 @@ def usage_of(group: str, plural: str, obj: Mapping[str, Any]) -> ResourceList:
 
 
 def counted_kind(name: str) -> tuple[str, str] | None:
-    """The (group, plural) whose objects a quota's entry counts."""
+    """Return the (group, plural) whose objects a quota resource name counts."""
     if name.startswith("count/"):
         plural, _, group = name.removeprefix("count/").partition(".")
         return group, plural
@@ -50,7 +50,7 @@ def counted_kind(name: str) -> tuple[str, str] | None:
 
 
 def missing_compute(hard: ResourceList, obj: Mapping[str, Any]) -> dict[str, list[str]]:
-    """For each compute resource a quota limits, the containers that do not say how much they want."""
+    """Return, for each compute resource that the quota limits, the containers that do not specify it."""
     spec = obj.get("spec") or {}
     containers = [*(spec.get("containers") or []), *(spec.get("initContainers") or [])]
     missing: dict[str, list[str]] = {}

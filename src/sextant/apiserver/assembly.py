@@ -1,4 +1,4 @@
-"""The edges of one API server put together: who asks, what they may do, what there is, and everything that is not a plain object."""
+"""Wires authentication, authorization, admission, discovery and the subresources into an API server."""
 
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -70,9 +70,10 @@ from sextant.apiserver.webhooks.services import Services
 
 @dataclass(frozen=True, slots=True)
 class EdgesConfig:
-    """``pki`` may be None for a server inside a test: a signing key of its own, and no way to kubelets that want one's name.
+    """Settings of authentication, authorization, admission and the other features around the generic server.
 
-    ``advertise`` is the address and port by which pods reach the server.
+    ``pki`` may be None in tests: the server then generates a signing key and cannot reach kubelets that require a
+    client certificate. ``advertise`` is the address and port at which pods reach the server.
     """
 
     pki: ClusterPKI | None = None
@@ -83,21 +84,24 @@ class EdgesConfig:
     authorization: bool = True
     admission: AdmissionConfig = field(default_factory=AdmissionConfig)
     credentials: Credentials | None = None
-    """In place of ``pki``, for a cluster whose keys and nodes are somebody else's."""
+    """Used instead of ``pki`` when the cluster's keys and nodes are managed externally."""
     authorizers: frozenset[str] = frozenset({"RBAC", "Node"})
     former_issuers: tuple[str, ...] = ()
     audiences: tuple[str, ...] = ()
-    """Of this server, in tokens; by default the issuers."""
+    """The API server's token audiences. Defaults to the issuers."""
     bootstrap_tokens: bool = True
     authentication: AuthenticationConfig = field(default_factory=AuthenticationConfig)
     jwt_algorithms: tuple[str, ...] = ALGORITHMS
     audit: AuditConfig | None = None
     seats: int = 600
-    """How many requests run at once; 0 switches priority and fairness off."""
+    """Maximum number of concurrent requests. 0 disables API Priority and Fairness."""
 
 
 class Edges:
-    """An extension of the API server (see server.Extension); ``close`` it after the server has stopped."""
+    """Installs authentication, authorization and the other features into a server (see server.Extension).
+
+    Call ``close`` after the server has stopped.
+    """
 
     def __init__(self, config: EdgesConfig | None = None) -> None:
         self.config = config or EdgesConfig()
@@ -137,7 +141,7 @@ class Edges:
             server.chain.auditor = Auditor(self.config.audit.policy, self._audit_log)
 
     async def close(self) -> None:
-        """Close the audit log and the connections to kubelets and webhooks. Safe twice."""
+        """Close the audit log and the connections to kubelets and webhooks. Idempotent."""
         if self._audit_log is not None:
             self._audit_log.close()
         if self._calls is not None:
@@ -159,7 +163,7 @@ class Edges:
         )
 
     async def _follow(self, server: ApiServer) -> None:
-        """Keep the indexes that authorization decides by."""
+        """Keep the authorizers' indexes up to date."""
         registry = server.registry
         aggregation = RoleAggregation(self.roles, registry.store_of(GROUP, CLUSTER_ROLES))
 
@@ -204,7 +208,7 @@ class Edges:
         PodSubresources(server.registry, server.environment).install(routes)
 
     def _other_tokens(self, server: ApiServer) -> TokenChain:
-        """All kinds of bearer token besides those of service accounts."""
+        """Return the authenticators of all bearer tokens except service-account tokens."""
         config = self.config
         kinds: list[TokenAuthenticator] = [StaticTokens.from_file(config.token_file)] if config.token_file else []
         if config.bootstrap_tokens:

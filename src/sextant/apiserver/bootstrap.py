@@ -1,7 +1,8 @@
-"""What every cluster has from its first second: namespaces, default roles, priority classes, the service of the API itself.
+"""Creates the bootstrap objects at startup: namespaces, default roles, priority classes, the API's Service.
 
-Promises: missing objects are made, default rules and subjects that are missing are put back (unless a role opts out), nothing
-else is touched; the default storage class is made once and then the users'; a restart costs one list per kind. Everything is written concurrently, so one group commit takes it.
+Missing objects are created, and missing default rules and subjects are restored unless a role opts out. Nothing else is
+changed, and the default storage class is created only once. A restart costs one list per kind. Writes are concurrent,
+so they share one group commit.
 """
 
 import asyncio
@@ -28,9 +29,11 @@ Repair = Callable[[JSONObject, JSONObject], bool]
 
 @dataclass(frozen=True, slots=True)
 class BootstrapConfig:
-    """``advertise`` is where pods and nodes reach this server; None leaves the service without endpoints.
+    """Bootstrap settings.
 
-    The nodes' DNS servers answer on the same host, so with ``advertise`` and ``has_own_nodes`` there is a service of cluster DNS too.
+    ``advertise`` is where pods and nodes reach this server; None leaves the kubernetes Service without endpoints. With
+    ``advertise`` and ``has_own_nodes``, a cluster DNS Service is created too, since the nodes' DNS servers listen on
+    the same host.
     """
 
     service_address: str = "10.96.0.1"
@@ -44,7 +47,7 @@ class BootstrapConfig:
 
 
 class Bootstrap:
-    """Makes the objects; ``is_done`` feeds readyz."""
+    """Creates the bootstrap objects. ``is_done`` is reported through /readyz."""
 
     def __init__(self, registry: ResourceRegistry, config: BootstrapConfig, clock: Clock | None = None) -> None:
         self._clock = clock or SystemClock()
@@ -78,7 +81,7 @@ class Bootstrap:
         self.is_done = True
 
     async def _ensure_service_network(self) -> None:
-        """Tell in the API where cluster IPs come from, and that they can be had."""
+        """Create the default ServiceCIDR and mark it ready."""
         network: JSONObject = {"metadata": {"name": SERVICE_NAME}, "spec": {"cidrs": [self._config.service_network]}}
         await self._ensure("networking.k8s.io", "servicecidrs", [network])
         registered = self._registry.any_version("networking.k8s.io", "servicecidrs")
@@ -183,7 +186,7 @@ def _endpoint_slice(host: str, port: int) -> JSONObject:
 
 
 def _service_spec(address: str, ports: list[JSONObject]) -> JSONObject:
-    """Complete: what the server writes itself passes no defaulting."""
+    """Return a fully defaulted Service spec; the server's own writes skip defaulting."""
     return {
         "type": "ClusterIP",
         "clusterIP": address,

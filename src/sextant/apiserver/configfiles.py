@@ -1,4 +1,4 @@
-"""Reading kube-apiserver's configuration files. Unknown keys are errors: a typo must not switch a protection off."""
+"""Loading of kube-apiserver's configuration files. Unknown keys are errors, so a typo cannot disable a protection."""
 
 from pathlib import Path
 from typing import Any, TypeVar
@@ -11,21 +11,21 @@ Shape = TypeVar("Shape")
 
 
 class Section(msgspec.Struct, forbid_unknown_fields=True, rename="camel"):
-    """A part of a file."""
+    """Base class of a section of a configuration file."""
 
 
 class ConfigFile(Section, kw_only=True):
-    """A whole file."""
+    """Base class of a configuration file's top-level document."""
 
     api_version: str = ""
     kind: str = ""
 
 
 def read_config_file(file: Path, kind: str, shape: type[Shape]) -> Shape:
-    """Return the file's document.
+    """Load and decode a configuration file.
 
     Raises:
-        ConfigError: it cannot be read, is of another kind, or does not fit.
+        ConfigError: it is unreadable, has the wrong kind, or does not match ``shape``.
 
     """
     document = read_mapping(file)

@@ -1,4 +1,4 @@
-"""Discovery: which groups, versions and resources there are, in the old form and the aggregated one."""
+"""API discovery of groups, versions and resources, in the legacy and the aggregated format."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -159,7 +159,7 @@ def group_document(group: ServedGroup) -> JSONObject:
 
 
 def _delegated_version(delegate: Delegate) -> JSONObject:
-    """A subresource whose parent is not listed, as all of the custom metrics API are, gets a parent without kind."""
+    """Return aggregated discovery for a delegate. A subresource without a listed parent gets a kindless parent."""
     if delegate.resources is None:
         return {"version": delegate.version, "freshness": "Stale"}
     resources: dict[str, JSONObject] = {}
@@ -206,10 +206,10 @@ def _subresource_row(resource: Resource, entry: Subresource) -> JSONObject:
 
 
 def _aggregated_version(header: str, *, allow: bool) -> str:
-    """The version of the aggregated form the client prefers, "" for the old form.
+    """Return the aggregated discovery version that the client prefers, or "" for the legacy format.
 
     Raises:
-        StatusError: 406, it wants neither.
+        StatusError: 406, it accepts neither.
 
     """
     for clause in accepted(header):

@@ -1,4 +1,4 @@
-"""How the API server is made: core and edges together, on any engine."""
+"""Builds a complete API server on any storage engine."""
 
 from dataclasses import dataclass, field
 
@@ -15,14 +15,14 @@ from sextant.wire.http.messages import Peer, TLSIdentity
 
 @dataclass(frozen=True, slots=True)
 class ServerConfig:
-    """Settings of the core and of the edges."""
+    """Settings of the generic server and of the features installed into it."""
 
     core: ApiServerConfig = field(default_factory=ApiServerConfig)
     edges: EdgesConfig = field(default_factory=EdgesConfig)
 
 
 class CompleteApiServer:
-    """A Component: the API server with its edges, and a way in for callers of the same process."""
+    """The complete API server as a Component, with an in-process transport."""
 
     def __init__(self, config: ServerConfig, engine: Engine) -> None:
         self._edges = Edges(config.edges)
@@ -36,7 +36,7 @@ class CompleteApiServer:
         await self._edges.close()
 
     def transport(self, user: str, groups: tuple[str, ...] = ()) -> InProcessTransport:
-        """Requests as ``user``, without a socket; trusted like a verified client certificate."""
+        """Return an in-process transport that authenticates as ``user``, trusted like a verified client certificate."""
         identity = TLSIdentity(common_name=user, organizations=groups)
         return InProcessTransport(self.server.handler, Peer(IN_PROCESS, is_tls=True, identity=identity))
 

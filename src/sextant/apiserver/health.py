@@ -58,7 +58,7 @@ def _line(name: str, problem: str, *, excluded: bool) -> str:
 
 
 async def version(_ctx: RequestContext) -> Reply:
-    """The version whose API is served; programs parse it."""
+    """Serve /version with the Kubernetes version whose API is implemented, since clients parse it."""
     major, minor, _ = KUBERNETES_VERSION.removeprefix("v").split(".")
     document = {
         "major": major,
@@ -101,7 +101,7 @@ def metrics(
 
 @runtime_checkable
 class _Embedded(Protocol):
-    """A store in this process, which has no /metrics of its own."""
+    """Metrics source for an embedded store, which has no /metrics endpoint of its own."""
 
     measures: Measures
 

@@ -1,7 +1,7 @@
-"""The API server as a component: storage, registry, handler chain and listeners put together.
+"""The generic API server component: storage, registry, handler chain and listeners.
 
-Promises: ready within a second of process start whatever the number of kinds, since caches, schemas and printers are made on
-first use; nothing acknowledged before the engine has it; in-process callers and sockets get the same handler.
+It is ready within a second of process start, because caches, schemas and printers are built on first use. A write is
+acknowledged only after the engine has committed it. In-process and network callers share one handler.
 """
 
 import logging
@@ -35,9 +35,10 @@ from sextant.wire.limits import Limits
 
 @dataclass(frozen=True, slots=True)
 class ApiServerConfig:
-    """``listeners`` may be empty: then only in-process callers are served. ``seed`` fixes generated names, for tests.
+    """Settings of the generic API server.
 
-    History older than one to two ``compaction_interval_seconds`` is given up; 0 keeps it.
+    With no ``listeners``, only in-process callers are served. ``seed`` makes generated names deterministic, for tests.
+    History older than one to two ``compaction_interval_seconds`` is compacted; 0 disables compaction.
     """
 
     listeners: Sequence[TCPListener | UnixListener] = ()
@@ -48,11 +49,11 @@ class ApiServerConfig:
     seed: int | None = None
     encryption: EncryptionConfig | None = None
     strict_apply: bool = False
-    """An apply with unknown fields is refused whatever its fieldValidation says, as by kube-apiserver."""
+    """Reject a server-side apply with unknown fields regardless of fieldValidation, as kube-apiserver does."""
 
 
 class ApiServer:
-    """See the module. ``extensions`` are awaited in order before the listeners open; they fill the tables of the edges."""
+    """The generic API server. ``extensions`` are awaited in order before the listeners open, to register routes."""
 
     def __init__(
         self,
@@ -127,7 +128,7 @@ class ApiServer:
         self._host.spawn(coro, name=name)
 
     async def _decide(self, attributes: Attributes) -> Decision:
-        """Ask the authorizer that is in force now: extensions may replace it."""
+        """Authorize with the current authorizer, which extensions may replace."""
         return await self.chain.authorizer.authorize(attributes)
 
     def _add_paths(self) -> None:

@@ -1,8 +1,8 @@
-"""Objects that exist in every cluster from its first second: namespaces, default RBAC, priorities, flow control.
+"""Bootstrap objects of a cluster: system namespaces, default RBAC, priority classes and flow control.
 
-Promises: fresh dicts at every call, complete (no further defaulting needed), stable order. `admin`, `edit` and `view`
-come with their aggregated rules already filled in; `aggregate` computes them again when labelled roles are added.
-Upstream counterpart: bootstrappolicy, the system namespaces controller, the scheduling and flow-control bootstraps.
+Every call returns new, fully defaulted dicts in a stable order. `admin`, `edit` and `view` already contain their
+aggregated rules; `aggregate` recomputes them when labelled roles are added. Upstream counterpart: bootstrappolicy, the
+system namespaces controller, the scheduling and flow-control bootstraps.
 """
 
 from __future__ import annotations
@@ -149,12 +149,12 @@ def priority_classes() -> list[JSONObject]:
 
 
 def runtime_classes() -> list[JSONObject]:
-    """Those whose handlers our own nodes bring."""
+    """Return the default RuntimeClasses, whose handlers Sextant's nodes provide."""
     return [{"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "wasm"}, "handler": "wasm"}]
 
 
 def storage_classes() -> list[JSONObject]:
-    """The default class: directories on the node where the claim's first pod runs."""
+    """Return the default StorageClass, which provisions directories on the node of the claim's first pod."""
     return [
         {
             "apiVersion": "storage.k8s.io/v1",

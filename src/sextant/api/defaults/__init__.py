@@ -28,7 +28,7 @@ _TABLE: dict[tuple[str, str, str], Callable[[JSONObject], None]] = {
 
 
 def apply(gvk: GroupVersionKind, obj: JSONObject) -> None:
-    """Fill in what the server decides; no effect on kinds that are not built in or have no defaults."""
+    """Apply the server-side defaults in place. Does nothing for kinds that are not built in or have no defaults."""
     fill = _TABLE.get((gvk.group, gvk.version, gvk.kind))
     if fill is not None:
         fill(obj)

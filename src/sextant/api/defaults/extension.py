@@ -1,4 +1,4 @@
-"""Defaults of what extends the API: webhooks, admission policies, custom resource definitions, API services."""
+"""Defaults of webhook configurations, admission policies, CustomResourceDefinitions and APIServices."""
 
 from __future__ import annotations
 

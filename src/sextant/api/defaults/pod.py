@@ -34,7 +34,7 @@ def fill_pod(obj: JSONObject) -> None:
 
 
 def fill_template(template: JSONObject) -> None:
-    """Pod template inside a workload: no resource requests from limits, those are set on the pods."""
+    """Default a workload's pod template. Requests are not derived from limits here, only on the pods themselves."""
     template.setdefault("metadata", {})
     fill_pod_spec(template.setdefault("spec", {}))
 
@@ -69,7 +69,7 @@ def fill_container(container: JSONObject) -> None:
 
 
 def pull_policy(image: str) -> str:
-    """Always for `latest` or no tag, IfNotPresent when the image names a tag or digest."""
+    """Return the default imagePullPolicy: Always for `latest` or no tag, otherwise IfNotPresent."""
     if "@" in image:
         return "IfNotPresent"
     tag = image.rsplit("/", 1)[-1].partition(":")[2]
@@ -210,7 +210,7 @@ def _containers(spec: JSONObject, lists: Iterable[str]) -> Iterator[JSONObject]:
 
 
 def _set_if_empty(obj: JSONObject, key: str, value: Any) -> None:
-    """Set where the field is absent or a Go zero value, which upstream cannot tell apart in a plain field."""
+    """Set a field that is absent or has Go's zero value; upstream cannot distinguish the two."""
     if not obj.get(key):
         obj[key] = value
 

@@ -74,7 +74,7 @@ def _fill_daemon_set(obj: JSONObject) -> None:
 
 
 def _fill_replication_controller(obj: JSONObject) -> None:
-    """Selector and labels come from the template, as only this oldest of the workload kinds does it."""
+    """Default a ReplicationController's selector and labels from its pod template."""
     spec = obj.setdefault("spec", {})
     spec.setdefault("replicas", 1)
     template = spec.get("template")

@@ -1,4 +1,4 @@
-"""What cells are made of: ages, label lists, shortened lists, and the columns that most tables share."""
+"""Helpers for table cells: ages, label lists, truncated lists and the common columns."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ CREATED = TableColumn("Created At", "date", "", "When the object was created.")
 
 
 class Printer(NamedTuple):
-    """Columns of one kind, and the cells of an object at a time in Unix seconds."""
+    """The table printer of one kind: its columns, and a function from an object and the Unix time to a row."""
 
     columns: tuple[TableColumn, ...]
     cells: Callable[[JSONObject, float], list[Any]]
@@ -84,7 +84,7 @@ def selector(label_selector: JSONObject | None) -> str:
 
 
 def shortened(items: Sequence[str], limit: int = LIST_LIMIT) -> str:
-    """Join with commas, the items beyond the limit counted only."""
+    """Join the items with commas; those beyond ``limit`` are replaced by their count."""
     shown = ",".join(items[:limit])
     return f"{shown} + {len(items) - limit} more..." if len(items) > limit else shown
 

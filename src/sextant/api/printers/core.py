@@ -1,4 +1,4 @@
-"""Nodes, namespaces, events, configuration, quota."""
+"""Table printers for nodes, namespaces, events, configuration and quotas."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def _namespace(obj: JSONObject, now: float) -> list[Any]:
 
 
 def _event(obj: JSONObject, now: float) -> list[Any]:
-    """One row for both event kinds: core/v1 and events.k8s.io/v1 name the same things differently."""
+    """Return the row of an Event, whether it is from core/v1 or events.k8s.io/v1."""
     first = obj.get("firstTimestamp") or obj.get("deprecatedFirstTimestamp") or obj.get("eventTime")
     last = obj.get("lastTimestamp") or obj.get("deprecatedLastTimestamp") or first
     count = obj.get("count") or obj.get("deprecatedCount") or 1

@@ -1,4 +1,4 @@
-"""Services, endpoints, ingresses, network policies and addresses."""
+"""Table printers for services, endpoints, ingresses, network policies and addresses."""
 
 from __future__ import annotations
 

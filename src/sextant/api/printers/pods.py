@@ -1,4 +1,4 @@
-"""Pods: the one STATUS word that sums up phase, conditions and every container."""
+"""Table printer for pods, including the STATUS column derived from phase, conditions and container states."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class PodSummary(NamedTuple):
 
 
 class _Counts:
-    """Restarts of a group of containers and the latest of them."""
+    """The restart count of a group of containers and the time of the last restart."""
 
     def __init__(self) -> None:
         self.restarts = 0

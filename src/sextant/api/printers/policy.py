@@ -1,4 +1,4 @@
-"""RBAC, admission, aggregation, certificates, leases, priorities and flow control."""
+"""Table printers for RBAC, admission, aggregation, certificates, leases, priorities and flow control."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Volumes, claims, storage classes, CSI objects and dynamic resources."""
+"""Table printers for volumes, claims, storage classes, CSI objects and dynamic resources."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Controllers of pods: apps, batch, autoscaling, replication controllers, disruption budgets."""
+"""Table printers for workloads: apps, batch, autoscaling, replication controllers and disruption budgets."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""Per-kind rules of writes: what the server sets, what may change, what is valid, what field selectors see.
+"""Per-kind REST strategies: server-set fields, immutability, validation and selectable fields.
 
 `for_kind` never fails: kinds without rules of their own get the generic ones (metadata, generation, status, required
-fields). The coverage per kind is published in docs/reference/validation.md.
-Order in a request: decode, defaults, prepare_*, admission, validate*. `validate` reports missing required fields
-itself; built-in schemas carry none (see `sextant.api.schemas`).
+fields). The coverage per kind is published in docs/reference/validation.md. Order in a request: decode, defaults,
+prepare_*, admission, validate*. `validate` reports missing required fields itself; built-in schemas carry none (see
+`sextant.api.schemas`).
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ __all__ = ["CustomResourceStrategy", "Strategy", "for_custom", "for_kind", "for_
 
 @cache
 def for_kind(group: str, kind: str) -> Strategy:
-    """Return the rules of a built-in kind, in its storage version; for an unknown kind those of a custom resource."""
+    """Return the strategy of a built-in kind's storage version, or the custom resource strategy for other kinds."""
     rows = [row for row in catalog().resources() if (row.group, row.kind) == (group, kind)]
     if not rows:
         return for_custom(namespaced=True, has_status=True)
@@ -28,7 +28,7 @@ def for_kind(group: str, kind: str) -> Strategy:
 
 @cache
 def for_resource(resource: Resource) -> Strategy:
-    """Return the rules of one served version."""
+    """Return the strategy of one served version of a resource."""
     chosen = table.STRATEGIES.get((resource.group, resource.kind), Strategy)
     return chosen(namespaced=resource.namespaced, has_status=resource.has_status, schema=resource.schema)
 

@@ -1,4 +1,4 @@
-"""The metrics and the behavior of a HorizontalPodAutoscaler."""
+"""Validation of a HorizontalPodAutoscaler's metrics and scaling behavior."""
 
 import math
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ _SOURCES = {
     "Pods": ("pods", ("metric.name",), ("averageValue",)),
     "Resource": ("resource", ("name",), ("averageUtilization", "averageValue")),
 }
-"""By type: the member that describes it, the names that it needs, and the targets of which it has one."""
+"""Per metric source type: its field, its required names, and the target values of which one must be set."""
 
 
 def check_autoscaling(spec: JSONObject, path: Path) -> Iterator[FieldError]:

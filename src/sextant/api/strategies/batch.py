@@ -1,4 +1,4 @@
-"""Job and CronJob: generated selectors, immutable templates, schedules."""
+"""Strategies of Job and CronJob: generated selectors, immutable templates, schedules."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class JobStrategy(Strategy):
     generation_fields = ("spec",)
 
     def prepare_create(self, obj: JSONObject) -> None:
-        """Give the pods of this job labels nobody else has, unless the user manages the selector."""
+        """Generate the job's unique selector and pod labels, unless ``manualSelector`` is set."""
         super().prepare_create(obj)
         spec = obj.setdefault("spec", {})
         if spec.get("manualSelector"):
@@ -85,7 +85,7 @@ def _matches(selector: JSONObject, labels: dict[str, str]) -> bool:
 
 
 def _is_elastic(after: JSONObject, before: JSONObject) -> bool:
-    """Indexed jobs may change completions together with parallelism."""
+    """Whether this is an elastic indexed job, whose completions may change together with parallelism."""
     is_indexed = before.get("completionMode") == "Indexed" and after.get("completions") is not None
     return is_indexed and after.get("completions") == after.get("parallelism")
 
@@ -147,7 +147,7 @@ class CronJobStrategy(Strategy):
         return errors + check_job_spec(job, SPEC.child("jobTemplate", "spec"))
 
     def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
-        """A schedule that was taken once may stay: version 0.1 took 7 for Sunday."""
+        """Validate an update. An unchanged schedule is not revalidated, because version 0.1 accepted 7 for Sunday."""
         errors = self.check(new)
         if (new.get("spec") or {}).get("schedule") != (old.get("spec") or {}).get("schedule"):
             return errors
@@ -178,7 +178,7 @@ def _check_time_zone(name: str | None) -> list[FieldError]:
 
 
 def schedule_problem(schedule: str) -> str:
-    """Say what is wrong with a cron schedule; empty when nothing is."""
+    """Return the error message for an invalid cron schedule, or "" if it is valid."""
     if schedule.startswith(("TZ=", "CRON_TZ=")):
         return "cannot use TZ or CRON_TZ in schedule, use timeZone field instead"
     if schedule.startswith("@every "):

@@ -1,4 +1,4 @@
-"""Checks that many kinds share, with upstream's texts."""
+"""Validation helpers shared by many kinds, with upstream's error messages."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def ip_address(value: str, path: Path) -> list[FieldError]:
 
 
 def is_ip(value: str) -> bool:
-    """Whether the text is an address; one with a zone (``fe80::1%eth0``) is none, and a zone may be any text."""
+    """Whether the text is an IP address. Addresses with a zone (``fe80::1%eth0``) are rejected."""
     try:
         ipaddress.ip_address(value)
     except ValueError:
@@ -84,7 +84,7 @@ def is_ip(value: str) -> bool:
 
 
 def endpoint_ip(value: str, path: Path) -> list[FieldError]:
-    """Check an address that traffic is sent to: none that means something else on each machine."""
+    """Validate an endpoint IP, rejecting host-local addresses such as loopback and link-local."""
     if not is_ip(value):
         return ip_address(value, path)
     address = ipaddress.ip_address(value)
@@ -132,7 +132,7 @@ def is_zero(value: Any) -> bool:
 
 
 def quantity(value: Any) -> Quantity | None:
-    """Parse, or None for what the decoder has refused already."""
+    """Parse a quantity. Returns None for an invalid one, which the decoder has already reported."""
     try:
         return Quantity.parse(value)
     except ValueError:

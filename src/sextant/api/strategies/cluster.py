@@ -1,4 +1,4 @@
-"""Namespace, Node, volumes and claims, quotas and limit ranges."""
+"""Strategies of Namespace, Node, volumes, claims, ResourceQuota and LimitRange."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class NamespaceStrategy(Strategy):
             finalizers.append(_FINALIZER)
 
     def prepare_update(self, new: JSONObject, old: JSONObject) -> None:
-        """Keep the finalizers: only the finalize subresource takes them away."""
+        """Preserve ``spec.finalizers``, which only the finalize subresource may change."""
         super().prepare_update(new, old)
         new.setdefault("spec", {})["finalizers"] = list((old.get("spec") or {}).get("finalizers") or [])
 
@@ -216,7 +216,7 @@ class PersistentVolumeClaimStrategy(Strategy):
 
 
 def _align_data_sources(spec: JSONObject) -> None:
-    """Keep the old and the new spelling of a claim's data source together."""
+    """Keep a claim's ``dataSource`` and ``dataSourceRef`` in sync."""
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
     if source and not reference:
         spec["dataSourceRef"] = dict(source)
@@ -245,7 +245,7 @@ def check_claim_spec(spec: JSONObject) -> list[FieldError]:
 
 
 def _fixed_claim(spec: JSONObject, old: JSONObject) -> JSONObject:
-    """What never changes; the volume's name may be set once, and the class while it was unset."""
+    """Return the immutable part of a claim's spec. The volume name and the class may be set while they are unset."""
     found = {k: v for k, v in spec.items() if k not in ("resources", "volumeAttributesClassName")}
     before = old.get("spec") or {}
     for name in ("volumeName", "storageClassName"):
@@ -297,7 +297,7 @@ class LimitRangeStrategy(Strategy):
 
 
 def _check_order(item: JSONObject, path: Path) -> list[FieldError]:
-    """Minimum, default request, default and maximum may not cross."""
+    """Validate that min <= defaultRequest <= default <= max."""
     chain = (
         ("min", "min value"),
         ("defaultRequest", "default request value"),
@@ -317,7 +317,7 @@ def _check_order(item: JSONObject, path: Path) -> list[FieldError]:
 
 
 class EventStrategy(Strategy):
-    """Events belong to the namespace of what they speak of."""
+    """Strategy of Event, which must be in the namespace of its involved object."""
 
     def check(self, obj: JSONObject) -> list[FieldError]:
         target = obj.get("involvedObject") or obj.get("regarding") or {}

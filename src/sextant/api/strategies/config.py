@@ -1,4 +1,4 @@
-"""ConfigMap, Secret, ServiceAccount: keys, sizes, types, immutability."""
+"""Strategies of ConfigMap, Secret and ServiceAccount: keys, sizes, types, immutability."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class SecretStrategy(Strategy):
 
 
 def _merge_string_data(obj: JSONObject) -> None:
-    """Write-only plain text wins over encoded data and is never stored."""
+    """Merge ``stringData`` into ``data``, overriding equal keys. ``stringData`` is never stored."""
     plain = obj.pop("stringData", None)
     if plain:
         encoded = {key: base64.b64encode(value.encode()).decode() for key, value in plain.items()}

@@ -1,4 +1,4 @@
-"""Containers of a pod: names, images, ports, environment, mounts, probes, resources, security."""
+"""Container validation: names, images, ports, environment, mounts, probes, resources, security context."""
 
 from __future__ import annotations
 
@@ -352,7 +352,7 @@ def _check_security(context: JSONObject, path: Path) -> list[FieldError]:
 
 
 def check_seccomp(profile: JSONObject | None, path: Path) -> list[FieldError]:
-    """Check a seccomp profile; the name of a node's own one is a path below the directory that the node has for them."""
+    """Validate a seccomp profile. A localhost profile must be a path below the node's profile directory."""
     if not profile:
         return []
     where, name = path.child("localhostProfile"), profile.get("localhostProfile")

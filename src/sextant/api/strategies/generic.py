@@ -1,4 +1,4 @@
-"""The rules every kind shares: generation, status against spec, metadata, immutable parts.
+"""The base strategy of all kinds: generation, spec/status separation, metadata and immutable fields.
 
 Upstream counterpart: rest.RESTCreateStrategy and RESTUpdateStrategy. All methods are pure over dicts; `prepare_*`
 change their first argument in place and never write into `old`, whose parts they may share.
@@ -30,7 +30,7 @@ SPEC = Path("spec")
 
 
 class Strategy:
-    """How objects of one kind are prepared and checked; subclasses add what the kind's Go code does."""
+    """Prepares and validates the objects of one kind. Subclasses add the kind's own rules."""
 
     # Checks metadata.name; per kind a DNS subdomain, label or path segment.
     name_check: Callable[[str], list[str]] = staticmethod(dns1123_subdomain)
@@ -63,7 +63,7 @@ class Strategy:
             obj["status"] = copy.deepcopy(self.new_status)
 
     def prepare_update(self, new: JSONObject, old: JSONObject) -> None:
-        """Keep the status, and count the generation where the desired state changed."""
+        """Preserve the status, and increment the generation if the desired state changed."""
         if self.has_status:
             _restore(new, old, "status")
         if not self.generation_fields:
@@ -73,7 +73,7 @@ class Strategy:
         new.setdefault("metadata", {})["generation"] = generation + 1 if changed else generation or 1
 
     def prepare_status_update(self, new: JSONObject, old: JSONObject) -> None:
-        """Keep everything but the status and those parts of metadata that components write along with it."""
+        """Restrict a status update to the status and the metadata fields that components write along with it."""
         for name in (set(new) | set(old)) - _IDENTITY - {"status"}:
             _restore(new, old, name)
         metadata, before = new.setdefault("metadata", {}), old.get("metadata", {})
@@ -81,19 +81,19 @@ class Strategy:
             _restore(metadata, before, name)
 
     def prepare_approval(self, new: JSONObject, now: str) -> None:
-        """Complete what the approval endpoint writes; one kind has it."""
+        """Prepare a write to the approval subresource (CertificateSigningRequest only)."""
 
     def validate_approval(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
         return self.validate_status_update(new, old)
 
     def prepare_ephemeral_containers(self, new: JSONObject, old: JSONObject) -> None:
-        """Keep all but the ephemeral containers; one kind has them."""
+        """Restrict a write to the ephemeralcontainers subresource to those containers (Pod only)."""
 
     def validate_ephemeral_containers(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
         return self.validate_status_update(new, old)
 
     def prepare_resize(self, new: JSONObject, old: JSONObject) -> None:
-        """Keep all but the sizes of containers; one kind has them."""
+        """Restrict a write to the resize subresource to container resources (Pod only)."""
 
     def validate_resize(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
         return self.validate_status_update(new, old)
@@ -113,11 +113,11 @@ class Strategy:
         return validate_object_meta_update(new.get("metadata") or {}, old.get("metadata") or {}, METADATA)
 
     def check(self, obj: JSONObject) -> list[FieldError]:
-        """Check what is not metadata; by default only that the schema's required fields are there."""
+        """Validate everything except metadata. By default, checks only that required fields are present."""
         return missing_fields(self.schema, obj) if self.schema else []
 
     def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:  # noqa: ARG002 - kinds compare with old
-        """Check the changed object beyond immutable fields; by default the same as on creation."""
+        """Validate an updated object, apart from immutability. By default, the same checks as on create."""
         return self.check(new)
 
     def field_values(self, obj: JSONObject) -> dict[str, str]:
@@ -136,7 +136,7 @@ class Strategy:
 
 
 class CustomResourceStrategy(Strategy):
-    """Custom resources: everything but metadata and status is desired state; /status keeps all other metadata."""
+    """Strategy of custom resources. All but metadata and status is desired state; /status cannot change metadata."""
 
     def prepare_create(self, obj: JSONObject) -> None:
         obj.setdefault("metadata", {})["generation"] = 1

@@ -1,4 +1,4 @@
-"""Kinds whose only own rules are what never changes, what counts as a generation, and how they are named."""
+"""Strategies of kinds whose only rules are immutable fields, generation tracking and name formats."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ class SpecGenerationStrategy(Strategy):
 
 
 class AdmissionPolicyStrategy(SpecGenerationStrategy):
-    """Policies and their bindings. Their expressions are checked by admission, which knows the variables."""
+    """Strategy of admission policies and bindings. Their CEL expressions are validated during admission."""
 
 
 class FixedSpecStrategy(Strategy):
-    """What is asked for is asked once; only the status moves."""
+    """Strategy of kinds whose spec is immutable; only the status may change."""
 
     immutable_fields = ("spec",)
 
@@ -45,7 +45,7 @@ class DriverStrategy(Strategy):
 
 
 class AttributesClassStrategy(Strategy):
-    """Volume attributes classes are as fixed as storage classes."""
+    """Strategy of VolumeAttributesClass, which is immutable like StorageClass."""
 
     def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
         return self.check(new) + [
@@ -69,7 +69,7 @@ class ServiceCIDRStrategy(Strategy):
 
 
 class IPAddressStrategy(Strategy):
-    """The name is the address, in canonical form."""
+    """Strategy of IPAddress, whose name must be an IP address in canonical form."""
 
     immutable_spec_fields = ("parentRef",)
 
@@ -85,7 +85,7 @@ class IPAddressStrategy(Strategy):
 
 
 class APIServiceStrategy(Strategy):
-    """API services are named after what they serve."""
+    """Strategy of APIService, whose name must be ``<version>.<group>``."""
 
     def check(self, obj: JSONObject) -> list[FieldError]:
         spec, name = obj.get("spec") or {}, meta.name(obj)
@@ -111,7 +111,7 @@ class APIServiceStrategy(Strategy):
 
     @staticmethod
     def name_check(name: str) -> list[str]:
-        """The core group's is called "v1.", which is no subdomain."""
+        """Validate the name. The core group's APIService is "v1.", which is not a DNS subdomain."""
         return [] if name == "v1." else Strategy.name_check(name)
 
 

@@ -1,4 +1,4 @@
-"""Jobs' policies: which failures count, how often an index may fail, when enough indexes have succeeded."""
+"""Validation of a Job's podFailurePolicy, backoffLimitPerIndex and successPolicy."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _REPLACEMENTS = ("Failed", "TerminatingOrFailed")
 
 
 def check_policies(spec: JSONObject, path: Path) -> list[FieldError]:
-    """All policies of a job's spec."""
+    """Validate all policies of a Job spec."""
     errors = checks.not_negative(spec, ("backoffLimitPerIndex", "maxFailedIndexes"), path)
     if spec.get("maxFailedIndexes") is not None and spec.get("backoffLimitPerIndex") is None:
         errors.append(field.required(path.child("backoffLimitPerIndex"), "when maxFailedIndexes is specified"))
@@ -170,7 +170,7 @@ def _check_success_rule(rule: JSONObject, completions: int, path: Path) -> list[
 
 
 def _count_indexes(text: str, completions: int) -> int:
-    """How many indexes ``0-2,5`` names; ``ValueError`` for another form."""
+    """Count the indexes in a list such as ``0-2,5``. Raises ``ValueError`` if it is malformed."""
     total, last = 0, -1
     for part in text.split(",") if text else ():
         ends = part.split("-")

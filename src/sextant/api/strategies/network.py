@@ -1,4 +1,4 @@
-"""Ingresses, network policies, endpoint slices, endpoints."""
+"""Strategies of Ingress, NetworkPolicy, EndpointSlice and Endpoints."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pods: quality of service, the few fields that may change, subresources that change others."""
+"""Strategy of Pod: QoS class, mutable fields, and the resize and ephemeralcontainers subresources."""
 
 from __future__ import annotations
 
@@ -24,7 +24,11 @@ _UPDATE_TEXT = (
 
 
 def qos_class(spec: JSONObject) -> str:
-    """Guaranteed: every container limits cpu and memory to what it requests. BestEffort: none says anything."""
+    """Return the pod's QoS class.
+
+    Guaranteed if every container's CPU and memory limits equal its requests, BestEffort if none sets any, otherwise
+    Burstable.
+    """
     pod_level = spec.get("resources") or {}
     if any((pod_level.get(kind) or {}).get(name) for kind in ("requests", "limits") for name in _QOS_RESOURCES):
         return "Guaranteed" if _is_guaranteed(pod_level) else "Burstable"
@@ -46,7 +50,7 @@ def _is_guaranteed(resources: JSONObject) -> bool:
 
 
 class PodStrategy(Strategy):
-    """Pods change only through a handful of fields and through their subresources."""
+    """Strategy of Pod. Only a few fields are mutable; others change through subresources."""
 
     generation_fields = ("spec",)
 
@@ -84,7 +88,7 @@ class PodStrategy(Strategy):
         self.prepare_update(new, old)
 
     def validate_resize(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
-        """Amounts of CPU and memory may change, or be added, within the pod's class."""
+        """Validate a resize: CPU and memory may be changed or added, but the QoS class must stay the same."""
         if _MIRROR in (old["metadata"].get("annotations") or {}):
             return [field.forbidden(Path(""), "static pods cannot be resized")]
         after, before = new["spec"], old["spec"]

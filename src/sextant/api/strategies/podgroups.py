@@ -1,4 +1,4 @@
-"""PodGroups, and the Workloads that hold templates of them."""
+"""Strategies of PodGroup and of Workload, which holds PodGroup templates."""
 
 from sextant.api.strategies import checks
 from sextant.api.strategies.generic import SPEC, Strategy

@@ -1,4 +1,4 @@
-"""A pod spec as a whole, in pods and in every pod template."""
+"""Validation of a PodSpec, in pods and in pod templates."""
 
 from __future__ import annotations
 

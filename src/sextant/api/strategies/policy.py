@@ -1,4 +1,4 @@
-"""Autoscaling, disruption, priority, storage and runtime classes, leases, certificates, webhooks, definitions."""
+"""Strategies of autoscalers, disruption budgets, classes, leases, certificate requests, webhooks and CRDs."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ class LeaseStrategy(Strategy):
 
 
 class SigningRequestStrategy(Strategy):
-    """Who asked is filled in by the API server; the request never changes."""
+    """Strategy of CertificateSigningRequest. The API server fills in the requester, and the spec is immutable."""
 
     name_check = staticmethod(path_segment)
     selectable_paths = ("spec.signerName",)
@@ -150,7 +150,7 @@ class SigningRequestStrategy(Strategy):
         new["spec"] = old.get("spec") or {}
 
     def prepare_status_update(self, new: JSONObject, old: JSONObject) -> None:
-        """Keep the verdict: only the approval endpoint gives it."""
+        """Preserve the Approved and Denied conditions, which only the approval subresource may set."""
         super().prepare_status_update(new, old)
         status = new.setdefault("status", {})
         rest = [item for item in status.get("conditions") or [] if item.get("type") not in _VERDICTS]
@@ -232,7 +232,7 @@ def check_client_config(config: JSONObject, path: Path) -> list[FieldError]:
 
 
 class DefinitionStrategy(Strategy):
-    """Custom resource definitions: metadata and status here, the rest with the part that serves them."""
+    """Strategy of CustomResourceDefinition: metadata and status only. `apiserver.crd` validates the rest."""
 
     generation_fields = ("spec",)
     new_status: ClassVar[JSONObject] = {

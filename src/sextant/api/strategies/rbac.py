@@ -1,4 +1,4 @@
-"""Roles and bindings. Escalation checks need the authorizer and are the API server's."""
+"""Strategies of RBAC roles and bindings. Escalation checks need the authorizer and live in the API server."""
 
 from __future__ import annotations
 

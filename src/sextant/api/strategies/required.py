@@ -1,6 +1,6 @@
-"""Missing required fields of kinds without a validation of their own, by their published schema.
+"""Required-field validation from the published schema, for kinds without their own validation.
 
-Status is left out: components write it, and upstream does not hold it against the schema either.
+As upstream, the status is not checked.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def missing_fields(definition: str, obj: dict[str, Any]) -> list[FieldError]:
 
 
 def is_missing(value: Any) -> bool:
-    """Absent as Go sees it: a required string or list that is empty was never given."""
+    """Whether a required value is missing. As in Go, an empty string or list counts as missing."""
     return value is None or value == ""
 
 

@@ -1,4 +1,4 @@
-"""Resource names and quantities: requests, limits, quotas, capacities."""
+"""Validation of resource names and quantities in requests, limits, quotas and capacities."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ HUGEPAGES = "hugepages-"
 
 
 def check_requirements(resources: JSONObject, path: Path) -> list[FieldError]:
-    """Requests and limits of a container: names, signs, whole numbers, and requests within limits."""
+    """Validate a container's resources: names, non-negative and integer values, and requests within limits."""
     limits, requests = resources.get("limits") or {}, resources.get("requests") or {}
     errors: list[FieldError] = []
     for kind, values in (("limits", limits), ("requests", requests)):

@@ -1,4 +1,4 @@
-"""Where a pod may run: tolerations, affinity, topology spread, node selectors."""
+"""Validation of scheduling constraints: tolerations, affinity, topology spread and node selectors."""
 
 from __future__ import annotations
 

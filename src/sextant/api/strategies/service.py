@@ -1,4 +1,4 @@
-"""Services: types, ports, addresses that are given once. Allocation itself is the API server's."""
+"""Strategy of Service: types, ports and immutable addresses. The API server allocates IPs and node ports."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class ServiceStrategy(Strategy):
     new_status: ClassVar[JSONObject] = {"loadBalancer": {}}
 
     def prepare_update(self, new: JSONObject, old: JSONObject) -> None:
-        """Keep what was allocated where the request leaves it out, and drop what the new type has no use for."""
+        """Preserve allocated IPs and ports that the update omits, and drop fields that the new type does not use."""
         super().prepare_update(new, old)
         after, before = new.setdefault("spec", {}), old.get("spec") or {}
         if _has_address(after) and _has_address(before):

@@ -1,4 +1,4 @@
-"""Which kind has which rules; kinds not named here get the generic ones."""
+"""The strategy of each kind. Kinds not listed here use the generic strategy."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Trust bundles and requests for the certificates of pods: what an authority may publish, what a signer may issue."""
+"""Strategies of ClusterTrustBundle and PodCertificateRequest."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _STATUS = Path("status")
 
 
 def check_signer(name: str, path: Path) -> list[FieldError]:
-    """A signer's name: a domain and a path."""
+    """Validate a signer name, which has the form ``domain/path``."""
     if not name:
         return [field.required(path, "")]
     domain, slash, rest = name.partition("/")
@@ -63,7 +63,7 @@ def _longest_lifetime(signer: str) -> int:
 
 
 def check_bundle_projection(source: JSONObject, path: Path) -> list[FieldError]:
-    """Bundles are chosen either by name, or by signer and labels."""
+    """Validate a clusterTrustBundle projection, which selects either by name or by signer and labels."""
     errors = checks.present(source, ["path"], path)
     name, signer, selector = source.get("name"), source.get("signerName"), source.get("labelSelector")
     if name is not None and signer is not None:
@@ -102,7 +102,7 @@ def check_certificate_projection(source: JSONObject, path: Path) -> list[FieldEr
 
 # -------------------------------------------------------------------------------------------------------- trust bundles
 class TrustBundleStrategy(Strategy):
-    """A bundle of an authority is called after it; others have plain names."""
+    """Strategy of ClusterTrustBundle. A bundle with a signer must be named after that signer."""
 
     selectable_paths = ("spec.signerName",)
     immutable_spec_fields = ("signerName",)
@@ -115,7 +115,7 @@ class TrustBundleStrategy(Strategy):
         return [*self._check_signer(obj), *_check_bundle(bundle, SPEC.child("trustBundle"))]
 
     def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
-        """A bundle that stays as it is is not read again: libraries change what they take."""
+        """Validate an update. An unchanged bundle is not parsed again, since a newer library might reject it."""
         same = (new.get("spec") or {}).get("trustBundle") == (old.get("spec") or {}).get("trustBundle")
         return self._check_signer(new) if same else self.check(new)
 
@@ -158,7 +158,7 @@ def _check_bundle(text: str, path: Path) -> list[FieldError]:
 
 
 def _read_anchor(kind: str, body: str) -> tuple[str, bytes]:
-    """What is wrong with one entry of a bundle, and its bytes."""
+    """Parse one trust anchor of a bundle; return an error message (if any) and its bytes."""
     if kind != "CERTIFICATE":
         return f"has bad block type: {kind}", b""
     if ":" in body:
@@ -175,7 +175,7 @@ def _read_anchor(kind: str, body: str) -> tuple[str, bytes]:
 
 # ------------------------------------------------------------------------------------------------- certificates of pods
 class PodCertificateStrategy(Strategy):
-    """A request is made once and answered once."""
+    """Strategy of PodCertificateRequest. The spec is immutable, and the status can be set only once."""
 
     immutable_fields = ("spec",)
     selectable_paths = ("spec.signerName", "spec.podName", "spec.nodeName")
@@ -224,7 +224,7 @@ class PodCertificateStrategy(Strategy):
 
 
 def _check_key(spec: JSONObject) -> list[FieldError]:
-    """Whether the request for a certificate can be read, and its key is strong enough."""
+    """Validate that the certificate request can be parsed and that its key is strong enough."""
     request, path = spec.get("stubPKCS10Request") or "", SPEC.child("stubPKCS10Request")
     older = (spec.get("pkixPublicKey"), spec.get("proofOfPossession"))
     if bool(request) == all(older) or (request and any(older)):
@@ -248,7 +248,7 @@ def _check_key(spec: JSONObject) -> list[FieldError]:
 
 
 def _requested_key(spec: JSONObject) -> Any:
-    """The public key that a certificate is asked for; None where there is none to be read."""
+    """Return the public key of a certificate request, or None if it cannot be parsed."""
     try:
         return x509.load_der_x509_csr(base64.b64decode(spec.get("stubPKCS10Request") or "")).public_key()
     except (ValueError, binascii.Error):
@@ -280,7 +280,7 @@ def _check_conditions(conditions: list[JSONObject]) -> list[FieldError]:
 
 
 def _check_issued(status: JSONObject, spec: JSONObject) -> list[FieldError]:
-    """Hold an issued certificate against what was asked for and what the status says of it."""
+    """Validate an issued certificate against the request's spec and status."""
     chain, path = status.get("certificateChain") or "", _STATUS.child("certificateChain")
     if len(chain) > _MAX_CHAIN:
         return [field.too_long(path, chain, _MAX_CHAIN)]

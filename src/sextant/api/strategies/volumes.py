@@ -1,4 +1,4 @@
-"""Volumes of a pod: one source each, with what that source cannot do without."""
+"""Validation of pod volumes: exactly one source each, with that source's required fields."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def _check_keyed(source: JSONObject, path: Path) -> list[FieldError]:
 
 
 def _check_file(name: str, path: Path) -> list[FieldError]:
-    """Names that begin with two dots belong to the node, which swaps a volume's content through them."""
+    """Validate a file name in a volume. Names starting with ".." are reserved for the node's atomic updates."""
     errors = relative_path(name, path)
     if name.startswith("..") and not name.startswith("../"):
         errors.append(field.invalid(path, name, "must not start with '..'"))

@@ -1,4 +1,4 @@
-"""Deployment, ReplicaSet, StatefulSet, DaemonSet, ReplicationController, ControllerRevision, PodTemplate."""
+"""Strategies of Deployment, ReplicaSet, StatefulSet, DaemonSet and the other workload kinds."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _STATEFUL_TEXT = (
 
 
 class WorkloadStrategy(Strategy):
-    """A selector that matches its template, counts that are not negative."""
+    """Base strategy of workloads: the selector must match the template, and counts must not be negative."""
 
     generation_fields = ("spec",)
     kind_word = "deployment"
@@ -128,7 +128,7 @@ class ReplicaSetStrategy(WorkloadStrategy):
 
 
 class ReplicationControllerStrategy(ReplicaSetStrategy):
-    """The oldest kind: its selector is a plain map of labels."""
+    """Strategy of ReplicationController, whose selector is a plain label map."""
 
     def check(self, obj: JSONObject) -> list[FieldError]:
         spec = obj.get("spec") or {}
@@ -169,7 +169,7 @@ class StatefulSetStrategy(WorkloadStrategy):
         return errors + super().check(obj)
 
     def template(self, spec: JSONObject) -> JSONObject:
-        """Each claim is a volume of the pods, in place of one of the same name."""
+        """Return the pod template with a volume for each claim template, replacing any volume of the same name."""
         template = super().template(spec)
         names = [(claim.get("metadata") or {}).get("name") for claim in spec.get("volumeClaimTemplates") or []]
         if not names:

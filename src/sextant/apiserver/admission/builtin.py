@@ -27,7 +27,7 @@ from sextant.foundation.clock import Clock
 
 
 def built_in_plugins(registry: ResourceRegistry, clock: Clock) -> list[AdmissionPlugin]:
-    """Make the plug-ins; the quota stays last, so that nothing is charged for what another refuses."""
+    """Create the default plug-ins. ResourceQuota is last, so that rejected requests are not charged."""
     live = LiveObjects(registry)
     return [
         NamespaceLifecycle(live),
@@ -52,7 +52,7 @@ def built_in_plugins(registry: ResourceRegistry, clock: Clock) -> list[Admission
 def optional_plugins(
     registry: ResourceRegistry, config: AdmissionConfig, authorizer: Authorizer
 ) -> list[AdmissionPlugin]:
-    """Make the plug-ins that run only where they are enabled."""
+    """Create the plug-ins that are disabled by default."""
     return [
         hardening.AlwaysPullImages(),
         hardening.DenyPrivileged(),

@@ -1,4 +1,4 @@
-"""The contract of admission plug-ins, and the chain that runs them."""
+"""The admission plug-in interface, and the chain that runs the plug-ins."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -25,10 +25,11 @@ _SERVERS_OWN = (
 
 @dataclass(slots=True)
 class AdmissionRequest:
-    """One write. ``new`` is None for DELETE and may be changed in place by ``mutate``; ``old`` is None for CREATE.
+    """The admission attributes of one write.
 
-    A plug-in that asks others, who may have changed what its predecessors had seen, sets ``wants_repetition``: all plug-ins mutate
-    once more then, with ``is_repeated``. ``memory`` is theirs to remember the first round in.
+    ``new`` is None for DELETE and may be changed in place by ``mutate``; ``old`` is None for CREATE. A plug-in requests
+    reinvocation by setting ``wants_repetition``: all mutating plug-ins then run once more, with ``is_repeated`` set.
+    Plug-ins keep state between the two passes in ``memory``.
     """
 
     registered: RegisteredResource
@@ -47,7 +48,7 @@ class AdmissionRequest:
     memory: dict[str, Any] = field(default_factory=dict)
     audit_annotations: dict[str, str] = field(default_factory=dict)
     on_reply: list[Callable[[Reply], None]] = field(default_factory=list)
-    """Called with the reply to the request, a failure's too."""
+    """Callbacks that receive the response to the request, including error responses."""
 
     @property
     def subject(self) -> JSONObject:
@@ -55,10 +56,10 @@ class AdmissionRequest:
         return self.new if self.new is not None else self.old or {}
 
     def put(self, changed: JSONObject) -> None:
-        """Take a third party's version of the new object.
+        """Replace the new object with a version mutated by a webhook, rule or policy.
 
         Raises:
-            StatusError: 400, it is another object than the one that was authorized.
+            StatusError: 400, it is not the object that was authorized.
 
         """
         assert self.new is not None
@@ -98,7 +99,7 @@ class AdmissionRequest:
 
 
 class AdmissionPlugin(Protocol):
-    """A plug-in refuses by raising StatusError."""
+    """An admission plug-in. It rejects a request by raising StatusError."""
 
     @property
     def name(self) -> str: ...
@@ -109,7 +110,7 @@ class AdmissionPlugin(Protocol):
 
 
 class PassivePlugin:
-    """The base of plug-ins: does nothing in the phase that a plug-in does not define."""
+    """Base class of admission plug-ins; both phases do nothing by default."""
 
     name = "Passive"
 
@@ -121,13 +122,13 @@ class PassivePlugin:
 
 
 class AdmissionChain:
-    """Runs plug-ins in order. Quota comes last, whenever others are added: nothing is charged for what another refuses."""
+    """Runs admission plug-ins in order. ResourceQuota always runs last, so that rejected requests are not charged."""
 
     def __init__(self, plugins: Sequence[AdmissionPlugin]) -> None:
         self.plugins: list[AdmissionPlugin] = list(plugins)
 
     def add(self, plugin: AdmissionPlugin) -> None:
-        """Ask one more plug-in, after the others but before the quota."""
+        """Append a plug-in, before ResourceQuota."""
         self.plugins.append(plugin)
         self.plugins.sort(key=lambda one: one.name == "ResourceQuota")
 
@@ -153,7 +154,7 @@ class AdmissionChain:
         subresource: str | None = None,
         options: JSONObject | None = None,
     ) -> "RequestHooks":
-        """The hooks for a store, bound to one request."""
+        """Return the admission hooks of one request, to pass to a resource store."""
         return RequestHooks(
             self,
             ctx,
@@ -197,7 +198,7 @@ class RequestHooks:
         await self._chain.validate(request)
 
     async def admit(self, operation: str, new: JSONObject, old: JSONObject | None = None) -> None:
-        """Run both phases on what is not stored itself: a Binding, an Eviction, a Scale, the options of a connection."""
+        """Run both admission phases on an object that is not stored: a Binding, Eviction, Scale or connect options."""
         request = self._request(new, old)
         request.operation = operation
         await self._chain.mutate(request)

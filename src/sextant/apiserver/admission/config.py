@@ -23,7 +23,10 @@ _ABSENT = frozenset({"AlwaysAdmit", "PodGroupProtection"})
 
 @dataclass(frozen=True, slots=True)
 class AdmissionConfig:
-    """``rules`` run unless ``disabled``; ``enabled`` adds built-in plug-ins that are off by default. All by name."""
+    """Admission settings, by plug-in name.
+
+    ``rules`` run unless ``disabled``; ``enabled`` adds built-in plug-ins that are off by default.
+    """
 
     rules: Sequence[Factory[Any, AdmissionRule]] = ()
     settings: Mapping[str, JSONObject] = field(default_factory=dict)
@@ -31,7 +34,7 @@ class AdmissionConfig:
     disabled: frozenset[str] = frozenset()
 
     def check_names(self, known: set[str]) -> None:
-        """Raise ConfigError unless all that is enabled, disabled or configured exists."""
+        """Raise ConfigError if an enabled, disabled or configured plug-in is unknown."""
         known = known | _ALWAYS_ON
         if unknown := (self.enabled | (self.disabled - _ABSENT) | self.settings.keys()) - known:
             raise ConfigError(f"unknown admission plugin {min(unknown)!r} (valid values: {', '.join(sorted(known))})")

@@ -1,4 +1,4 @@
-"""What is configured about admission, kept parsed: every write asks for it."""
+"""Cache of the parsed webhook configurations and admission policies, which every write consults."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -20,7 +20,7 @@ KINDS: Final = (
 
 
 class Followed:
-    """All objects of one kind, by name. They are shared: do not change them."""
+    """Cache of all objects of one kind, by name. The objects are shared: do not modify them."""
 
     def __init__(self) -> None:
         self._objects: dict[str, JSONObject] = {}
@@ -34,14 +34,14 @@ class Followed:
         self._sorted = None
 
     def all(self) -> Sequence[JSONObject]:
-        """Return the objects in the order of their names, which is that in which they are asked."""
+        """Return the objects sorted by name, which is the order of evaluation."""
         if self._sorted is None:
             self._sorted = [self._objects[name] for name in sorted(self._objects)]
         return self._sorted
 
 
 async def follow(registry: ResourceRegistry) -> dict[str, Followed]:
-    """Return the configuration of admission by plural, complete from the start."""
+    """Start and return a synced cache for each admission configuration resource, keyed by plural."""
     found = {plural: Followed() for plural in KINDS}
     for plural, objects in found.items():
         registered = registry.any_version(GROUP, plural)

@@ -1,4 +1,4 @@
-"""What expressions of the Common Expression Language see of a write: ``object``, ``oldObject``, ``request``, ``authorizer``."""
+"""The CEL variables of admission: ``object``, ``oldObject``, ``request`` and ``authorizer``."""
 
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
@@ -52,10 +52,10 @@ VARIABLES: Final[Mapping[str, Type]] = {
 
 @lru_cache(maxsize=4096)
 def condition(source: str) -> Program:
-    """Return a match condition, compiled.
+    """Compile a match condition.
 
     Raises:
-        CompileError: it is none.
+        CompileError: the expression is invalid.
 
     """
     return compile_expression(source, VARIABLES)
@@ -73,10 +73,10 @@ class Conditions:
         return cls(tuple((str(row.get("name", "")), str(row.get("expression", ""))) for row in rows))
 
     def hold(self, variables: Mapping[str, Any], program: Callable[[str], Program] = condition) -> bool:
-        """Whether all hold. One that does not decides, whatever becomes of the others.
+        """Whether all conditions are true. A false condition takes precedence over errors in others.
 
         Raises:
-            EvaluationError: some have no value, and none of the others is false.
+            EvaluationError: a condition failed to evaluate, and none is false.
 
         """
         budget, problems = Budget(MATCH_BUDGET), []
@@ -105,7 +105,7 @@ def resource_of(registered: RegisteredResource) -> JSONObject:
 
 
 def request_document(request: AdmissionRequest, seen: RegisteredResource) -> JSONObject:
-    """Return the write as reviews and expressions tell of it, without its objects."""
+    """Return the AdmissionRequest document for webhooks and CEL, without the objects."""
     user = request.user
     info: JSONObject = {"username": user.name, "uid": user.uid, "groups": list(user.groups)}
     if user.extra:
@@ -167,7 +167,7 @@ def variables_of(
 
 
 class _Decider:
-    """Asks the server's authorizer in the name of who writes, or of a service account."""
+    """Backs the CEL ``authorizer`` variable: authorizes as the requesting user or as a service account."""
 
     def __init__(self, user: UserInfo, authorizer: Authorizer) -> None:
         self._user = user
@@ -192,7 +192,7 @@ class _Decider:
 
 
 def at_once(question: Coroutine[Any, Any, Decision]) -> Decision | None:
-    """Return what a coroutine returns without waiting for anything; None if it waits."""
+    """Return a coroutine's result if it completes without suspending, otherwise None."""
     try:
         question.send(None)
     except StopIteration as done:

@@ -1,6 +1,6 @@
-"""What plug-ins read: objects of other kinds, from the watch caches.
+"""Listers for admission plug-ins, backed by the watch caches.
 
-A cache may lag a write by a few milliseconds, as upstream's informers do; ``fresh`` asks for everything written before the call.
+Like upstream's informers, a cache may lag by a few milliseconds; ``fresh`` waits for all earlier writes.
 """
 
 from sextant.apimachinery import meta
@@ -9,13 +9,13 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class LiveObjects:
-    """Objects by group and plural, whatever version is served; a kind that is not served has none."""
+    """Lists objects by group and plural, in any served version. A resource that is not served is empty."""
 
     def __init__(self, registry: ResourceRegistry) -> None:
         self._registry = registry
 
     async def find(self, group: str, plural: str, namespace: str, name: str) -> JSONObject | None:
-        """The object, from the cache where it is there, else from the store."""
+        """Return an object from the cache, falling back to the store."""
         registered = self._registry.any_version(group, plural)
         if registered is None or not name:
             return None

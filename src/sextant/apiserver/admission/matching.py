@@ -1,4 +1,4 @@
-"""Which writes a webhook or an admission policy is asked about: rules, selectors, and the version that they name."""
+"""Matching of requests against the rules and selectors of webhooks and admission policies."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
@@ -16,12 +16,12 @@ GROUP: Final = "admissionregistration.k8s.io"
 
 
 def is_exempt(request: AdmissionRequest) -> bool:
-    """Whether the write is about admission itself: nobody may lock the way to mend it."""
+    """Whether the request targets admission configuration, which is exempt so that it can always be repaired."""
     return request.registered.resource.group == GROUP
 
 
 class Matcher:
-    """Decides with the live labels of namespaces."""
+    """Matches requests against rules and selectors, using the current namespace labels."""
 
     def __init__(self, live: LiveObjects, versions: Versions) -> None:
         self._live = live
@@ -30,10 +30,10 @@ class Matcher:
     async def match(
         self, wanted: JSONObject, request: AdmissionRequest, rules: str = "rules"
     ) -> RegisteredResource | None:
-        """Return the version of the resource that ``wanted`` asks to see the write in; None: it is not asked about it.
+        """Return the resource version in which ``wanted`` must see the request, or None if it does not match.
 
         Raises:
-            StatusError: the namespace of the write is not there.
+            StatusError: the request's namespace does not exist.
 
         """
         found = self._resource(wanted, request, rules)
@@ -44,7 +44,7 @@ class Matcher:
         return found if await self._selects_namespace(wanted.get("namespaceSelector"), request) else None
 
     async def namespace(self, request: AdmissionRequest) -> JSONObject | None:
-        """The namespace of the write, as it is stored; None for what has none."""
+        """Return the request's Namespace object, or None for a cluster-scoped request."""
         name = _namespace(request)
         return await self._live.find("", "namespaces", "", name) if name else None
 

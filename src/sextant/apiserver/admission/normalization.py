@@ -1,4 +1,4 @@
-"""Objects that others have changed, brought back into the shape of their kind."""
+"""Pruning and defaulting of objects after a webhook or policy has mutated them."""
 
 from sextant.apimachinery import status
 from sextant.apiserver.admission.chain import AdmissionRequest
@@ -9,7 +9,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 def shaped(obj: JSONObject, registered: RegisteredResource) -> JSONObject:
-    """Return ``obj``, changed in place: without what its kind does not know, and with its defaults.
+    """Prune unknown fields from ``obj`` and apply defaults, in place; return it.
 
     Raises:
         StatusError: 500, a value has the wrong type.
@@ -27,7 +27,7 @@ def shaped(obj: JSONObject, registered: RegisteredResource) -> JSONObject:
 async def replaced(
     request: AdmissionRequest, new: JSONObject, registered: RegisteredResource, versions: Versions
 ) -> None:
-    """Put ``new``, which has the version ``registered``, in the place of the object that is written."""
+    """Replace the request's object with ``new``, converting it from the version ``registered``."""
     found = await versions.convert(new, registered, request.registered)
     assert found is not None
     request.put(found)

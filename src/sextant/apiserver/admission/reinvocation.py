@@ -1,4 +1,4 @@
-"""Who wants to see an object again that others changed after them."""
+"""Reinvocation of mutating webhooks and policies after a later mutation changed the object."""
 
 from collections.abc import Hashable
 
@@ -8,7 +8,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class Rounds:
-    """What one plug-in remembers from the first round of a write to the second."""
+    """A plug-in's state between the first and the second admission pass of a request."""
 
     def __init__(self) -> None:
         self.asked: set[Hashable] = set()
@@ -17,14 +17,14 @@ class Rounds:
 
     @classmethod
     def of(cls, plugin: str, request: AdmissionRequest) -> "Rounds":
-        """Return the rounds of a plug-in; call it first in each."""
+        """Return a plug-in's reinvocation state. Call it at the start of each pass."""
         found: Rounds = request.memory.setdefault(plugin, cls())
         if request.is_repeated and found._last != request.new:
             found.due |= found.asked
         return found
 
     def changed(self, request: AdmissionRequest) -> None:
-        """Everybody asked so far has not seen what the object is now."""
+        """Record a mutation, which marks everything invoked so far for reinvocation."""
         self.due |= self.asked
         self.asked.clear()
         request.wants_repetition = True

@@ -1,4 +1,4 @@
-"""Runs the rules of other packages (apimachinery.admission) as plug-ins. A rule that fails refuses the request."""
+"""Adapts admission rules (apimachinery.admission) to plug-ins. A rule that raises rejects the request."""
 
 import inspect
 import logging
@@ -23,7 +23,7 @@ _log = logging.getLogger("sextant.apiserver.admission")
 
 
 class RulePlugin:
-    """One rule. It works on a copy, so a validating rule changes nothing."""
+    """Runs one admission rule on a copy of the object, so that a validating rule cannot mutate it."""
 
     def __init__(
         self, factory: Factory[Any, AdmissionRule], settings: JSONObject, live: LiveObjects, clock: Clock

@@ -1,4 +1,4 @@
-"""Objects of a write in the versions that others want to see them in."""
+"""Conversion of admitted objects to the API version that a webhook or policy matches."""
 
 from collections.abc import Iterator
 
@@ -8,7 +8,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class Versions:
-    """The versions in which one resource is served."""
+    """Finds a resource's served versions and converts objects between them."""
 
     def __init__(self, registry: ResourceRegistry) -> None:
         self._registry = registry
@@ -23,7 +23,7 @@ class Versions:
     async def convert(
         self, obj: JSONObject | None, source: RegisteredResource, target: RegisteredResource
     ) -> JSONObject | None:
-        """Return the object as ``target`` shows it; the same object where that is its version."""
+        """Convert an object to ``target``'s version. Returns the same object if it is already in that version."""
         if obj is None or source is target or obj.get("kind") != source.resource.kind:
             return obj
         value = await source.store.view.dump(obj, source.store.kind.storage_version)

@@ -1,4 +1,4 @@
-"""Checks of an extension API server: whether it answers, what it serves, and the condition that says so."""
+"""Availability checks of an extension API server: its discovery data and the Available condition."""
 
 import logging
 import struct
@@ -45,7 +45,7 @@ class _Swagger(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class Availability:
-    """``resources`` is None when the server is not available."""
+    """The result of an availability check. ``resources`` is None if the server is unavailable."""
 
     reason: str
     message: str
@@ -55,7 +55,7 @@ class Availability:
         return self._condition().items() <= _available(api_service).items()
 
     async def write(self, store: ResourceStore, name: str, now: float) -> None:
-        """Set the condition Available; others' conditions stay."""
+        """Set the APIService's Available condition, preserving other conditions."""
 
         async def transform(live: JSONObject | None) -> JSONObject:
             assert live is not None
@@ -106,7 +106,7 @@ async def openapi_v3(backend: Backend) -> bytes:
 
 
 async def openapi_v2(backend: Backend) -> bytes:
-    """Return the server's own paths with its definitions; nothing where they would spoil the cluster's document."""
+    """Fetch the server's OpenAPI v2 paths and definitions; empty if they would corrupt the merged document."""
     body = await _download(backend, "/openapi/v2")
     if not body:
         return b""

@@ -1,4 +1,4 @@
-"""The server behind one APIService: requests go there with the front proxy's certificate and the user in headers."""
+"""Proxy to an APIService's server, authenticated by the front-proxy certificate, with the user in headers."""
 
 import base64
 from dataclasses import dataclass, replace
@@ -29,7 +29,7 @@ class _Endpoint:
 
 
 class Backend:
-    """Connections for one ``spec``. While it is not ``is_available``, requests are answered 503 at once."""
+    """Connections to the server of one APIService ``spec``. Responds 503 at once unless ``is_available``."""
 
     def __init__(self, spec: JSONObject, services: Services, proxy: FrontProxy, clock: Clock) -> None:
         self.spec = spec
@@ -65,7 +65,7 @@ class Backend:
         return reply
 
     async def get(self, path: str) -> ClientResponse:
-        """Ask in the aggregator's own name.
+        """Send a GET request with the aggregator's own identity.
 
         Raises:
             UnreachableServiceError: the service has no endpoint.
@@ -102,10 +102,10 @@ class Backend:
 
 
 def identity_headers(user: UserInfo) -> list[tuple[str, str]]:
-    """Return the headers that name a user, in UTF-8.
+    """Return the UTF-8 request headers that identify a user.
 
     Raises:
-        StatusError: 400, a name would arrive as another one.
+        StatusError: 400, a name cannot be sent in a header unchanged.
 
     """
     fields = [("x-remote-user", user.name), *(("x-remote-group", group) for group in user.groups)]

@@ -1,4 +1,4 @@
-"""Follows the APIServices that name a service. Each is checked by a task of its own, so a dead one delays no other."""
+"""Controller for APIServices backed by a Service. Each has its own task, so a dead one delays no other."""
 
 import asyncio
 import contextlib
@@ -24,7 +24,7 @@ _log = logging.getLogger("sextant.apiserver.aggregation")
 
 
 class RemoteServices:
-    """Keeps a delegate and the condition Available for each."""
+    """Maintains the proxy delegate and the Available condition of each remote APIService."""
 
     def __init__(self, server: ApiServer, services: Services, proxy: FrontProxy) -> None:
         self._server = server

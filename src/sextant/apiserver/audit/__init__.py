@@ -1,1 +1,1 @@
-"""The audit log: who asked for what, and what they were answered, as audit.k8s.io/v1 events."""
+"""Audit logging of requests and responses as audit.k8s.io/v1 events."""

@@ -1,4 +1,4 @@
-"""The events of one request, from its arrival to the end of its reply."""
+"""The audit events of one request, from RequestReceived to ResponseComplete."""
 
 from collections.abc import AsyncIterator
 from contextlib import aclosing, nullcontext
@@ -19,7 +19,7 @@ from sextant.wire.http.messages import BodyStream, Reply, Response, StreamingRes
 
 
 class Auditor:
-    """Called by the chain once it knows who asks, or that their credentials are bad."""
+    """Audits requests. The handler chain calls it after authentication, whether that succeeded or failed."""
 
     def __init__(self, policy: Policy, log: AuditLog) -> None:
         self._policy = policy
@@ -84,7 +84,7 @@ class _Trail:
             self._event["responseObject"] = answer
 
     def _document(self, body: bytes, media_type: str) -> Any:
-        """None for what cannot be recorded: no body may keep its request out of the log."""
+        """Decode a body for an audit event. Returns None on failure, so that the request is still logged."""
         syntax = media_type.partition(";")[0].replace("+", "/").rpartition("/")[2]
         try:
             document = parse(body, f"application/{syntax}")[0]

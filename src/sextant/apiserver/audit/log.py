@@ -21,7 +21,7 @@ _log = logging.getLogger("sextant.apiserver.audit")
 
 @dataclass(frozen=True, slots=True)
 class AuditConfig:
-    """A limit of 0 is none."""
+    """Audit log settings. A limit of 0 means unlimited."""
 
     policy: Policy
     path: Path
@@ -31,7 +31,7 @@ class AuditConfig:
 
 
 class AuditLog:
-    """An event that cannot be written is logged and counted; its request goes on."""
+    """The audit log file. A failed write is logged and counted but does not fail the request."""
 
     def __init__(self, config: AuditConfig, clock: Clock) -> None:
         self._config = config

@@ -68,7 +68,7 @@ class Policy(ConfigFile):
                 rule.omit_managed_fields = self.omit_managed_fields
 
     def rule_for(self, user: UserInfo, info: RequestInfo) -> Rule | None:
-        """None: the request is not recorded."""
+        """Return the first matching rule, or None if the request is not audited."""
         rule = next((rule for rule in self.rules if rule.matches(user, info)), None)
         return None if rule is None or rule.level == "None" else rule
 

@@ -1,7 +1,5 @@
-"""Who is asking: client certificates, service-account tokens, static and bootstrap tokens, anonymous; impersonation.
+"""Authentication: client certificates, service-account, static, bootstrap and OIDC tokens, and impersonation.
 
-Promises: a credential that is shown but not valid is refused (401), never downgraded to anonymous; bound tokens are checked
-against the live objects they are bound to.
-Does not: OIDC providers, webhooks or front proxies yet.
-Upstream counterpart: k8s.io/apiserver authentication.
+An invalid credential gets 401 and is never downgraded to anonymous. Bound tokens are checked against the live objects
+they are bound to. Upstream counterpart: k8s.io/apiserver authentication.
 """

@@ -23,7 +23,7 @@ def with_authenticated_group(user: UserInfo) -> UserInfo:
 
 
 class TokenChain:
-    """Several kinds of token; the first that knows the token answers."""
+    """A union of token authenticators; the first that recognizes the token decides."""
 
     def __init__(self, authenticators: Sequence[TokenAuthenticator]) -> None:
         self._authenticators = tuple(authenticators)
@@ -37,7 +37,7 @@ class TokenChain:
 
 
 class ForThisServer:
-    """Tokens that name no audience of ours count for the API server alone, never for a third party's TokenReview."""
+    """Restricts audience-less tokens to the API server's own audiences, so a third party's TokenReview rejects them."""
 
     def __init__(self, tokens: TokenAuthenticator, audiences: tuple[str, ...]) -> None:
         self._tokens = tokens
@@ -49,7 +49,7 @@ class ForThisServer:
 
 
 class RequestAuthenticator:
-    """The user behind a request. A bad token is refused even where anonymous requests are allowed."""
+    """Authenticates a request. An invalid token is rejected even if anonymous requests are allowed."""
 
     def __init__(
         self, tokens: TokenAuthenticator, *, allow_anonymous: bool = True, anonymous_paths: Sequence[str] = ()

@@ -1,4 +1,4 @@
-"""Acting as somebody else: Impersonate-* headers, each of them authorized as the verb "impersonate"."""
+"""User impersonation. Each Impersonate-* header is authorized with the verb "impersonate"."""
 
 from dataclasses import dataclass
 from urllib.parse import unquote
@@ -18,7 +18,7 @@ _AUTHENTICATION_GROUP = "authentication.k8s.io"
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """Whom a request wants to be."""
+    """The identity that a request asks to impersonate."""
 
     user: str
     uid: str
@@ -26,7 +26,7 @@ class Wanted:
     extra: dict[str, tuple[str, ...]]
 
     def attributes(self, asker: UserInfo) -> list[Attributes]:
-        """One question per thing taken on."""
+        """Return the authorization attributes to check, one per impersonated user, group, uid or extra value."""
         account = split_user_name(self.user)
         if account is None:
             asked = [Attributes(asker, "impersonate", "", "v1", "users", name=self.user)]
@@ -55,7 +55,7 @@ class Wanted:
 
 
 def wanted(headers: Headers) -> Wanted | None:
-    """Whom the headers ask for, None when they ask for nobody.
+    """Parse the Impersonate-* headers; return None if there are none.
 
     Raises:
         StatusError: groups, uid or extra are asked for without a user.

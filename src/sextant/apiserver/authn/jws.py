@@ -24,7 +24,7 @@ MAX_TOKEN_BYTES = 16 * 1024
 
 
 class TokenError(Exception):
-    """A token is malformed, or its signature does not hold."""
+    """A token is malformed or its signature is invalid."""
 
 
 def encode_segment(data: bytes) -> str:
@@ -39,7 +39,7 @@ def decode_segment(text: str) -> bytes:
 
 
 def key_id(key: PublicKey) -> str:
-    """The key's name in token headers and key sets: the SHA-256 of its DER form, as upstream computes it."""
+    """Return the key ID (``kid``): the SHA-256 of the key's DER form, as upstream computes it."""
     der = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     return encode_segment(hashlib.sha256(der).digest())
 
@@ -57,7 +57,7 @@ def sign(claims: Mapping[str, Any], key: PrivateKey) -> str:
 
 
 def unverified_claims(token: str) -> dict[str, Any]:
-    """The claims without a look at the signature: only to route a token to the right verifier.
+    """Return the claims without verifying the signature. Use them only to choose the verifier.
 
     Raises:
         TokenError: it is not a compact JWS with a JSON object inside.

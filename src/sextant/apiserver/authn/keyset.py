@@ -1,4 +1,4 @@
-"""What others need to check service-account tokens by themselves: the issuer's OpenID configuration and its keys."""
+"""Service-account issuer discovery: the OpenID configuration and JWKS for verifying tokens externally."""
 
 import orjson
 
@@ -13,7 +13,7 @@ KEYS_PATH = "/openid/v1/jwks"
 
 
 class KeySet:
-    """Two documents, open to whom the role system:service-account-issuer-discovery is bound."""
+    """Serves both discovery documents to subjects of the role system:service-account-issuer-discovery."""
 
     def __init__(self, issuer: str, tokens: ServiceAccountTokens) -> None:
         self._issuer = issuer

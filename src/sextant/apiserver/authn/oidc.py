@@ -1,4 +1,4 @@
-"""ID tokens of an OpenID Connect issuer. Why one is refused stands in the server's log."""
+"""OpenID Connect ID token authentication. The reason for a rejection is logged by the server."""
 
 import asyncio
 import logging
@@ -28,7 +28,7 @@ _log = logging.getLogger("sextant.apiserver.authn")
 
 
 class IssuerKeys:
-    """An issuer's keys, fetched when they are asked for. While the issuer is down the last ones stay in use."""
+    """An issuer's signing keys, fetched on demand. The cached keys stay in use while the issuer is down."""
 
     def __init__(self, issuer: Issuer, clock: Clock) -> None:
         self._issuer = issuer

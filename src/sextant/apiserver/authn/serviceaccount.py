@@ -1,4 +1,4 @@
-"""Service-account tokens: issued as signed claims, accepted only while what they are bound to lives."""
+"""Service-account tokens: signed JWTs that are valid only while their bound objects exist."""
 
 import secrets
 import uuid
@@ -54,7 +54,7 @@ class Reference:
 
 @dataclass(frozen=True, slots=True)
 class TokenOrder:
-    """What a token is to say."""
+    """The parameters of a service-account token to issue."""
 
     namespace: str
     account: Reference

@@ -1,4 +1,4 @@
-"""Bearer tokens that are looked up: a fixed table, and the bootstrap tokens kept as secrets."""
+"""Static bearer tokens, and bootstrap tokens stored as Secrets."""
 
 import base64
 import binascii
@@ -24,13 +24,13 @@ _BOOTSTRAP_EXTRA_GROUP = re.compile(r"system:bootstrappers:[a-z0-9:-]{0,255}[a-z
 
 
 def refused() -> StatusError:
-    """401 as clients know it; the reason stays in the server's log."""
+    """Return the generic 401 Unauthorized error, which does not reveal the reason to the client."""
     return unauthorized("Unauthorized")
 
 
 @dataclass(frozen=True, slots=True)
 class TokenAnswer:
-    """Who a token stands for, and for which of the asked audiences it is meant."""
+    """The result of token authentication: the user, and the requested audiences that the token is valid for."""
 
     user: UserInfo
     audiences: tuple[str, ...] = ()
@@ -38,17 +38,17 @@ class TokenAnswer:
 
 class TokenAuthenticator(Protocol):
     async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenAnswer | None:
-        """Who the token stands for; None when it is not of this kind.
+        """Authenticate a token; return None if this authenticator does not handle its type.
 
         Raises:
-            StatusError: 401, the token is of this kind and bad.
+            StatusError: 401, the token is of this type but invalid.
 
         """
         ...
 
 
 class StaticTokens:
-    """Tokens known from the start, kept as digests so that a look-up tells nothing by its time."""
+    """Static tokens, stored as digests to prevent timing attacks on the lookup."""
 
     def __init__(self, tokens: Mapping[str, UserInfo]) -> None:
         self._users = {_digest(token): user for token, user in tokens.items()}

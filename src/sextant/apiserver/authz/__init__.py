@@ -1,5 +1,5 @@
-"""What they may do: RBAC, the node authorizer, and the guard against handing out more than one has.
+"""Authorization: RBAC, the node authorizer and privilege escalation prevention.
 
-Promises: no rule, no permission; decisions are made from the watch cache, so a new binding holds as soon as it was written.
+Access is denied by default. Decisions use the watch cache, so a new binding takes effect as soon as it is written.
 Upstream counterpart: plugin/pkg/auth/authorizer and pkg/registry/rbac.
 """

@@ -1,4 +1,4 @@
-"""Authorization that must see the object: what RBAC writes hand out, and what nodes write about."""
+"""Authorization checks that need the object and so run in admission: RBAC escalation and NodeRestriction."""
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError, forbidden
@@ -13,7 +13,7 @@ _RESTRICTED_LABELS = "node-restriction.kubernetes.io/"
 
 
 class RBACEscalation(PassivePlugin):
-    """Refuses roles and bindings that give more than their writer has."""
+    """Rejects roles and bindings that grant permissions the requesting user does not have."""
 
     name = "RBACEscalation"
 
@@ -27,7 +27,7 @@ class RBACEscalation(PassivePlugin):
 
 
 class NodeRestriction(PassivePlugin):
-    """A node writes its own Node, Lease and mirror pods, and no labels that others rely on to keep it out."""
+    """Limits a node to writing its own Node, Lease and mirror pods, and forbids labels used for node isolation."""
 
     name = "NodeRestriction"
 
@@ -52,7 +52,7 @@ class NodeRestriction(PassivePlugin):
             self._check_certificate(request, node)
 
     def _check_certificate(self, request: AdmissionRequest, node: str) -> None:
-        """A node asks for certificates of its own pods only, in the name of the account that they run as."""
+        """Allow a node to request certificates only for its own pods and their service accounts."""
         spec = (request.new or {}).get("spec") or {}
         if spec.get("nodeName") != node:
             text = (

@@ -1,6 +1,6 @@
-"""Writes the rules that aggregating ClusterRoles collect into the roles themselves, for those who read them.
+"""ClusterRole aggregation controller: writes the aggregated rules into the roles, for clients to read.
 
-Decisions do not depend on it: the index collects the rules by itself.
+Authorization does not depend on it, because the RBAC index aggregates rules itself.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ _log = logging.getLogger("sextant.apiserver.authz")
 
 
 class RoleAggregation:
-    """Follows ClusterRoles; the index must be told of an event before this is."""
+    """Updates aggregated ClusterRoles on events. The RBAC index must receive each event first."""
 
     def __init__(self, index: RoleIndex, store: ResourceStore) -> None:
         self._index = index

@@ -1,4 +1,4 @@
-"""Roles and bindings by subject, kept current from watch events; pure bookkeeping."""
+"""In-memory index of roles and bindings by subject, updated from watch events."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -20,7 +20,7 @@ ROLE_BINDINGS = "rolebindings"
 
 
 class BindingKey(NamedTuple):
-    """A binding; the namespace is "" for a ClusterRoleBinding."""
+    """Identifies a binding. The namespace is "" for a ClusterRoleBinding."""
 
     namespace: str
     name: str
@@ -60,7 +60,7 @@ class _ClusterRole:
 
 
 class GrantedRule(NamedTuple):
-    """A rule that holds for a user, and by which binding."""
+    """A rule that applies to a user, and the binding that grants it."""
 
     rule: Rule
     binding: Binding
@@ -68,7 +68,7 @@ class GrantedRule(NamedTuple):
 
 
 class RoleIndex:
-    """Answers which rules hold for a user in a namespace."""
+    """Resolves the RBAC rules that apply to a user in a namespace."""
 
     def __init__(self) -> None:
         self._roles: dict[tuple[str, str], tuple[Rule, ...]] = {}
@@ -128,7 +128,7 @@ class RoleIndex:
         return [name for name, role in self._cluster_roles.items() if role.selectors]
 
     def rules_for(self, user: UserInfo, namespace: str) -> Iterator[GrantedRule]:
-        """Every rule that holds for ``user`` in ``namespace`` ("" is cluster scope), cluster-wide ones first."""
+        """Yield the rules that apply to ``user`` in ``namespace`` ("" for cluster scope), cluster-wide ones first."""
         subjects = [("User", user.name), *(("Group", group) for group in user.groups)]
         for in_namespace in (False, True) if namespace else (False,):
             for subject in subjects:
@@ -139,7 +139,7 @@ class RoleIndex:
                             yield GrantedRule(rule, binding, subject)
 
     def missing_roles(self, user: UserInfo, namespace: str) -> list[str]:
-        """Roles the user is bound to that do not exist: the usual reason of a puzzling refusal."""
+        """Return the roles that the user is bound to but that do not exist, to explain a denial."""
         subjects = [("User", user.name), *(("Group", group) for group in user.groups)]
         missing: list[str] = []
         for subject in subjects:

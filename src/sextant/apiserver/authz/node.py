@@ -1,8 +1,8 @@
-"""What a node may do: read what its own pods need, report on itself and on them.
+"""The node authorizer: a node may read what its pods need and report on itself and its pods.
 
-Safe but simpler than upstream: lists of pods and volumes are not narrowed to the node, nor is getting
-attachments. As the node agent also does kube-proxy's work, nodes may read services, endpoint slices and network policies; as it keeps volumes
-on its own disk, it may delete those of them whose data it has deleted.
+Simpler than upstream: listing pods and volumes and getting attachments are not restricted to the node. Because the node
+agent also does kube-proxy's work, nodes may read services, endpoint slices and network policies. They may also delete
+their own local volumes after deleting the data.
 """
 
 from collections import Counter
@@ -48,7 +48,7 @@ Reference = tuple[str, str, str]
 
 
 def node_name(groups: tuple[str, ...], user: str) -> str:
-    """The node a user is, "" for everybody else."""
+    """Return the node name of a node user, or "" for any other user."""
     return user.removeprefix(NODE_PREFIX) if NODES_GROUP in groups and user.startswith(NODE_PREFIX) else ""
 
 
@@ -117,7 +117,7 @@ class NodeIndex:
 
 
 class NodeAuthorizer:
-    """Decides for users of the group system:nodes; others are not its business."""
+    """Authorizes members of system:nodes; has no opinion on other users."""
 
     def __init__(self, index: NodeIndex) -> None:
         self._index = index

@@ -1,4 +1,4 @@
-"""Authorization by roles and bindings, and the guard that nobody grants more than they have."""
+"""The RBAC authorizer and privilege escalation prevention."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
@@ -16,7 +16,7 @@ MASTERS = "system:masters"
 
 
 class RBACAuthorizer:
-    """Allows what a rule allows; has no opinion of its own on anything else."""
+    """Allows requests that an RBAC rule allows; has no opinion on others."""
 
     def __init__(self, index: RoleIndex) -> None:
         self._index = index
@@ -33,7 +33,7 @@ class RBACAuthorizer:
 
 
 class UnionAuthorizer:
-    """Several authorizers: the first that allows decides. system:masters needs none."""
+    """A union of authorizers; the first that allows decides. system:masters is always allowed."""
 
     def __init__(self, authorizers: Sequence[Authorizer]) -> None:
         self._authorizers = tuple(authorizers)
@@ -52,18 +52,18 @@ class UnionAuthorizer:
 
 
 class EscalationGuard:
-    """Refuses writes of roles and bindings that would hand out more than the writer has."""
+    """Rejects roles and bindings that grant permissions the requesting user does not have."""
 
     def __init__(self, index: RoleIndex, authorizer: Authorizer) -> None:
         self._index = index
         self._authorizer = authorizer
 
     async def check(self, user: UserInfo, plural: str, new: JSONObject, old: JSONObject | None) -> None:
-        """Look at a write of an RBAC object before it is stored.
+        """Check a write of an RBAC object for privilege escalation.
 
         Raises:
-            StatusError: 403, the writer lacks some of what the object grants, and the verb that would excuse it;
-                404, the role to bind does not exist.
+            StatusError: 403, the user lacks a granted permission and the escalate or bind verb; 404, the bound role
+              does not exist.
 
         """
         if MASTERS in user.groups:

@@ -1,4 +1,4 @@
-"""Virtual resources that only answer: who am I, may I, what may I, whose token is this."""
+"""The review resources: SelfSubjectReview, the access reviews, SelfSubjectRulesReview and TokenReview."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
@@ -22,7 +22,7 @@ AUTHORIZATION = "authorization.k8s.io"
 
 
 class Reviews:
-    """All of them; none of them stores anything."""
+    """Handlers of the review resources. Reviews are never stored."""
 
     def __init__(
         self, authorizer: Authorizer, index: RoleIndex, tokens: TokenAuthenticator, audiences: tuple[str, ...]
@@ -137,7 +137,7 @@ def _subject(review: JSONObject) -> UserInfo:
 
 
 def attributes_of(spec: Mapping[str, Any], user: UserInfo) -> Attributes:
-    """The question of an access review.
+    """Return the authorization attributes of an access review.
 
     Raises:
         StatusError: 400, not exactly one of resourceAttributes and nonResourceAttributes is set.

@@ -59,7 +59,7 @@ class Rule:
         )
 
     def grants(self) -> Iterator["Grant"]:
-        """The rule as single grants, one of each combination."""
+        """Expand the rule into atomic grants, one per combination."""
         for verb, url in itertools.product(sorted(self.verbs), sorted(self.urls)):
             yield Grant(verb, url=url)
         names = sorted(self.names) or [""]
@@ -104,10 +104,10 @@ def parse(documents: Iterable[Mapping[str, Any]] | None) -> tuple[Rule, ...]:
 
 
 def uncovered(owned: Sequence[Rule], wanted: Iterable[Rule]) -> list[Grant]:
-    """The grants of ``wanted`` that no rule of ``owned`` covers.
+    """Return the grants of ``wanted`` that no rule of ``owned`` covers.
 
     Raises:
-        ValueError: the rules multiply into more single grants than can be looked at.
+        ValueError: the rules expand into too many grants to check.
 
     """
     missing: list[Grant] = []

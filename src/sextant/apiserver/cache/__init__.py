@@ -1,1 +1,1 @@
-"""What lists and watches see: one watch cache per resource, and the readers and watchers that it serves."""
+"""The watch cache of each resource, and the lists and watches served from it."""

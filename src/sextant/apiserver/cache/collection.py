@@ -1,4 +1,4 @@
-"""What all served versions of one resource share: its keys in the store, its watch cache and its watchers."""
+"""State shared by all served versions of a resource: its storage keys, watch cache and watchers."""
 
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any
@@ -19,7 +19,10 @@ Spawn = Callable[[Coroutine[Any, Any, None], str], None]
 
 
 class KindStorage:
-    """Created once per resource; costs nothing until somebody lists or watches. With ``ttl_seconds`` objects vanish by themselves."""
+    """The storage of one resource.
+
+    Its cache starts at the first list or watch; objects expire after ``ttl_seconds``.
+    """
 
     def __init__(
         self,
@@ -45,14 +48,14 @@ class KindStorage:
         return self.objects.prefix
 
     def close(self) -> None:
-        """End the watch cache and everybody's watches."""
+        """Stop the watch cache and end all watches."""
         self.hub.on_reset()
         self.cache.close()
 
     async def follow(self, view: "VersionView") -> None:
-        """Have all that the cache holds, now and later, ready in a version that takes a conversion.
+        """Keep all cached objects, current and future, converted to a view's version.
 
-        Versions that nobody watches are not converted, so a webhook that is down does not stop the stored version.
+        Unwatched versions are not converted, so an unavailable conversion webhook does not block the storage version.
         """
         while view.is_converted and (
             missing := [obj for obj in self.cache.held() if view.api_version not in obj.views]

@@ -1,4 +1,4 @@
-"""The rules of ListOptions: which revision a list shows, how it is cut into pages, and what is refused.
+"""ListOptions semantics: resourceVersion matching, pagination and validation.
 
 Upstream counterpart: ValidateListOptions and apiserver/pkg/storage/continue.go.
 """
@@ -48,7 +48,7 @@ class ListOptions:
 
 
 class Consistency(Enum):
-    """Where a list reads from."""
+    """The consistency that a list requires, which decides where it is read from."""
 
     LATEST = "everything written before the request"
     AT_LEAST = "the cache, once it has reached the revision"
@@ -58,7 +58,7 @@ class Consistency(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ListPlan:
-    """ListOptions understood. ``start`` is the key suffix a continued list begins with."""
+    """Parsed ListOptions. ``start`` is the key suffix at which a continued list resumes."""
 
     consistency: Consistency
     revision: int
@@ -73,7 +73,7 @@ class ListPlan:
 
 
 def plan_list(options: ListOptions, supported_fields: tuple[str, ...]) -> ListPlan:
-    """Understand the options of a list.
+    """Parse and validate the options of a list.
 
     Raises:
         StatusError: the options contradict each other (422) or cannot be parsed (400).
@@ -138,10 +138,10 @@ def selectors(options: ListOptions, supported_fields: tuple[str, ...]) -> tuple[
 
 
 def parse_revision(text: str) -> int:
-    """A resourceVersion as a number; "" and "0" are 0.
+    """Parse a resourceVersion; "" and "0" are 0.
 
     Raises:
-        StatusError: 422, not a number of the store's.
+        StatusError: 422, it is not a valid revision.
 
     """
     if not text:
@@ -156,16 +156,16 @@ def parse_revision(text: str) -> int:
 
 
 def encode_continue(revision: int, start: str) -> str:
-    """The token of a list that goes on at the key suffix ``start``; revision -1 means "whatever is current"."""
+    """Return the continue token that resumes at the key suffix ``start``. Revision -1 means the latest."""
     token = orjson.dumps({"v": _TOKEN_VERSION, "rv": revision, "start": start})
     return base64.urlsafe_b64encode(token).rstrip(b"=").decode()
 
 
 def decode_continue(token: str) -> tuple[int, str]:
-    """The revision and the key suffix of a token.
+    """Return the revision and key suffix of a continue token.
 
     Raises:
-        StatusError: 400, not one of ours.
+        StatusError: 400, the token is invalid.
 
     """
     try:
@@ -181,7 +181,7 @@ def decode_continue(token: str) -> tuple[int, str]:
 
 
 def expired_continue(start: str) -> status.StatusError:
-    """410 with a fresh token that goes on without consistency."""
+    """Return the 410 for an expired continue token, with a new token that continues inconsistently."""
     error = status.gone_expired(INCONSISTENT_CONTINUE)
     error.status["metadata"] = {"continue": encode_continue(-1, start)}
     return error

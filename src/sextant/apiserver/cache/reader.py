@@ -48,7 +48,7 @@ class Reader:
         return Selection(prefix, self._view.api_version, plan.labels, plan.fields, self._extract)
 
     async def list(self, namespace: str, plan: ListPlan) -> Listed:
-        """Carry a plan out; the items are ready to be encoded in this version."""
+        """Execute a list. The returned items are ready to be encoded in this version."""
         if plan.consistency in {Consistency.EXACT, Consistency.CONTINUE}:
             listed = await self._from_store(namespace, plan)
         else:

@@ -1,7 +1,7 @@
-"""Watches of clients: grouped by what they select and how it is encoded, so that each event is matched and framed once.
+"""Client watches, grouped by selector and encoding so that each event is matched and encoded once.
 
-There is no task per watcher: a change runs through the groups and its bytes go straight to the streams. Only an initial state
-too large for a stream's buffer is written by a task, which then joins the group.
+Watchers have no task of their own: events are written directly to their streams. Only an initial state too large for a
+stream's buffer is written by a task, after which the watcher joins its group.
 """
 
 import heapq
@@ -26,7 +26,7 @@ _TICK_SECONDS = 0.5
 
 
 class Encoder(Protocol):
-    """``key`` is the same for encoders that write the same bytes; ``first`` marks a watch's first event."""
+    """Encodes watch events. Encoders with equal ``key`` produce equal bytes; ``first`` marks a watch's first event."""
 
     @property
     def key(self) -> str: ...
@@ -42,7 +42,7 @@ class Encoder(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """Which objects somebody wants to see. ``key_prefix`` is that of the resource or of one of its namespaces."""
+    """The objects that a watch selects. ``key_prefix`` is that of the resource or of one namespace."""
 
     key_prefix: bytes
     api_version: str
@@ -58,7 +58,7 @@ class Selection:
         return self.fields.empty or self.fields.matches(self._values(stored))
 
     def seen(self, change: Change) -> tuple[str, Stored] | None:
-        """The change as it looks through the selection: objects enter as ADDED and leave as DELETED."""
+        """Filter a change by the selectors: an object that starts matching is ADDED, one that stops is DELETED."""
         was = change.old is not None and self.matches(change.old)
         if change.type == DELETED:
             return (DELETED, change.new) if was else None
@@ -71,7 +71,7 @@ class Selection:
 
 
 class Watcher:
-    """One client's watch. Changes up to ``after`` are not for it."""
+    """One client's watch. It skips changes up to the revision ``after``."""
 
     __slots__ = ("after", "bookmarks", "deadline", "encoder", "first", "group", "stream")
 
@@ -85,7 +85,7 @@ class Watcher:
         self.group: WatchGroup | None = None
 
     def send(self, change: Change, type_: str, stored: Stored) -> None:
-        """Write one event, framed once per kind of watcher."""
+        """Write one event. Its encoding is cached and shared between watchers with the same encoder."""
         frame_key = (f"{type_} first" if self.first else type_, self.encoder.key)
         frame = change.frames.get(frame_key)
         if frame is None:
@@ -95,7 +95,7 @@ class Watcher:
         self.stream.write_shared(frame)
 
     def send_entry(self, entry: "Entry") -> None:
-        """Write part of a backlog: a change, or an object that was there before."""
+        """Write one backlog entry: a change, or an object of the initial state."""
         change, type_, stored = entry
         if change is not None:
             self.send(change, type_, stored)
@@ -136,7 +136,10 @@ GroupKey = tuple[bytes, str, str, str]
 
 
 class WatchHub:
-    """All watchers of one resource; the cache's one listener. ``spawn`` runs the tasks that write large initial states."""
+    """Dispatches a watch cache's changes to all watchers of the resource.
+
+    ``spawn`` runs the tasks that write large initial states.
+    """
 
     def __init__(
         self,
@@ -181,7 +184,7 @@ class WatchHub:
         bookmarks: bool,
         initial_end: bool,
     ) -> None:
-        """Begin to serve a watch on ``stream``; with ``since`` None it begins with the present state."""
+        """Start serving a watch on ``stream``. If ``since`` is None, it starts with the current state."""
         deadline = self._clock.monotonic() + timeout_seconds
         revision = self.cache.revision
         watcher = Watcher(stream, encoder, max(since or 0, revision), deadline, bookmarks=bookmarks)
@@ -201,7 +204,7 @@ class WatchHub:
         self._join(watcher, selection, revision, initial_end=initial_end)
 
     def _backlog(self, selection: Selection, since: int | None) -> list["Entry"]:
-        """What a watch has to be told before it is up to date."""
+        """Return the events that a new watch needs to catch up."""
         if since is None:
             present = self.cache.snapshot_below(selection.key_prefix)
             return [(None, ADDED, item) for item in present if selection.matches(item)]
@@ -211,7 +214,7 @@ class WatchHub:
     async def _replay(
         self, watcher: Watcher, selection: Selection, backlog: list["Entry"], revision: int, *, initial_end: bool
     ) -> None:
-        """Write a large backlog at the reader's pace, then what happened meanwhile, and join."""
+        """Write a large backlog with backpressure, then the changes made meanwhile, then join the watch group."""
         stream = watcher.stream
         while backlog:
             for entry in backlog:
@@ -264,7 +267,7 @@ class WatchHub:
 
 
 class WatchTimers:
-    """Bookmarks and time limits of every watch of the server, in one task."""
+    """Sends the bookmarks and enforces the timeouts of all watches, in one task."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -1,6 +1,5 @@
-"""Custom resources: CustomResourceDefinitions are checked, named, established and served like built-in kinds.
+"""Custom resources: validates, establishes and serves CustomResourceDefinitions like built-in kinds.
 
-Promises: an accepted definition is served well within a second and again after a restart; its removal removes its objects.
-Does not: evaluate CEL rules (they are kept, and a warning says so) or call conversion webhooks (a condition says so).
-Upstream counterpart: apiextensions-apiserver.
+An accepted CRD is served well within a second, and again after a restart. Deleting it deletes its objects. Upstream
+counterpart: apiextensions-apiserver.
 """

@@ -1,4 +1,4 @@
-"""What writes must pass because of definitions: the definition's own rules, and no new objects of a kind that goes away."""
+"""Admission for CRDs: validates definitions, and rejects new objects of a CRD that is being deleted."""
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.gvk import GroupKind
@@ -9,7 +9,7 @@ from sextant.apiserver.crd.controller import CustomResources
 
 
 class CustomResourceAdmission(PassivePlugin):
-    """Keeps the cleanup finalizer on definitions, so that none goes before its objects."""
+    """Keeps the cleanup finalizer on CRDs, so that a CRD is not removed before its objects."""
 
     name = "CustomResourceDefinition"
 

@@ -1,4 +1,4 @@
-"""Table columns of custom resources: a name, then what the definition lists, else the age."""
+"""Table columns of custom resources: the name, then the additionalPrinterColumns or, without any, the age."""
 
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -55,7 +55,7 @@ def _finder(path: str) -> Callable[[JSONObject], list[Any]]:
 
 
 def _cell(type_: str, found: list[Any], now: float) -> Any:
-    """The cell of a column; None where there is nothing, or nothing of the column's type."""
+    """Return a column's cell, or None if the value is missing or has the wrong type."""
     if not found:
         return None
     value = found[0]

@@ -1,4 +1,4 @@
-"""Follows the definitions: names and establishes them, serves them, and cleans up after them."""
+"""The CRD controller: accepts names, establishes and serves definitions, and finalizes deleted ones."""
 
 import asyncio
 import hashlib
@@ -30,7 +30,7 @@ _log = logging.getLogger("sextant.apiserver.crd")
 
 
 class CustomResources:
-    """All definitions of the cluster, and what is served because of them."""
+    """Watches all CRDs and keeps their resources registered."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class CustomResources:
         spawn: Spawn,
         calls: WebhookCalls | None = None,
     ) -> None:
-        """``calls`` reach the webhooks that convert; without them versions differ in their names only."""
+        """``calls`` is the client for conversion webhooks. Without it, conversion only changes ``apiVersion``."""
         self._registry = registry
         self._builder = builder
         self._clock = clock
@@ -58,7 +58,7 @@ class CustomResources:
         self._queue: asyncio.Queue[str] = asyncio.Queue()
 
     async def start(self) -> None:
-        """Serve what is established already, and follow all changes from here on."""
+        """Serve the established CRDs and start watching for changes."""
         await self._store.observe(self._observe, with_old=False)
         while not self._queue.empty():
             self._serve(self._queue.get_nowait())
@@ -72,7 +72,7 @@ class CustomResources:
         return compiled.raw if compiled is not None else None
 
     def scale_paths(self, resource: Resource) -> JSONObject | None:
-        """Where the scale subresource of a custom resource finds its numbers."""
+        """Return the JSON paths of a custom resource's scale subresource."""
         return self._scales.get((resource.group, resource.version, resource.plural))
 
     def is_terminating(self, group: str, plural: str) -> bool:
@@ -99,7 +99,7 @@ class CustomResources:
             self._queue.put_nowait(name)
 
     def _requeue_group(self, group: str) -> None:
-        """Names have become free: definitions that wait for one get another chance."""
+        """Requeue a group's CRDs after names were released, so that name conflicts are retried."""
         for name, crd in self._definitions.items():
             if definition.group(crd) == group:
                 self._queue.put_nowait(name)
@@ -147,7 +147,7 @@ class CustomResources:
                 raise
 
     def _serve(self, name: str) -> None:
-        """Bring the registry in line with one definition; does nothing when what matters has not changed."""
+        """Reconcile the registry with one CRD. Does nothing if no relevant field changed."""
         crd = self._unseen.pop(name, None)
         if crd is None or not definition.has_condition(crd, ESTABLISHED) or _is_built_in(crd):
             return
@@ -190,7 +190,7 @@ class CustomResources:
 
     # ------------------------------------------------------------------------------------------------------ cleaning up
     async def _clean_up(self, name: str) -> None:
-        """Delete the instances, wait until the last is gone, then let the definition go."""
+        """Delete a CRD's objects, wait until all are gone, then remove its finalizer."""
         try:
             while name in self._definitions and not await self._is_empty(name):
                 await self._clock.sleep(_CLEANUP_POLL_SECONDS)
@@ -234,7 +234,7 @@ class CustomResources:
 
 
 def _is_built_in(crd: JSONObject) -> bool:
-    """Whether the name belongs to a kind of our own. Conditions can be written by clients; this cannot be argued with."""
+    """Whether the CRD's name is that of a built-in resource. Unlike conditions, clients cannot forge this."""
     home = (definition.group(crd), definition.plural(crd))
     return any((resource.group, resource.plural) == home for resource in catalog().resources())
 

@@ -1,4 +1,4 @@
-"""Custom resources between their versions, where a webhook knows how."""
+"""Webhook conversion of custom resources between versions."""
 
 import uuid
 from collections.abc import Sequence
@@ -16,7 +16,7 @@ _FREE: Final = ("labels", "annotations")
 
 
 class WebhookConverter:
-    """A Converter (see contract) that asks the webhook of a definition."""
+    """A Converter that calls a CRD's conversion webhook."""
 
     is_trivial = False
 
@@ -33,10 +33,10 @@ class WebhookConverter:
         return await self._convert(objects, self._served)
 
     async def _convert(self, objects: Sequence[JSONObject], wanted: str) -> list[JSONObject]:
-        """Return the objects in version ``wanted``; one call for all that have another.
+        """Convert the objects to version ``wanted`` with a single webhook call.
 
         Raises:
-            StatusError: 500, the webhook does not answer, or not with these objects.
+            StatusError: 500, the webhook fails or returns other objects.
 
         """
         foreign = [obj for obj in objects if obj["apiVersion"] != wanted]
@@ -74,7 +74,7 @@ class WebhookConverter:
 
 
 def _checked(before: JSONObject, after: Any, wanted: str) -> JSONObject:
-    """Return a converted object with the metadata that it had: only labels and annotations are the webhook's to change."""
+    """Restore a converted object's metadata. The webhook may change only labels and annotations."""
     if not isinstance(after, dict) or after.get("apiVersion") != wanted:
         found = after.get("apiVersion", "") if isinstance(after, dict) else ""
         raise CallError(f"returned invalid object: invalid groupVersion (expected {wanted}, received {found})")

@@ -1,4 +1,4 @@
-"""Reading CustomResourceDefinitions: the parts of one, by name."""
+"""Accessors for the parts of a CustomResourceDefinition."""
 
 from collections.abc import Iterator
 from typing import Any

@@ -1,4 +1,4 @@
-"""Which names a definition gets, and the conditions that say so."""
+"""Name conflict detection for CRDs: the accepted names and the related conditions."""
 
 from collections.abc import Iterable
 
@@ -13,7 +13,7 @@ _FORMER_CONDITION = "ConversionWebhookReady"
 
 
 def status_of(crd: JSONObject, others: Iterable[JSONObject], now: str) -> JSONObject:
-    """The status a definition should have beside the ``others`` of the cluster."""
+    """Compute a CRD's status, given the ``others`` in the cluster."""
     status: JSONObject = dict(crd.get("status") or {})
     accepted, conflict = _accept(crd, others)
     conditions = list(status.get("conditions") or [])

@@ -1,4 +1,4 @@
-"""Ratcheting: an update may leave invalid what it does not change, so that a stricter schema locks no object."""
+"""Validation ratcheting: an update may keep unchanged invalid fields, so a stricter schema blocks no object."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
@@ -10,7 +10,7 @@ ABSENT: Final = object()
 
 
 def predecessors(items: list[Any], old: Any, schema: Mapping[str, Any]) -> list[Any]:
-    """Return what each item was before, or ABSENT. Only the items of a list with keys can be followed."""
+    """Return the old value of each list item, or ABSENT. Only items of a keyed list can be correlated."""
     names = schema.get("x-kubernetes-list-map-keys")
     if not names or not isinstance(old, list):
         return [ABSENT] * len(items)
@@ -23,7 +23,7 @@ def predecessors(items: list[Any], old: Any, schema: Mapping[str, Any]) -> list[
 
 
 def ratcheted(errors: list[FieldError], schema: Mapping[str, Any], new: Any, old: Any) -> list[FieldError]:
-    """Return the errors that lie in what has changed."""
+    """Return only the errors in fields that the update changed."""
     changed: dict[str, bool] = {}
     for path, is_changed in _changes(schema, new, old, ""):
         changed[path] = is_changed or changed.get(path, False)  # keys with dots may spell the same path

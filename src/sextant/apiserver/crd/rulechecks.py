@@ -1,4 +1,4 @@
-"""What can be said against a definition's rules before any object exists: their form, their types and their cost."""
+"""Static validation of a CRD's CEL rules: syntax, types and estimated cost."""
 
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
@@ -16,7 +16,11 @@ _SCHEMA_LIMIT: Final = 100_000_000
 
 
 class _Place(NamedTuple):
-    """``occurrences`` is how often it can occur in an object, None for unbounded. Below ``uncorrelated`` there is no oldSelf."""
+    """A schema location.
+
+    ``occurrences`` is its maximum cardinality in an object, None if unbounded. oldSelf is unavailable below
+    ``uncorrelated``.
+    """
 
     schema: Schema
     path: Path
@@ -72,7 +76,7 @@ def _check_form(raw: Schema, schema: Schema, path: Path) -> Iterator[FieldError]
 def _check_expressions(
     raw: Schema, held: Type, place: _Place, path: Path, costs: list[tuple[str, Path, int]]
 ) -> Iterator[FieldError]:
-    """Also adds the expressions' estimates to ``costs``."""
+    """Validate a rule's expressions, and add their estimated costs to ``costs``."""
     try:
         rule = compile_rule(raw, held)
     except CompileError as error:

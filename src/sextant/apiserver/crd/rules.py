@@ -1,4 +1,4 @@
-"""``x-kubernetes-validations``: the rules that a definition writes as expressions, compiled once and asked on every write."""
+"""CEL validation rules of a CRD (``x-kubernetes-validations``), compiled once and evaluated on every write."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -36,7 +36,7 @@ Schema = Mapping[str, Any]
 
 
 class Rule(NamedTuple):
-    """One rule, and the expression that words its message."""
+    """A compiled validation rule and its messageExpression."""
 
     raw: Schema
     program: Program
@@ -44,12 +44,12 @@ class Rule(NamedTuple):
 
     @property
     def is_transition(self) -> bool:
-        """Whether it compares with what was there before."""
+        """Whether this is a transition rule, which refers to ``oldSelf``."""
         return "oldSelf" in self.program.variables
 
     @property
     def text(self) -> str:
-        """What is told where the expression for the message has none."""
+        """The fallback message, used when messageExpression yields none."""
         return str(self.raw.get("message") or "").strip() or f"failed rule: {self.shown}"
 
     @property
@@ -58,10 +58,10 @@ class Rule(NamedTuple):
 
 
 def compile_rule(raw: Schema, held: Type) -> Rule:
-    """Return one rule for values of type ``held``.
+    """Compile a rule for values of type ``held``.
 
     Raises:
-        CompileError: it is none, or has no truth value.
+        CompileError: the expression is invalid or not boolean.
 
     """
     old = optional_of(held) if raw.get("optionalOldSelf") else held
@@ -78,17 +78,17 @@ def compile_rule(raw: Schema, held: Type) -> Rule:
 
 @dataclass(slots=True)
 class Node:
-    """A place of the schema that has rules, or has such places below it."""
+    """A schema node that has validation rules, or has descendants with rules."""
 
     rules: list[Rule]
     schema: Schema
     properties: dict[str, "Node"] = attribute(default_factory=dict)
     each: "Node | None" = None
-    """What holds for every item of a list and every value of a map."""
+    """The rules for every list item or map value."""
     others: list["Node"] = attribute(default_factory=list)
     """The rules of ``allOf``, for the same value."""
     faults: list[str] = attribute(default_factory=list)
-    """Why rules do not compile. Only a definition stored before rules were checked has such ones."""
+    """Compile errors. They occur only in CRDs stored before rules were validated."""
 
     @property
     def is_empty(self) -> bool:
@@ -96,7 +96,7 @@ class Node:
 
 
 def compile_rules(schema: Schema, *, is_root: bool = True, carrier: Schema | None = None) -> Node | None:
-    """Return the rules of a schema; None: it has none. ``carrier`` has the types where ``schema`` is a part of an ``allOf``."""
+    """Compile a schema's rules; None if it has none. ``carrier`` supplies the types for an ``allOf`` branch."""
     typed = carrier if carrier is not None else schema
     node = Node([], typed)
     if schema.get(RULES) and (held := type_of_schema(typed, is_root=is_root)) is not None:
@@ -125,9 +125,9 @@ def _below(schema: Schema, typed: Schema) -> Node | None:
 
 
 def check(root: Node, new: Any, old: Any, errors: list[FieldError]) -> list[FieldError]:
-    """Return the rules that a custom resource breaks; ``errors`` are those that its schema has found already.
+    """Evaluate the rules against a custom resource; ``errors`` are the schema errors found so far.
 
-    What an update leaves as it was may go on breaking rules that came later.
+    Violations in values that an update leaves unchanged are ratcheted.
     """
     if any(error.type in _BLOCKING for error in errors):
         return [field.invalid("<nil>", None, _NOT_CHECKED)]
@@ -135,7 +135,7 @@ def check(root: Node, new: Any, old: Any, errors: list[FieldError]) -> list[Fiel
 
 
 class _Exhausted(Exception):  # noqa: N818 - it ends a check, and is no error
-    """Nothing is left of what an object's rules may cost."""
+    """The object's CEL cost budget is exhausted."""
 
 
 class _Check:
@@ -217,7 +217,7 @@ class _Check:
 
 
 def field_path(text: str, schema: Any) -> str:
-    """Return a rule's ``fieldPath`` as errors write it; "" for one that leads nowhere in ``schema``."""
+    """Return a rule's ``fieldPath`` as written in errors, or "" if it does not exist in ``schema``."""
     found, place = "", 0
     while place < len(text):
         part = _PART.match(text, place)

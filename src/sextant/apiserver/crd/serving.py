@@ -1,4 +1,4 @@
-"""From an established definition to registered resources."""
+"""Builds the registered resources of an established CRD."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -29,7 +29,7 @@ _OBJECT_META = {"$ref": f"{schemas.REF_PREFIX}io.k8s.apimachinery.pkg.apis.meta.
 
 
 class CustomStrategy(CustomResourceStrategy):
-    """The rules of one custom kind: the generic ones, and its selectable fields."""
+    """The strategy of one custom kind: the generic rules plus its selectable fields."""
 
     def __init__(self, version: JSONObject, *, namespaced: bool, has_status: bool) -> None:
         super().__init__(namespaced=namespaced, has_status=has_status)
@@ -49,7 +49,7 @@ def _text(found: list[Any]) -> str:
 
 
 class CompiledVersion:
-    """One version's schema, compiled when first used and kept as text until then: most definitions of a large set never are."""
+    """The schema of one CRD version. It is kept as text and compiled on first use, since most are never used."""
 
     def __init__(self, version: JSONObject) -> None:
         self._text = orjson.dumps(definition.schema_of(version))
@@ -59,7 +59,7 @@ class CompiledVersion:
 
     @property
     def raw(self) -> JSONObject:
-        """The schema as the definition has it, the caller's own."""
+        """Return a copy of the schema as written in the CRD."""
         schema: JSONObject = orjson.loads(self._text)
         return schema
 
@@ -69,7 +69,7 @@ class CompiledVersion:
         return self._compiled
 
     def broken_rules(self, new: JSONObject, old: JSONObject | None, errors: list[FieldError]) -> list[FieldError]:
-        """Return those of the schema's ``errors`` that count, and what its expressions say against a write."""
+        """Return the schema ``errors`` that remain after ratcheting, plus the CEL rule violations."""
         if errors and old is not None:
             errors = ratcheted(errors, self.raw, new, old)
         if self._has_rules and self._rules is None:
@@ -78,7 +78,7 @@ class CompiledVersion:
         return errors if self._rules is None else errors + check(self._rules, new, old, errors)
 
     def read(self, obj: JSONObject) -> bool:
-        """Bring a stored object into this version's shape: what the schema no longer knows goes, defaults come."""
+        """Prune and default a stored object according to this version's schema."""
         schema = self.schema()
         schema.prune(obj)
         schema.default(obj)
@@ -91,7 +91,7 @@ def served_versions(crd: JSONObject) -> list[JSONObject]:
 
 
 def resource_of(crd: JSONObject, version: JSONObject) -> Resource:
-    """The catalogue's row for one version."""
+    """Return the catalogue entry of one CRD version."""
     names, name = definition.names(crd), str(version["name"])
     accepted = (crd.get("status") or {}).get("acceptedNames") or names
     subresources = version.get("subresources") or {}
@@ -127,9 +127,9 @@ def _subresources(subresources: JSONObject, group: str, version: str, kind: str)
 
 
 def needs_reading(crd: JSONObject, version: JSONObject) -> bool:
-    """Whether stored objects may look different from what this version shows.
+    """Whether stored objects may need pruning, defaulting or conversion when read in this version.
 
-    Not so for the only version of a definition that never changed and sets no defaults: its objects are served as bytes.
+    False for the only version of a CRD that never changed and has no defaults; its objects are served as stored bytes.
     """
     if len(definition.versions(crd)) > 1 or meta.generation(crd) != 1:
         return True
@@ -167,7 +167,7 @@ def _converter(crd: JSONObject, resource: Resource, calls: WebhookCalls | None) 
 
 
 def deprecation(crd: JSONObject, version: JSONObject) -> str:
-    """What to tell users of a deprecated version: the definition's own words, else which version to use."""
+    """Return a version's deprecation warning: the CRD's own text, or a default that names the version to use."""
     if not version.get("deprecated"):
         return ""
     group, kind, name = definition.group(crd), definition.names(crd)["kind"], version["name"]

@@ -1,4 +1,4 @@
-"""Whether a CustomResourceDefinition can be served: names, versions, schemas, columns, subresources."""
+"""Validation of a CustomResourceDefinition: names, versions, schemas, columns and subresources."""
 
 import re
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ _SPEC = Path("spec")
 
 
 def validate(crd: JSONObject, old: JSONObject | None = None) -> list[FieldError]:
-    """Everything that is wrong with a definition by itself. Schemas that ``old`` has already are not looked at again."""
+    """Validate a CRD. Schemas that are unchanged from ``old`` are not validated again."""
     spec = definition.spec(crd)
     errors: list[FieldError] = []
     expected = f"{definition.plural(crd)}.{definition.group(crd)}"
@@ -44,7 +44,7 @@ def validate(crd: JSONObject, old: JSONObject | None = None) -> list[FieldError]
 
 
 def validate_update(new: JSONObject, old: JSONObject) -> list[FieldError]:
-    """What is wrong with a definition, and what of it may not change."""
+    """Validate a CRD update, including its immutable fields."""
     errors = validate(new, old)
     pairs = [(("group",), _SPEC.child("group")), (("names", "plural"), _SPEC.child("names").child("plural"))]
     if definition.has_condition(old, definition.ESTABLISHED):

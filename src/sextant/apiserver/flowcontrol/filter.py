@@ -1,4 +1,4 @@
-"""The middleware: classifies a request, makes it wait for its seat, or answers 429."""
+"""The priority and fairness middleware: classifies a request, queues it for a seat, or responds 429."""
 
 import asyncio
 import logging
@@ -28,7 +28,10 @@ _log = logging.getLogger("sextant.apiserver.flowcontrol")
 
 
 class FlowControl:
-    """A watch holds its seat until it is set up. Streams to pods and callers of the same process need none."""
+    """Applies API Priority and Fairness.
+
+    A watch holds its seat only during setup. Pod streams and in-process callers are exempt.
+    """
 
     def __init__(self, server: ApiServer, seats: int) -> None:
         self._server = server

@@ -1,4 +1,4 @@
-"""Whether a FlowSchema takes a request."""
+"""Matching of requests against FlowSchemas."""
 
 from sextant.apiserver.authn.serviceaccount import split_user_name
 from sextant.apiserver.request.path import RequestInfo

@@ -1,7 +1,8 @@
-"""The server's seats, shared out among priority levels. A request takes one.
+"""Concurrency limits (seats) per priority level. Each request occupies one seat.
 
-A level always gets its nominal share, and borrows what others may lend and do not use. Within a level each flow is dealt a
-hand of queues and joins the shortest; queues are served in turn, so a flood delays little else than itself.
+A level always gets its nominal share and borrows unused lendable seats from others. Within a level, flows are
+shuffle-sharded onto queues and join the shortest. Queues are served round-robin, so a flooding flow mostly delays
+itself.
 """
 
 import asyncio
@@ -19,12 +20,12 @@ WAIT_SECONDS = 15.0
 
 
 class RejectedError(SextantError):
-    """Its text is the reason as the metrics name it."""
+    """A request was rejected by flow control. The message is the ``reason`` label of the metric."""
 
 
 @dataclass(slots=True)
 class Level:
-    """``reserved`` seats are never lent. ``queues`` holds only those with waiters, the next to be served first."""
+    """A priority level. ``reserved`` seats are never lent; ``queues`` holds the non-empty queues in serving order."""
 
     nominal: float = math.inf
     reserved: int = 0
@@ -41,7 +42,7 @@ class Seats:
         self._clock = clock
 
     def configure(self, specs: Mapping[str, JSONObject]) -> None:
-        """Take the specs of all PriorityLevelConfigurations; requests keep their seats and their places."""
+        """Apply the specs of all PriorityLevelConfigurations. Running and queued requests are unaffected."""
         parts = {name: spec.get("limited") or spec.get("exempt") or {} for name, spec in specs.items()}
         shares = sum(part.get("nominalConcurrencyShares", 0) for part in parts.values()) or 1
         self.levels = {name: self.levels.get(name) or Level() for name in specs}
@@ -56,10 +57,10 @@ class Seats:
         self._dispatch(*self.levels.values())
 
     async def take(self, level: Level, flow: str) -> None:
-        """Return with a seat, which the caller must ``release``.
+        """Wait for a seat, which the caller must ``release``.
 
         Raises:
-            RejectedError: there is none, and no place in a queue or no more time.
+            RejectedError: no seat is free, and the queue is full or the wait timed out.
 
         """
         if not level.queues and self._has_room(level):

@@ -1,4 +1,4 @@
-"""Long work in steps, between which others get their turn."""
+"""Cooperative yielding to the event loop during long computations."""
 
 from typing import Final
 
@@ -9,7 +9,7 @@ TURN_SECONDS: Final = 0.01
 
 
 class Turns:
-    """``await turns.next()`` between the steps of a loop: it gives the event loop back where this turn has been long enough."""
+    """A time slice. ``await turns.next()`` in a loop yields to the event loop once the slice is used up."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -1,4 +1,4 @@
-"""From an authorized request to the handler of its resource, subresource or path."""
+"""Routes an authorized request to the handler of its resource, subresource or path."""
 
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -117,5 +117,5 @@ class Dispatcher:
 
 
 def _names_itself(info: RequestInfo) -> bool:
-    """Whether the path is that of a namespace: its name stands where the others have their namespace's."""
+    """Whether the path names a Namespace object, whose name is in the namespace position of the URL."""
     return info.resource == "namespaces" and len(info.parts) > 1 and info.parts[1] == info.namespace

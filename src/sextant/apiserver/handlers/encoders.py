@@ -1,4 +1,4 @@
-"""How objects and watch events of one version look to a client: whole, as metadata only, or as table rows."""
+"""Encoders of objects and watch events: as full objects, partial metadata or table rows."""
 
 from collections.abc import Callable
 
@@ -21,7 +21,7 @@ class _JsonErrors:
 
 
 class ObjectEncoder(_JsonErrors):
-    """Whole objects: their bytes are used as they are."""
+    """Encodes full objects as JSON, reusing their stored bytes."""
 
     def __init__(self, registered: RegisteredResource) -> None:
         self._api_version = registered.api_version
@@ -54,7 +54,10 @@ class MetadataEncoder(_JsonErrors):
 
 
 class TableEncoder(_JsonErrors):
-    """Tables of one row. ``include`` is "None", "Metadata" or "Object"; ``now`` reads the wall clock, for ages."""
+    """Encodes each object as a one-row Table.
+
+    ``include`` is "None", "Metadata" or "Object"; ``now`` reads the wall clock, for ages.
+    """
 
     def __init__(self, registered: RegisteredResource, include: str, now: Callable[[], float]) -> None:
         self._registered = registered

@@ -1,4 +1,4 @@
-"""Query parameters and option bodies turned into the options of stores."""
+"""Parsing of query parameters and request bodies into list, write and delete options."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
@@ -25,7 +25,7 @@ _MAX_DIGITS = 18  # a number of so many digits always fits in 64 bits
 
 @dataclass(frozen=True, slots=True)
 class Environment:
-    """What the verbs share besides the request and the resource. ``authorize`` decides on what a request turns out to do."""
+    """Dependencies shared by the verb handlers. ``authorize`` checks verbs that a request implies, such as create."""
 
     admission: AdmissionChain
     authorize: Callable[[Attributes], Awaitable[Decision]]
@@ -45,10 +45,10 @@ class Environment:
 
 
 def list_options(ctx: RequestContext) -> ListOptions:
-    """ListOptions from the query.
+    """Parse ListOptions from the query.
 
     Raises:
-        StatusError: 400, a number is none.
+        StatusError: 400, a numeric parameter is malformed.
 
     """
     send_initial = ctx.query.get("sendInitialEvents")
@@ -67,7 +67,7 @@ def list_options(ctx: RequestContext) -> ListOptions:
 
 
 def is_dry_run(ctx: RequestContext, kind: str) -> bool:
-    """Whether nothing is to be stored.
+    """Whether the request is a dry run.
 
     Raises:
         StatusError: 422, ``dryRun`` is neither absent nor "All".

@@ -168,7 +168,7 @@ def _apply(ctx: RequestContext, registered: RegisteredResource, environment: Env
 
 
 def _require_no_uid(ctx: RequestContext, registered: RegisteredResource, wanted: JSONObject) -> None:
-    """An object that names its uid exists already: it was deleted, and must not rise again under a new one."""
+    """Reject an apply that would create an object but specifies a uid: that object was deleted."""
     if uid := wanted["metadata"].get("uid"):
         text = f"uid mismatch: the provided object specified uid {uid}, and no existing object was found"
         raise status.conflict(registered.store.rules.group_resource, ctx.info.name, text)
@@ -199,7 +199,7 @@ def _applied_document(
 
 
 def _keep_writable(applied: JSONObject, registered: RegisteredResource, subresource: str) -> None:
-    """Drop what this endpoint does not write: nobody becomes its manager here."""
+    """Drop the fields that this endpoint does not write, so that they get no field manager."""
     if subresource == "status":
         for key in [key for key in applied if key not in {"apiVersion", "kind", "metadata", "status"}]:
             del applied[key]

@@ -1,4 +1,4 @@
-"""What a patch that cannot be applied is answered with: the texts of Go's decoders and converters. Pure."""
+"""Error responses for patches that cannot be applied, with the messages of Go's decoders and converters."""
 
 from typing import Any
 
@@ -18,7 +18,7 @@ def not_an_object(document: Any) -> status.StatusError:
 
 
 def inapplicable(error: PatchError) -> status.StatusError:
-    """Upstream says no more than this of a JSON patch that fails; what failed is not told."""
+    """Return upstream's generic error for a failed JSON patch, which gives no details."""
     if error.kind is PatchKind.FAILED:
         return status.failure(422, "Invalid", "the server rejected our request due to an error in our request")
     if error.kind is PatchKind.TOO_LARGE:
@@ -27,12 +27,15 @@ def inapplicable(error: PatchError) -> status.StatusError:
 
 
 def unusable(shown: str, problem: str) -> status.StatusError:
-    """Refuse a result that is no object of the kind; ``shown`` is the result, or for a strategic merge the patch."""
+    """Return the error for a patch result that does not decode as the kind.
+
+    ``shown`` is the result, or the patch itself for a strategic merge patch.
+    """
     return status.invalid(GroupKind("", ""), "", [field.invalid("patch", shown, problem)])
 
 
 def conversion_text(error: DecodeError) -> str:
-    """What upstream's converter of maps to structs says where its JSON decoder would say ``error``."""
+    """Translate a JSON decoding ``error`` into the wording of upstream's unstructured converter."""
     got, expected = error.got.split(" ", 1)[0], error.expected
     kind = _KINDS.get(got, got)
     if error.detail:

@@ -1,4 +1,4 @@
-"""GET of one object and of a collection: stored bytes go out as they are wherever the client wants whole objects in JSON."""
+"""The get and list verbs. Stored bytes are sent without re-encoding when the client wants full objects as JSON."""
 
 import orjson
 
@@ -61,7 +61,7 @@ def _joined(head: JSONObject, items: list[bytes]) -> bytes:
 def transformed(
     ctx: RequestContext, registered: RegisteredResource, obj: JSONObject, accepted: Accepted, code: int = 200
 ) -> Response:
-    """Reply with one object in the form agreed on."""
+    """Respond with one object in the negotiated format."""
     if accepted.transform == "Table":
         document = _table(ctx, registered, [obj], {"resourceVersion": meta.resource_version(obj)}, accepted)
     elif accepted.transform == "PartialObjectMetadata":
@@ -113,7 +113,7 @@ async def _long_table(
     list_metadata: JSONObject,
     accepted: Accepted,
 ) -> JSONObject:
-    """A table of any number of rows, made piece by piece: others are answered meanwhile."""
+    """Build a Table of any size, yielding to the event loop between chunks of rows."""
     table = _table(ctx, registered, items[:ROWS_AT_ONCE], list_metadata, accepted)
     turns = Turns(ctx.clock)
     for start in range(ROWS_AT_ONCE, len(items), ROWS_AT_ONCE):
@@ -124,10 +124,10 @@ async def _long_table(
 
 
 def include_object(ctx: RequestContext) -> str:
-    """How much of the object a table row carries.
+    """Return the ``includeObject`` parameter: how much of the object a table row carries.
 
     Raises:
-        StatusError: 400.
+        StatusError: 400, the value is invalid.
 
     """
     wanted = ctx.param("includeObject")

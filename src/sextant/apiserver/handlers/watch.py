@@ -1,4 +1,4 @@
-"""Watch: from the options of a request to a stream that the watch hub writes to."""
+"""The watch verb: parses the options and opens a stream that the watch hub writes to."""
 
 from dataclasses import replace
 

@@ -49,7 +49,7 @@ async def update(ctx: RequestContext, registered: RegisteredResource, environmen
 
 
 def check_name(obj: JSONObject, name: str) -> None:
-    """Hold the object's name against the URL's.
+    """Check that the object's name matches the name in the URL.
 
     Raises:
         StatusError: 400, they differ.

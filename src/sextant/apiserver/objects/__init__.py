@@ -1,4 +1,4 @@
-"""What happens to an object: the verbs, the rules of metadata and deletion, and the table of served resources.
+"""The generic registry: verbs, metadata and deletion rules, and the table of served resources.
 
-Nothing here knows HTTP. Upstream counterpart: apiserver/pkg/registry/generic.
+Independent of HTTP. Upstream counterpart: apiserver/pkg/registry/generic.
 """

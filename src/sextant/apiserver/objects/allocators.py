@@ -1,8 +1,8 @@
-"""Cluster IPs and node ports of Services: each given out once.
+"""Allocation of unique cluster IPs and node ports to Services.
 
-What is taken is read from the Services themselves through the watch cache, plus what writes under way have reserved, so a
-restart needs no repair. Does not: guard against a second API server writing at the same moment; the ranges are per process.
-Upstream counterpart: pkg/registry/core/service/{ipallocator,portallocator,storage/alloc.go}.
+Used values are derived from the Services in the watch cache plus the reservations of in-flight writes, so a restart
+needs no repair. Allocation is per process and is not safe against a second API server writing concurrently. Upstream
+counterpart: pkg/registry/core/service/{ipallocator,portallocator,storage/alloc.go}.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ SERVICE = GroupKind("", "Service")
 
 @dataclass(frozen=True, slots=True)
 class ServiceRanges:
-    """Where cluster IPs and node ports come from; the last port is included."""
+    """The cluster IP range and the node port range. The last port is inclusive."""
 
     cluster_ips: IPv4Network = _DEFAULT_NETWORK
     first_node_port: int = 30000
@@ -197,7 +197,7 @@ def values_of(service: JSONObject | None) -> set[str | int]:
 
 
 def _carry_over(spec: JSONObject, before: JSONObject) -> None:
-    """An update that does not mention what was allocated keeps it."""
+    """Preserve allocated IPs and ports that an update omits."""
     if not before or spec.get("type") == "ExternalName":
         return
     if before.get("type") != "ExternalName":

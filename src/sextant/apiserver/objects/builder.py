@@ -1,4 +1,4 @@
-"""Builds the registered resources: the built-in kinds from the catalogue, custom ones from what the CRDs say."""
+"""Builds registered resources: built-in kinds from the catalogue, custom ones from their CRDs."""
 
 import random
 from collections.abc import Callable, Sequence
@@ -122,7 +122,7 @@ class ResourceBuilder:
         )
 
     def begin_history(self, group: str, plural: str, revision: int) -> None:
-        """Spare a new custom resource's cache the replay of the store's log from before its definition."""
+        """Start a new custom resource's cache at its CRD's revision, so that it skips older store history."""
         if kind := self.kinds.get(resource_prefix(group, plural, built_in=False)):
             kind.cache.first_revision = revision
 
@@ -134,7 +134,7 @@ class ResourceBuilder:
 
 
 class _BuiltInConverter:
-    """Between a built-in kind and the kind it is stored as; each version has defaults of its own."""
+    """Converts between a served version of a built-in kind and its storage version, applying each one's defaults."""
 
     is_trivial = False
 

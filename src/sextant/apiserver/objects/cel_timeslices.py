@@ -1,6 +1,6 @@
-"""Costly CEL in slices, between which the server answers others.
+"""Time-sliced evaluation of expensive CEL, so that the server can handle other requests in between.
 
-A thread serves only as a stack that can be put aside: the event loop stands still while it runs, so nothing needs a lock.
+The thread is used only as a suspendable stack. The event loop is paused while it runs, so no locks are needed.
 """
 
 import asyncio
@@ -16,11 +16,14 @@ Result = TypeVar("Result")
 
 
 class _Abandoned(BaseException):
-    """Ends an attempt, past every handler of errors."""
+    """Aborts an evaluation attempt, bypassing its error handlers."""
 
 
 async def paced(work: Callable[[], Result]) -> Result:
-    """Return what ``work`` returns. It must bear being begun twice: the first attempt ends after one slice."""
+    """Run ``work`` in time slices and return its result.
+
+    ``work`` must be safe to start twice, because the first attempt is aborted after one slice.
+    """
     token = AFTER_SLICE.set(_abandon)
     try:
         with suppress(_Abandoned):

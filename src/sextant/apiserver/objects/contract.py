@@ -1,4 +1,4 @@
-"""The verbs of a resource as their callers see them: options, results, and what a write asks on its way."""
+"""The ResourceStore interface, with its options, results and admission hooks."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ Transform = Callable[[JSONObject | None], Awaitable[JSONObject]]
 
 
 class AdmissionHooks(Protocol):
-    """What a store asks on the way of a write; ``old`` is None on create, ``new`` None on delete."""
+    """Admission callbacks that a store runs during a write. ``old`` is None on create, ``new`` is None on delete."""
 
     async def mutate(self, new: JSONObject, old: JSONObject | None) -> None:
         """Change ``new`` in place; runs after the field managers are recorded and before validation."""
@@ -59,7 +59,10 @@ class DeleteOptions:
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """The object as stored. ``created`` tells an update that created; ``gone`` a write after which nothing is left."""
+    """The result of a write: the stored object.
+
+    ``created`` is set if an update created it, ``gone`` if the write removed it.
+    """
 
     object: JSONObject
     created: bool = False
@@ -80,16 +83,16 @@ Observer = Callable[[WatchEvent], None]
 
 class Subscription(Protocol):
     def cancel(self) -> None:
-        """Stop; safe twice. The callback is not called after it."""
+        """Cancel the subscription; the callback is not called afterwards. Idempotent."""
         ...
 
 
 class ResourceStore(Protocol):
-    """All objects of one kind in one served version: what kube-apiserver calls the generic registry.
+    """REST storage for one kind in one served version; kube-apiserver's generic registry.
 
-    Writes run the kind's strategy and validation and keep the rules of metadata (uid, generation, managedFields,
-    finalizers); they do not authorize, and admit only as ``options.admission`` says. Returned objects are the caller's own.
-    Every method raises StatusError with Kubernetes' own code and text.
+    Writes run the kind's strategy and validation and maintain uid, generation, managedFields and finalizers. They are
+    not authorized here, and admission runs only through ``options.admission``. The caller owns the returned objects.
+    Every method raises StatusError with Kubernetes' code and message.
     """
 
     async def create(self, obj: JSONObject, *, namespace: str = "", options: WriteOptions = ...) -> JSONObject:
@@ -112,9 +115,10 @@ class ResourceStore(Protocol):
         allow_create: bool = False,
         options: WriteOptions = ...,
     ) -> Written:
-        """Read, transform and write back; runs ``transform`` again when somebody else wrote in between.
+        """Read, transform and write back an object, rerunning ``transform`` after a concurrent write.
 
-        A resourceVersion in the transformed object that is not the live one is a conflict; an unchanged object is not written.
+        A resourceVersion in the transformed object that is not the live one is a conflict; an unchanged object is not
+        written.
         """
         ...
 
@@ -123,10 +127,9 @@ class ResourceStore(Protocol):
         ...
 
     async def observe(self, callback: Observer, *, with_old: bool = True) -> Subscription:
-        """Call back for every present object (as ADDED) before returning, then for every change, in order.
+        """Subscribe to changes: call back with ADDED for each existing object before returning, then for every change.
 
-        ``with_old`` False leaves out what the object was before, which costs a parse.
-
-        Callbacks run in the event loop and must not block. This is how edges keep indexes (roles, CRDs, API services).
+        ``with_old=False`` omits the previous state, which saves a parse. Callbacks run in order in the event loop and
+        must not block. The indexes of roles, CRDs and APIServices are maintained this way.
         """
         ...

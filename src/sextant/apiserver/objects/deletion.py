@@ -1,4 +1,4 @@
-"""What deleting an object means: at once, after a grace period, or once its finalizers are gone. Pure.
+"""Deletion rules, as pure functions: immediate deletion, grace periods and finalizers.
 
 Upstream counterpart: rest.BeforeDelete and registry.Store.Delete.
 """
@@ -46,7 +46,7 @@ def check_options(options: DeleteOptions) -> None:
 
 
 def check_preconditions(obj: JSONObject, options: DeleteOptions, resource: GroupResource) -> None:
-    """Refuse to delete another object than the caller means (409)."""
+    """Raise 409 if the object does not meet the uid or resourceVersion precondition."""
     uid, version = meta.uid(obj), meta.resource_version(obj)
     if options.uid is not None and options.uid != uid:
         text = (
@@ -64,7 +64,7 @@ def check_preconditions(obj: JSONObject, options: DeleteOptions, resource: Group
 
 
 def decide(obj: JSONObject, options: DeleteOptions, group_kind: GroupKind, now: float) -> Verdict:
-    """What to do; ``obj`` is the caller's own and is changed in place where it has to be marked."""
+    """Decide how to delete ``obj``. If it must be marked for deletion, it is modified in place."""
     finalizers_changed = _set_propagation_finalizers(obj, options)
     grace = _grace_period(obj, options, group_kind)
     if meta.deletion_timestamp(obj):
@@ -84,7 +84,7 @@ def blockers(obj: JSONObject, group_kind: GroupKind) -> list[str]:
 
 
 def is_finished(obj: JSONObject, group_kind: GroupKind) -> bool:
-    """Whether a marked object has nothing left to wait for: the update that makes it so removes it."""
+    """Whether a terminating object has no finalizers or grace period left, so that the update removes it."""
     if not meta.deletion_timestamp(obj) or blockers(obj, group_kind):
         return False
     return not obj["metadata"].get("deletionGracePeriodSeconds")
@@ -117,12 +117,12 @@ def _mark(obj: JSONObject, grace: int, group_kind: GroupKind, now: float) -> Non
 
 
 def _time(seconds: float) -> str:
-    """A time within the calendar: a grace period may be any number, and an object must be deletable all the same."""
+    """Format a timestamp, clamped to the valid range so that any grace period can be used."""
     return meta.rfc3339(min(max(seconds, 0), _LAST_SECOND))
 
 
 def _grace_period(obj: JSONObject, options: DeleteOptions, group_kind: GroupKind) -> int:
-    """The seconds to wait; only pods have any."""
+    """Return the grace period in seconds. Only pods have one."""
     if group_kind != GroupKind("", "Pod"):
         return 0
     spec = obj.get("spec") or {}

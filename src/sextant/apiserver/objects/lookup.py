@@ -1,4 +1,4 @@
-"""Reading single objects through the registry, for edges that decide by the live state."""
+"""Lookup of single objects through the registry, for decisions that need the live state."""
 
 from typing import Protocol
 
@@ -8,13 +8,13 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class ObjectLookup(Protocol):
-    """Objects by group, plural and key, whatever version is served."""
+    """Looks up objects by group, plural and key, in any served version."""
 
     async def find(self, group: str, plural: str, namespace: str, name: str) -> JSONObject | None: ...
 
 
 class RegistryLookup:
-    """The objects of everything that is registered."""
+    """An ObjectLookup over all registered resources."""
 
     def __init__(self, registry: ResourceRegistry) -> None:
         self._registry = registry

@@ -1,4 +1,4 @@
-"""The rules of metadata on writes: what the server sets, what callers cannot change.
+"""Metadata rules of create and update: server-set and immutable fields.
 
 Upstream counterpart: apiserver/pkg/registry/rest (BeforeCreate, BeforeUpdate).
 """
@@ -40,7 +40,7 @@ def begin_create(obj: JSONObject, *, namespaced: bool, namespace: str, now: floa
 
 
 def check_namespace(obj: JSONObject, *, namespaced: bool, namespace: str, on_create: bool = False) -> None:
-    """Hold the object's namespace against the request's; fills an empty one.
+    """Check that the object's namespace matches the request's, filling it in if empty.
 
     Raises:
         StatusError: 400, they differ.
@@ -58,7 +58,7 @@ def check_namespace(obj: JSONObject, *, namespaced: bool, namespace: str, on_cre
 
 
 def begin_update(new: JSONObject, old: JSONObject) -> None:
-    """Carry over what callers cannot change, in place."""
+    """Copy the metadata that clients cannot change from ``old`` to ``new``."""
     metadata, before = new.setdefault("metadata", {}), old["metadata"]
     metadata.pop("selfLink", None)
     for name in _FIXED:
@@ -71,7 +71,7 @@ def begin_update(new: JSONObject, old: JSONObject) -> None:
 
 
 def check_identity(new: JSONObject, old: JSONObject, resource: GroupResource) -> None:
-    """Refuse an update meant for another object of that name, or for another state of it.
+    """Reject an update whose uid or resourceVersion does not match the live object.
 
     Raises:
         StatusError: 409.

@@ -1,7 +1,7 @@
-"""The generic registry: the verbs of one kind in one served version, on the store.
+"""The generic registry store: the verbs of one kind in one served version.
 
-Promises: every write is validated, keeps the rules of metadata, and is either durable or not there at all; a write that would
-change nothing writes nothing. Upstream counterpart: apiserver/pkg/registry/generic/registry.Store.
+Every write is validated, follows the metadata rules, and is atomic and durable. A no-op update writes nothing. Upstream
+counterpart: apiserver/pkg/registry/generic/registry.Store.
 """
 
 import random
@@ -54,16 +54,17 @@ _DEFAULT_LIST = ListOptions()
 
 
 class WriteHooks:
-    """What a kind does around its writes besides its strategy: cluster IPs, ports. The default does nothing.
+    """Per-kind hooks around writes, such as cluster IP and port allocation. The default does nothing.
 
-    ``begin`` may change ``new``; ``end`` is told whether the write happened. ``old`` is None on create, ``new`` on delete.
+    ``begin`` may modify ``new``; ``end`` is told whether the write happened. ``old`` is None on create, ``new`` on
+    delete.
     """
 
     async def begin(self, new: JSONObject, old: JSONObject | None, *, dry_run: bool) -> None:
-        """Reserve, and fill in."""
+        """Reserve values before the write and set them in ``new``."""
 
     def end(self, new: JSONObject | None, old: JSONObject | None, *, written: bool) -> None:
-        """Keep or give back what was reserved."""
+        """Commit the reservations if the write happened, otherwise release them."""
 
 
 NO_HOOKS = WriteHooks()
@@ -72,9 +73,10 @@ Expressions = Callable[[JSONObject, JSONObject | None, list[FieldError]], list[F
 
 @dataclass(frozen=True, slots=True)
 class KindRules:
-    """What a store must know of its kind. ``validate_schema``: the schema is a custom resource's and is enforced on writes.
+    """The per-kind configuration of a store.
 
-    ``expressions`` are the rules that the schema has beyond types: they get the errors found so far, and return all that count.
+    ``validate_schema`` enforces the schema on writes, for custom resources. ``expressions`` evaluates the schema's CEL
+    rules: it takes the errors found so far and returns the final list.
     """
 
     resource: "Resource"
@@ -94,7 +96,7 @@ class KindRules:
 
 
 class GenericStore:
-    """A ResourceStore (see contract) on a KindStorage."""
+    """The ResourceStore implementation, backed by a ``KindStorage``."""
 
     def __init__(
         self, rules: KindRules, kind: KindStorage, view: VersionView, clock: Clock, rng: random.Random
@@ -234,7 +236,7 @@ class GenericStore:
     async def _replace(
         self, found: Stored, old: JSONObject, new: JSONObject, subresource: str, options: WriteOptions
     ) -> Written | None:
-        """One attempt to write an update; None when somebody else was faster."""
+        """Try to write an update once. Returns None if a concurrent write won."""
         rules, start = self.rules, self._clock.now()
         self._check_version(new, old)
         objectmeta.begin_update(new, old)
@@ -286,7 +288,7 @@ class GenericStore:
             raise status.invalid(self.rules.group_kind, meta.name(old), [error])
 
     def _restrict(self, new: JSONObject, old: JSONObject, subresource: str) -> None:
-        """Take back what this endpoint does not write, before anybody is recorded as its manager."""
+        """Reset the fields that this endpoint does not write, before field managers are recorded."""
         if subresource == "status":
             for key in [key for key in {**new, **old} if key not in {"status", "metadata", "apiVersion", "kind"}]:
                 if key in old:
@@ -392,7 +394,7 @@ class _Observation:
         self._callback(WatchEvent(change.type, self._document(change.new), old))
 
     def on_reset(self) -> None:
-        """Nothing to do: the cache tells the differences once it has reloaded."""
+        """Do nothing: the cache emits the differences after it has relisted."""
 
     def _document(self, stored: Stored) -> JSONObject:
         document: JSONObject = orjson.loads(stored.json(self._api_version))
@@ -400,9 +402,9 @@ class _Observation:
 
 
 def _says_the_same(new: bytes, old: bytes) -> bool:
-    """Whether two values differ only in the order of their members, and in when a manager wrote what it had written before.
+    """Whether two values are equal, ignoring key order and the timestamps of unchanged managedFields.
 
-    Who applies the same again and again and watches the result would never rest otherwise.
+    Otherwise a controller that applies and watches the same object would loop forever.
     """
     return len(new) == len(old) and _without_times(new) == _without_times(old)
 

@@ -1,6 +1,5 @@
-"""OpenAPI documents of everything that is served, version 3 by group and version 2 as a whole.
+"""OpenAPI documents of all served resources: v3 per group version, and v2 as a single document.
 
-Promises: documents are made when first asked for and follow the registry; the hash in a URL of version 3 names its content.
-Does not: describe the bodies of connections (exec, proxy), nor non-resource paths.
-Upstream counterpart: kube-openapi.
+Documents are generated on demand and follow the registry. The hash in a v3 URL identifies its content. Connect bodies
+(exec, proxy) and non-resource paths are not described. Upstream counterpart: kube-openapi.
 """

@@ -18,7 +18,7 @@ _NOT_IN_V2 = frozenset({"oneOf", "anyOf", "allOf", "not", "nullable", "x-kuberne
 
 
 def describe(resource: Resource, custom: JSONObject | None) -> Described:
-    """The resource with the names of its definitions."""
+    """Pair a resource with the names of its OpenAPI definitions."""
     if custom is None:
         names = {entry.name: entry.schema for entry in resource.subresources if entry.schema}
         return Described(resource, resource.schema, f"{resource.schema}List", strategic=True, subresource_schemas=names)
@@ -64,7 +64,7 @@ def _built_in() -> set[str]:
 
 
 def _with_kinds(found: dict[str, Any], described: Iterable[Described]) -> dict[str, Any]:
-    """Mark which kind a definition is of: clients find definitions by it."""
+    """Add x-kubernetes-group-version-kind to the definitions, by which clients look them up."""
     kinds: dict[str, list[JSONObject]] = {}
     for entry in described:
         resource = entry.resource
@@ -115,9 +115,9 @@ def _reference(target: str, description: str, *, wrap: bool) -> JSONObject:
 
 
 def _for_v2(node: JSONObject) -> JSONObject:
-    """What OpenAPI v2 can say of a structural schema.
+    """Convert a structural schema to OpenAPI v2.
 
-    kubectl checks objects by it, and would refuse null or unknown fields where types or properties are named beside them.
+    kubectl validates with it, and would reject null or unknown fields if types or properties were declared beside them.
     """
     found = {key: value for key, value in node.items() if key not in _NOT_IN_V2}
     is_open = bool(node.get("x-kubernetes-preserve-unknown-fields"))

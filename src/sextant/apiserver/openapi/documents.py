@@ -13,7 +13,7 @@ _SECURITY = {"BearerToken": {"type": "apiKey", "name": "authorization", "in": "h
 
 
 def document_v3(described: Iterable[Described], custom_schema: CustomSchema, version: str) -> JSONObject:
-    """One group and version."""
+    """Render the OpenAPI v3 document of one group version."""
     entries = list(described)
     return {
         "openapi": "3.0.0",
@@ -24,7 +24,7 @@ def document_v3(described: Iterable[Described], custom_schema: CustomSchema, ver
 
 
 def document_v2(described: Iterable[Described], custom_schema: CustomSchema, version: str) -> JSONObject:
-    """Everything in one document."""
+    """Render the OpenAPI v2 document of all resources."""
     entries = list(described)
     return {
         "swagger": "2.0",

@@ -1,4 +1,4 @@
-"""The paths /openapi/v2 and /openapi/v3/..., with hashes that let clients cache for good."""
+"""Handlers of /openapi/v2 and /openapi/v3/..., with content hashes that allow permanent caching."""
 
 import hashlib
 from dataclasses import dataclass
@@ -29,7 +29,7 @@ class _Rendered:
 
 
 class OpenAPI:
-    """Serves the documents. Rendered ones are kept by the hash of what they are made from."""
+    """Serves the OpenAPI documents, caching each by a hash of its inputs."""
 
     def __init__(self, served: ServedResources, custom_schema: CustomSchema, version: str) -> None:
         self._served = served
@@ -91,7 +91,7 @@ class OpenAPI:
         self._rendered = {key: value for key, value in self._rendered.items() if key in current}
 
     def _digest(self, served: ServedVersion) -> str:
-        """A name for the document's content, without making it: a hash of all it is made from."""
+        """Return a hash of a document's inputs, which identifies its content without rendering it."""
         if served.delegate is not None:
             return hashlib.sha256(served.delegate.openapi_v3).hexdigest().upper()
         made_from = [self._version, repr(served.resources)]

@@ -1,4 +1,4 @@
-"""The operations of a resource in neutral form; the two renderers write them in their version of OpenAPI."""
+"""A version-neutral model of a resource's OpenAPI operations, rendered as v2 or v3."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -171,7 +171,7 @@ def _subresource_operations(described: Described, subresource: Subresource, path
 
 
 class _Maker:
-    """Makes the operations of one path."""
+    """Builds the OpenAPI operations of one path."""
 
     def __init__(
         self, described: Described, path: str, subresource: Subresource | None = None, suffix: str = ""

@@ -1,6 +1,6 @@
-"""The OpenAPI v2 document in the protobuf form older clients insist on.
+"""Protobuf encoding of the OpenAPI v2 document, which older clients require.
 
-The messages are those of gnostic's openapiv2/OpenAPIv2.proto; extensions travel as YAML text, of which JSON is a form.
+The messages are those of gnostic's openapiv2/OpenAPIv2.proto. Extensions are YAML text, written here as JSON.
 """
 
 import struct

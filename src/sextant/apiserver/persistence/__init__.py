@@ -1,1 +1,1 @@
-"""How objects lie in the store: their keys, their bytes, their versions, their expiry."""
+"""Storage of objects in the key-value store: key layout, encoding, versions and expiry."""

@@ -1,4 +1,4 @@
-"""The part of the store's Engine that one resource needs. Encryption and the sources of extensions stand in at this seam."""
+"""The subset of the store's Engine that a resource needs. Encryption and extension sources implement it too."""
 
 from typing import Protocol
 
@@ -9,7 +9,7 @@ class Backend(Protocol):
     async def range(self, request: RangeRequest) -> RangeResponse: ...
 
     async def txn(self, request: TxnRequest) -> TxnResponse:
-        """Always one comparison, and one put or delete of the compared key."""
+        """Run a transaction, which always has one comparison and one put or delete of the compared key."""
         ...
 
     async def watch(self, request: WatchRequest) -> Watch: ...

@@ -19,14 +19,14 @@ _SOME = msgspec.Meta(min_length=1)
 
 
 class Cipher(Protocol):
-    """``place`` is the value's key in the store."""
+    """An encryption provider. ``place`` is the value's key in the store."""
 
     prefix: bytes
 
     def seal(self, value: bytes, place: bytes, /) -> bytes: ...
 
     def open(self, value: bytes, place: bytes, /) -> bytes | None:
-        """None: it was not sealed by this cipher."""
+        """Decrypt a value. Returns None if this cipher did not encrypt it."""
         ...
 
 
@@ -130,7 +130,7 @@ class EncryptionConfig(ConfigFile):
             earlier.add(name)
 
     def ciphers_of(self, group: str, plural: str) -> list[Cipher]:
-        """The first writes, all read; none for a resource that the file does not name."""
+        """Return a resource's ciphers, or none if it is not configured. The first encrypts; all may decrypt."""
         for names in ({f"{plural}.{group}", f"{plural}.{group}".rstrip(".")}, {f"*.{group}"}, {"*.*"}):
             if entries := [resource for resource in self.resources if not names.isdisjoint(resource.resources)]:
                 return [cipher for entry in entries for provider in entry.providers for cipher in provider.ciphers()]

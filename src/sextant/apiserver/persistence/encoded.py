@@ -1,7 +1,7 @@
-"""Objects as bytes: how they lie in the store, and how a resourceVersion gets into them without parsing.
+"""The stored encoding of objects, which allows inserting the resourceVersion without parsing.
 
-A value in the store is compact JSON whose first members are apiVersion, kind and metadata, in that order; metadata holds no
-resourceVersion, since the store's own revision of the key is it. Readers splice it in as metadata's first member.
+A stored value is compact JSON that begins with apiVersion, kind and metadata, in that order. It has no resourceVersion:
+readers splice the key's revision in as the first member of metadata.
 """
 
 from collections.abc import Callable, Mapping
@@ -44,7 +44,7 @@ def encode(obj: JSONObject) -> bytes:
 
 
 def with_revision(value: bytes, revision: int) -> bytes:
-    """The object's JSON as clients see it."""
+    """Return a stored value with its resourceVersion inserted."""
     # apiVersion and kind hold no quotes, so the first match is metadata itself.
     at = value.index(_METADATA) + len(_METADATA)
     return b'%b"resourceVersion":"%d",%b' % (value[:at], revision, value[at:])
@@ -65,7 +65,7 @@ def api_version_of(value: bytes) -> str:
 
 
 def decode(value: bytes, revision: int) -> JSONObject:
-    """The object as a document of the caller's own."""
+    """Decode a stored value into a new document that the caller owns."""
     document: JSONObject = orjson.loads(value)
     document["metadata"]["resourceVersion"] = str(revision)
     return document
@@ -78,7 +78,7 @@ def copy(obj: JSONObject) -> JSONObject:
 
 
 class Stored:
-    """One object at one revision, shared by everybody who reads it; parsed only where somebody asks."""
+    """A stored object at one revision, shared by all readers and parsed lazily."""
 
     __slots__ = ("_fields", "_json", "_labels", "key", "revision", "value", "views")
 
@@ -92,7 +92,7 @@ class Stored:
         self._fields: dict[str, Mapping[str, str]] = {}
 
     def document(self) -> JSONObject:
-        """A fresh parse, in the version it is stored in."""
+        """Parse the object into a new document, in its storage version."""
         return decode(self.value, self.revision)
 
     def json(self, api_version: str) -> bytes:
@@ -106,7 +106,7 @@ class Stored:
         return found
 
     def partial(self, api_version: str) -> bytes:
-        """PartialObjectMetadata of the object: its metadata as it stands, the rest unread."""
+        """Return the object's PartialObjectMetadata without parsing the rest."""
         metadata = bytes(_METADATA_ONLY.decode(self.json(api_version)).metadata)
         return b'{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":%b}' % metadata
 
@@ -124,7 +124,7 @@ class Stored:
         return found
 
     def forget_encodings(self) -> None:
-        """Give back the memory of what can be made again; the object has been superseded."""
+        """Drop the cached encodings to free memory, once the object has been superseded."""
         self._json.clear()
 
     def at(self, revision: int) -> "Stored":

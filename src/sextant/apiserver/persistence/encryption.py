@@ -1,4 +1,4 @@
-"""Encryption at rest: values are sealed on their way into the store and opened on their way out."""
+"""Encryption at rest: values are encrypted when written to the store and decrypted when read."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -10,7 +10,7 @@ from sextant.store import engine
 
 
 class EncryptedBackend:
-    """A Backend. The first cipher writes, all read."""
+    """A Backend that encrypts values. The first cipher encrypts; all may decrypt."""
 
     def __init__(self, inner: Backend, ciphers: Sequence[Cipher]) -> None:
         self._inner = inner

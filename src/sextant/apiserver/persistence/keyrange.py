@@ -1,4 +1,4 @@
-"""The objects of one resource in the store: single keys with optimistic concurrency, and ranges at a revision."""
+"""Storage operations of one resource: single keys with optimistic concurrency, and ranges at a revision."""
 
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 class Page(NamedTuple):
-    """Part of a range: ``remaining`` keys lie behind it, ``last_key`` is where it ended."""
+    """One page of a range read. It ends at ``last_key``, and ``remaining`` keys follow."""
 
     items: list[Stored]
     revision: int
@@ -35,9 +35,9 @@ class Page(NamedTuple):
 
 
 async def latest_revision(engine: Backend) -> int:
-    """Return the store's revision with every write acknowledged before, by whichever server.
+    """Return the store's current revision, using a linearizable read.
 
-    A status does not do: each member of a cluster tells how far it is itself.
+    A status request is not enough, because each cluster member reports only its own progress.
     """
     return (await engine.range(RangeRequest(b"\0", count_only=True))).revision
 
@@ -59,7 +59,7 @@ class ObjectStorage:
         return stored_of(response.kvs[0]) if response.kvs else None
 
     async def is_stale(self, key: bytes) -> bool:
-        """Whether the value should be written again though it has not changed: that is how keys are rotated."""
+        """Whether an unchanged value should be rewritten, to rotate its encryption key."""
         return isinstance(self.engine, EncryptedBackend) and await self.engine.is_stale(key)
 
     async def current_revision(self) -> int:

@@ -1,4 +1,4 @@
-"""Where objects live in the store: kube-apiserver's own key layout."""
+"""The storage key layout, which is the same as kube-apiserver's."""
 
 # Resources whose path in the store is not their plural, for historic reasons.
 _SPECIAL_PATHS = {

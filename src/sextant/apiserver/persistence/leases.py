@@ -1,4 +1,4 @@
-"""Leases for objects that expire: shared by all objects written within a minute, since each lease costs the store a write."""
+"""Leases for objects with a TTL. Objects written within a minute share one, since each lease costs a write."""
 
 from sextant.apiserver.persistence.backend import Backend
 from sextant.foundation.clock import Clock

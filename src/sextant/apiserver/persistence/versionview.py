@@ -1,4 +1,4 @@
-"""One served version of stored objects: the way from the store's bytes to what clients of that version see, and back."""
+"""Conversion between the stored bytes of objects and one served API version."""
 
 from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol
@@ -13,9 +13,9 @@ ReadDefaults = Callable[[JSONObject], bool]
 
 
 class Converter(Protocol):
-    """Between the storage version of a kind and one served version.
+    """Converts between a kind's storage version and one served version.
 
-    ``is_trivial``: the versions differ in ``apiVersion`` only; nothing but the stamp is exchanged then.
+    ``is_trivial`` means that only ``apiVersion`` differs.
     """
 
     @property
@@ -27,7 +27,10 @@ class Converter(Protocol):
 
 
 class VersionView:
-    """``converter`` None means that versions differ in their stamp only. ``read_defaults`` is for schemas that may have grown."""
+    """Loads and stores objects in one served version.
+
+    If ``converter`` is None, only ``apiVersion`` differs. ``read_defaults`` applies defaults added to the schema since.
+    """
 
     def __init__(
         self, api_version: str, *, converter: Converter | None = None, read_defaults: ReadDefaults | None = None
@@ -38,7 +41,7 @@ class VersionView:
 
     @property
     def is_plain(self) -> bool:
-        """Whether stored bytes need no work besides the stamp and the revision."""
+        """Whether stored bytes can be served after setting only apiVersion and resourceVersion."""
         return self._converter is None and self._read_defaults is None
 
     @property
@@ -46,7 +49,7 @@ class VersionView:
         return self._converter is not None
 
     async def prepare(self, items: Iterable[Stored]) -> None:
-        """Make ``Stored.json`` of this version possible for ``items``."""
+        """Convert ``items`` in advance, so that ``Stored.json`` can return this version."""
         if self.is_plain:
             return
         missing = [item for item in items if self.api_version not in item.views]
@@ -55,7 +58,7 @@ class VersionView:
             item.views[self.api_version] = encode(document)
 
     async def load(self, stored: Stored) -> JSONObject:
-        """The object in this version, the caller's own."""
+        """Return a new copy of the object in this version."""
         document: JSONObject
         if self.is_plain:
             document = decode(stored.value, stored.revision)
@@ -66,7 +69,7 @@ class VersionView:
         return document
 
     async def dump(self, obj: JSONObject, storage_version: str) -> bytes:
-        """The store's bytes of an object of this version."""
+        """Encode an object of this version for storage."""
         if self._converter is not None and storage_version != self.api_version:
             (obj,) = await self._converter.to_storage([obj])
         value = encode(obj)

@@ -1,7 +1,6 @@
-"""The cluster's own certificate authority and the keys made from it.
+"""The cluster's certificate authority and the certificates that it issues.
 
-Promises: one directory (mode 0700) holds everything, private keys have mode 0600, each file is whole or absent; a certificate
-is renewed when a fifth of its life is left, when its names change or when its authority has changed.
-Does not: write kubeconfigs, sign certificate signing requests, or revoke anything.
-Upstream counterpart: kubeadm's certificate phase.
+Everything is in one directory (mode 0700), private keys have mode 0600, and files are written atomically. A certificate
+is renewed when a fifth of its lifetime is left or its names or CA change. This package does not write kubeconfigs, sign
+CSRs or revoke certificates. Upstream counterpart: kubeadm's certificate phase.
 """

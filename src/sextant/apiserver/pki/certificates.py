@@ -17,7 +17,7 @@ CLOCK_SKEW_SECONDS = 300
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """Whom a certificate names and what it may be used for."""
+    """A certificate's subject, alternative names and key usages."""
 
     common_name: str
     organizations: tuple[str, ...] = ()
@@ -70,10 +70,10 @@ def load_private_key(pem: bytes) -> ec.EllipticCurvePrivateKey:
 
 
 def load_pair(certificate_pem: bytes, key_pem: bytes) -> KeyPair:
-    """Read a pair; of a bundle the certificate counts that belongs to the key.
+    """Load a certificate and its key. From a bundle, the certificate that matches the key is used.
 
     Raises:
-        ValueError: one cannot be read, or the key belongs to none of the certificates.
+        ValueError: either cannot be parsed, or no certificate matches the key.
 
     """
     key = load_private_key(key_pem)
@@ -85,7 +85,7 @@ def load_pair(certificate_pem: bytes, key_pem: bytes) -> KeyPair:
 
 
 def new_authority(common_name: str, now: float) -> KeyPair:
-    """A self-signed authority that may sign leaf certificates only."""
+    """Create a self-signed CA that may sign only leaf certificates."""
     key = new_key()
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
     usage = x509.KeyUsage(
@@ -108,7 +108,7 @@ def new_authority(common_name: str, now: float) -> KeyPair:
 
 
 def issue(authority: KeyPair, subject: Subject, now: float, lifetime_seconds: float = LEAF_LIFETIME_SECONDS) -> KeyPair:
-    """A leaf certificate with a new key; it never outlives its authority."""
+    """Issue a leaf certificate with a new key. It never expires later than its CA."""
     key = new_key()
     left = authority.certificate.not_valid_after_utc.timestamp() - now
     attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, name) for name in subject.organizations]
@@ -135,7 +135,7 @@ def issue(authority: KeyPair, subject: Subject, now: float, lifetime_seconds: fl
 
 
 def is_current(pair: KeyPair, authority: KeyPair, subject: Subject, now: float) -> bool:
-    """Whether ``pair`` still stands for ``subject`` under ``authority``, with a fifth of its life left."""
+    """Whether ``pair`` matches ``subject``, is signed by ``authority`` and has a fifth of its lifetime left."""
     certificate = pair.certificate
     begin, end = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
     if now < begin or now > end - (end - begin) / 5:

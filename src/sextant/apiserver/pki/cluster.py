@@ -47,14 +47,14 @@ _log = logging.getLogger("sextant.apiserver.pki")
 
 @dataclass(frozen=True, slots=True)
 class PairFiles:
-    """Where a certificate and its key lie."""
+    """The paths of a certificate and its key."""
 
     certificate: Path
     key: Path
 
 
 class ClusterPKI:
-    """The keys of one cluster, made when they are first asked for and renewed when they age."""
+    """A cluster's keys and certificates, created on first use and renewed before they expire."""
 
     def __init__(self, directory: Path, clock: Clock) -> None:
         self._directory = directory
@@ -63,7 +63,7 @@ class ClusterPKI:
 
     @property
     def ca_file(self) -> Path:
-        """The authority's certificate; after a renewal followed by the former one, so that old leaves still verify."""
+        """The CA certificate file. After a renewal it also holds the previous CA, so old certificates still verify."""
         return self._directory / "ca.crt"
 
     @property
@@ -89,7 +89,7 @@ class ClusterPKI:
         self.scheduler()
 
     def authority(self) -> KeyPair:
-        """The cluster's authority.
+        """Return the cluster's CA certificate and key.
 
         Raises:
             ValueError: the files are damaged; a silent replacement would cut off every client.
@@ -104,7 +104,7 @@ class ClusterPKI:
         return self.ca_file.read_bytes()
 
     def front_proxy_authority(self) -> bytes:
-        """Who certifies those that speak for users to extension API servers; never the cluster's own authority."""
+        """Return the front-proxy CA certificate, which is always separate from the cluster CA."""
         certificate = self._directory / "front-proxy-ca.crt"
         if not certificate.exists():
             pair = new_authority("front-proxy-ca", self._clock.now())
@@ -113,12 +113,12 @@ class ClusterPKI:
         return certificate.read_bytes()
 
     def front_proxy_client(self) -> PairFiles:
-        """What the API server shows to extension API servers."""
+        """Return the API server's client certificate for extension API servers."""
         authority = load_pair(self.front_proxy_authority(), (self._directory / "front-proxy-ca.key").read_bytes())
         return self._pair("front-proxy-client", FRONT_PROXY_CLIENT, authority)
 
     def server(self, host_names: Iterable[str] = ()) -> PairFiles:
-        """The API server's serving certificate, for its standing names and ``host_names``."""
+        """Return the API server's serving certificate, for its default names and ``host_names``."""
         names = tuple(dict.fromkeys([*SERVER_NAMES, *host_names]))
         return self._pair("apiserver", Subject("kube-apiserver", names=names, is_server=True, is_client=False))
 
@@ -132,7 +132,7 @@ class ClusterPKI:
         return self._pair("scheduler", SCHEDULER)
 
     def kubelet_client(self) -> PairFiles:
-        """What the API server shows to kubelets."""
+        """Return the API server's client certificate for kubelets."""
         return self._pair("apiserver-kubelet-client", KUBELET_CLIENT)
 
     def node(self, name: str, addresses: Iterable[str] = ()) -> PairFiles:
@@ -142,7 +142,7 @@ class ClusterPKI:
         return self._pair(f"node-{name}", subject)
 
     def client(self, file_name: str, common_name: str, organizations: Iterable[str] = ()) -> PairFiles:
-        """Any further client certificate."""
+        """Return a client certificate for the given common name and organizations."""
         return self._pair(file_name, Subject(common_name, tuple(organizations)))
 
     def service_account_key(self) -> ec.EllipticCurvePrivateKey:

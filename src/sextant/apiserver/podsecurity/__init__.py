@@ -1,4 +1,4 @@
-"""Pod Security admission: the levels baseline and restricted, chosen by a namespace's labels.
+"""Pod Security admission: enforces the baseline and restricted levels selected by namespace labels.
 
-Upstream counterpart: k8s.io/pod-security-admission, whose messages these are.
+Upstream counterpart: k8s.io/pod-security-admission, whose messages are used.
 """

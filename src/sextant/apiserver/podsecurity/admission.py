@@ -1,4 +1,4 @@
-"""The plug-in: refuses pods, warns of templates, and tells which pods a namespace's new level would refuse."""
+"""The PodSecurity plug-in: rejects pods, and warns about templates and about pods that violate a new level."""
 
 import re
 import sys
@@ -60,7 +60,7 @@ class Standard(NamedTuple):
 
 
 class PodSecurity(PassivePlugin):
-    """``settings`` is a PodSecurityConfiguration."""
+    """The PodSecurity admission plug-in. ``settings`` is a PodSecurityConfiguration."""
 
     name = "PodSecurity"
 
@@ -140,7 +140,7 @@ class PodSecurity(PassivePlugin):
         return "runtimeClass" if at(pod, "spec.runtimeClassName") in self._exempt.runtime_classes else ""
 
     def _standard(self, mode: str, labels: Mapping[str, str]) -> Standard:
-        """An unknown level fails closed where it is enforced."""
+        """Return a namespace's level and version for a mode. In enforce mode, an unknown level fails closed."""
         given = {**self._defaults, **labels}
         level, version = given.get(PREFIX + mode, "privileged"), given.get(f"{PREFIX}{mode}-version", "latest")
         if level not in LEVELS:

@@ -1,4 +1,4 @@
-"""A pod as the checks look at it, and the words in which they name its parts."""
+"""A pod as seen by the Pod Security checks, and helpers for wording violations."""
 
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
@@ -16,7 +16,7 @@ class Violation(NamedTuple):
 
 
 class Pod:
-    """A pod or a template, to be judged by the standards of Kubernetes 1.``minor``."""
+    """A pod or pod template to check against the Pod Security Standards of Kubernetes 1.``minor``."""
 
     def __init__(self, obj: JSONObject, minor: int) -> None:
         self.minor = minor
@@ -64,7 +64,7 @@ def using(noun: str, names: Sequence[str]) -> str:
 
 
 def who(names: Iterable[str]) -> str:
-    """``pod and containers "a", "b"``"""
+    """Format names for a violation message, as in ``pod and containers "a", "b"``."""
     names = list(names)
     containers = [name for name in names if name != POD]
     return " and ".join([*(["pod"] if POD in names else []), *([named("container", containers)] if containers else [])])

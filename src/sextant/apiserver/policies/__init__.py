@@ -1,1 +1,1 @@
-"""Admission policies: rules about writes as expressions, kept in the cluster (ValidatingAdmissionPolicy and MutatingAdmissionPolicy)."""
+"""CEL admission policies: ValidatingAdmissionPolicy and MutatingAdmissionPolicy."""

@@ -24,7 +24,7 @@ _PLACES = (
 
 
 class ExpressionChecks(PassivePlugin):
-    """What is stored already may stay, so that its object can still be changed and deleted."""
+    """Rejects invalid CEL expressions. Already stored ones are allowed, so their object can be updated and deleted."""
 
     name = "ExpressionChecks"
 

@@ -1,4 +1,4 @@
-"""Policies with their expressions compiled, and the values that they are asked with."""
+"""Compiled admission policies and their CEL variables."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -19,7 +19,7 @@ MUTATION: Final[Mapping[str, Type]] = {"JSONPatch": Type("type", (_PATCH,)), "Ob
 
 
 class Compiled:
-    """One policy. A part that does not compile raises when it is asked for, which then is the policy's failure."""
+    """A compiled policy. An expression that does not compile raises when used, which counts as a policy failure."""
 
     def __init__(self, policy: JSONObject, more: Mapping[str, Type]) -> None:
         self.policy = policy
@@ -53,14 +53,14 @@ class Compiled:
 
     @property
     def is_needed(self) -> bool:
-        """Whether a write fails that the policy could not be asked about."""
+        """Whether the failurePolicy is Fail, so that an evaluation error rejects the request."""
         return self.spec.get("failurePolicy") != "Ignore"
 
     def program(self, source: str) -> Program:
-        """Return an expression of the policy, compiled once.
+        """Return one of the policy's expressions, compiled and cached.
 
         Raises:
-            CompileError: it is none.
+            CompileError: the expression is invalid.
 
         """
         found = self._programs.get(source)
@@ -69,7 +69,7 @@ class Compiled:
         return found
 
     def values(self, variables: Mapping[str, Any], budget: Budget) -> dict[str, Any]:
-        """Return ``variables`` with the policy's own, which get their values when they are looked at."""
+        """Return ``variables`` plus the policy's own variables, which are evaluated lazily."""
         found = dict(variables)
         found["variables"] = Lazy({name: partial(_value, name, one, found, budget) for name, one in self.named})
         return found
@@ -85,7 +85,7 @@ def _value(name: str, program: Program | CompileError, values: Mapping[str, Any]
 
 
 class Policies:
-    """Compiled policies, made anew when one changes."""
+    """Cache of compiled policies. A policy is recompiled when it changes."""
 
     def __init__(self, more: Mapping[str, Type] | None = None) -> None:
         self._more = more or {}
@@ -99,7 +99,7 @@ class Policies:
 
 
 def worded(program: Program | None, values: Mapping[str, Any], budget: Budget) -> str:
-    """Return the message that an expression makes; "" where it makes none that can be told."""
+    """Evaluate a messageExpression. Returns "" if it yields no usable message."""
     if program is None:
         return ""
     try:

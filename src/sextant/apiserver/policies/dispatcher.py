@@ -1,4 +1,4 @@
-"""Which policies are asked about a write, with which parameters, and what they see of it."""
+"""Selects the policies, bindings and parameters that apply to a request, and builds their CEL variables."""
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -20,7 +20,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class Asked(NamedTuple):
-    """One policy with one binding and one parameter; or why it cannot be asked."""
+    """One policy invocation: a policy, a binding and a parameter, or the error that prevents it."""
 
     policy: Compiled
     binding: JSONObject | None
@@ -31,7 +31,7 @@ class Asked(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Asking:
-    """What both kinds of policies need."""
+    """The dispatcher shared by validating and mutating admission policies."""
 
     configured: Mapping[str, Followed]
     matcher: Matcher
@@ -40,7 +40,7 @@ class Asking:
     authorizer: Authorizer
 
     async def about(self, request: AdmissionRequest, kind: str, policies: Policies) -> AsyncIterator[Asked]:
-        """Yield what is to be asked, in the order of names. ``kind`` is "validating" or "mutating"."""
+        """Yield the policy invocations for a request, sorted by name. ``kind`` is "validating" or "mutating"."""
         bindings: dict[str, list[JSONObject]] = {}
         for binding in self.configured[f"{kind}admissionpolicybindings"].all():
             bindings.setdefault(str(binding["spec"].get("policyName")), []).append(binding)
@@ -79,13 +79,13 @@ class Asking:
             yield Asked(policy, binding, seen, parameter)
 
     async def _is_within(self, narrowed: JSONObject, request: AdmissionRequest) -> bool:
-        """Whether a binding is about the write; one without rules is about all that its policy is."""
+        """Whether a binding matches the request. A binding without rules matches whatever its policy matches."""
         everything = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"]}
         rules: Sequence[JSONObject] = narrowed.get("resourceRules") or [everything]
         return await self.matcher.match({**narrowed, "resourceRules": rules}, request, "resourceRules") is not None
 
     async def values(self, asked: Asked, request: AdmissionRequest, new: JSONObject | None) -> dict[str, Any]:
-        """Return what expressions may look at; ``new`` is in the version that the policy asks for."""
+        """Return the CEL variables of an invocation. ``new`` is in the version that the policy matched."""
         old = await self.versions.convert(request.old, request.registered, asked.registered)
         found = variables_of(request, asked.registered, new, old, self.authorizer)
         is_namespace = request.registered.key == ("", "v1", "namespaces")
@@ -97,10 +97,10 @@ class Asking:
 
 
 def applies(policy: Compiled, values: Mapping[str, Any]) -> bool:
-    """Whether the match conditions of a policy hold.
+    """Whether a policy's match conditions are true.
 
     Raises:
-        EvaluationError: that cannot be said.
+        EvaluationError: they cannot be evaluated.
 
     """
     return Conditions.of(policy.spec).hold(values, policy.program)

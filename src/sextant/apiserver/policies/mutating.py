@@ -1,4 +1,4 @@
-"""MutatingAdmissionPolicy: changes what is written, by patches or by applying a part of the object."""
+"""MutatingAdmissionPolicy: mutates objects with JSON patches or apply configurations."""
 
 from typing import Any, Final
 
@@ -23,7 +23,7 @@ _IDENTITY: Final = ("apiVersion", "kind")
 
 
 class MutatingPolicies(PassivePlugin):
-    """Policies follow one after the other; each sees what those before it changed."""
+    """Runs mutating policies in sequence; each sees the changes of the previous ones."""
 
     name = "MutatingAdmissionPolicy"
 

@@ -12,21 +12,21 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class ConfigurationError(SextantError):
-    """A policy or its binding cannot be followed as it is written."""
+    """A policy or its binding is misconfigured."""
 
 
 class Parameters:
-    """Finds them among everything that is served."""
+    """Resolves a binding's paramRef among all served resources."""
 
     def __init__(self, registry: ResourceRegistry, live: LiveObjects) -> None:
         self._registry = registry
         self._live = live
 
     async def of(self, policy: JSONObject, binding: JSONObject, namespace: str) -> Sequence[JSONObject | None]:
-        """Return what to ask the policy about, once each; one None where it has no parameters.
+        """Return the parameter objects to evaluate the policy with, or a single None if it takes none.
 
         Raises:
-            ConfigurationError: there is none, and the binding does not want to go on without.
+            ConfigurationError: none is found, and parameterNotFoundAction is Deny.
 
         """
         kind, wanted = policy["spec"].get("paramKind"), binding["spec"].get("paramRef")

@@ -1,4 +1,4 @@
-"""Writes into a ValidatingAdmissionPolicy's status where its expressions do not fit the kinds that it names."""
+"""Type-checks a ValidatingAdmissionPolicy against the kinds it matches, and writes warnings to its status."""
 
 import asyncio
 import itertools
@@ -25,7 +25,7 @@ _log = logging.getLogger("sextant.apiserver.policies")
 
 
 class TypeChecking:
-    """The warnings change no verdict. Kinds matched by a wildcard are not checked."""
+    """The type-checking controller. Warnings do not affect admission, and wildcard matches are not checked."""
 
     def __init__(self, registry: ResourceRegistry, custom_schema: CustomSchema) -> None:
         self._registry = registry
@@ -89,7 +89,7 @@ def _mismatches(policy: Compiled) -> Iterator[tuple[str, CompileError]]:
 
 
 def _inlined(schema: JSONObject, within: tuple[str, ...]) -> JSONObject:
-    """Return a schema without references; where it contains itself, anything goes."""
+    """Return a schema with its references inlined. A recursive reference accepts any value."""
     if reference := (schema.get("allOf") or [schema])[0].get("$ref"):
         return {} if reference in within else _inlined(schemas.resolve(reference), (*within, reference))
     below = {

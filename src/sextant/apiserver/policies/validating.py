@@ -1,4 +1,4 @@
-"""ValidatingAdmissionPolicy: refuses, or warns of, what breaks its rules."""
+"""ValidatingAdmissionPolicy: denies or warns about requests that fail its validations."""
 
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
@@ -20,7 +20,7 @@ _CODES: Final = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge":
 
 
 class Finding(NamedTuple):
-    """What a policy has against a write."""
+    """A failed validation of a policy."""
 
     message: str
     reason: str = "Invalid"
@@ -28,7 +28,7 @@ class Finding(NamedTuple):
 
 
 class ValidatingPolicies(PassivePlugin):
-    """All that match are asked; the first refusal is told."""
+    """Evaluates all matching validating policies and reports the first denial."""
 
     name = "ValidatingAdmissionPolicy"
 

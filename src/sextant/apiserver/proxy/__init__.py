@@ -1,1 +1,1 @@
-"""Passing requests on to other servers: kubelets, pods and services."""
+"""Proxying of requests to kubelets, pods and services."""

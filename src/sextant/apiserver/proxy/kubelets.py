@@ -1,4 +1,4 @@
-"""Connections to kubelets: where a node's kubelet listens, and requests to it with the API server's own certificate."""
+"""The kubelet client: finds a node's kubelet endpoint and connects with the API server's client certificate."""
 
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -29,7 +29,7 @@ class Kubelet:
 
 
 class Kubelets:
-    """The kubelets of the cluster; connections are kept and shared."""
+    """Clients for the cluster's kubelets, with pooled connections."""
 
     def __init__(self, objects: ObjectLookup, tls: ClientTLS | None, clock: Clock) -> None:
         self._objects = objects
@@ -54,9 +54,9 @@ class Kubelets:
         return await self._at(url, self._tls)
 
     async def backend(self, url: str) -> Kubelet:
-        """Any other server a proxy request names, a pod or an endpoint of a service.
+        """Return a client for a proxied pod or service endpoint.
 
-        As upstream, its certificate is not looked at: nothing says who should be there.
+        As upstream, its certificate is not verified, because there is no expected identity.
         """
         return await self._at(url, ClientTLS(insecure=True) if url.startswith("https:") else None)
 

@@ -1,6 +1,6 @@
-"""Links of pages that come through a proxy path: those to the page's own server lead through the proxy again.
+"""Rewrites links in proxied HTML pages, so that links to the backend go through the proxy path.
 
-Promises: one pass, bounded work per tag, and a page that cannot be read as HTML stays as it is. Upstream counterpart:
+It makes one pass with bounded work per tag, and leaves unparsable pages unchanged. Upstream counterpart:
 apimachinery/pkg/util/proxy.Transport.
 """
 
@@ -46,14 +46,17 @@ _ATTRIBUTE = re.compile(r"""(\s)([A-Za-z-]{1,32})(\s*=\s*)("[^"]*"|'[^']*'|[^\s"
 
 
 class ProxiedLinks:
-    """``prefix`` is the proxy's path, ``hosts`` are the names of the server behind it, its address and the one asked for."""
+    """Rewrites links for one backend.
+
+    ``prefix`` is the proxy path; ``hosts`` are its address and the requested host.
+    """
 
     def __init__(self, prefix: str, hosts: frozenset[str]) -> None:
         self._prefix = prefix.rstrip("/")
         self._hosts = hosts
 
     def rewritten(self, link: str) -> str:
-        """The link as it works from outside."""
+        """Return the link rewritten to go through the proxy."""
         try:
             parts = urlsplit(link)
         except ValueError:
@@ -99,7 +102,7 @@ class ProxiedLinks:
 
 
 def unzipped(body: bytes) -> bytes | None:
-    """The contents of a compressed page; None where it is none, or too large."""
+    """Decompress a page. Returns None if the data is invalid or too large."""
     try:
         unpacked = zlib.decompressobj(_GZIP)
         text = unpacked.decompress(body, MAX_PAGE_BYTES)

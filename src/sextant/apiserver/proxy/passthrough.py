@@ -1,4 +1,4 @@
-"""Passing a request on to another server: bodies piece by piece, upgrades byte for byte."""
+"""Reverse proxy: streams bodies and tunnels upgraded connections."""
 
 import asyncio
 import contextlib
@@ -43,7 +43,7 @@ class UnreachableError(StatusError):
 
 
 class Upstream(Protocol):
-    """Where a request goes, and how errors name it."""
+    """The target of a proxied request, and its name in error messages."""
 
     @property
     def transport(self) -> Transport: ...
@@ -61,7 +61,7 @@ def forwarded_headers(headers: Headers) -> list[tuple[str, str]]:
 
 
 async def forward_upgrade(context: RequestContext, upstream: Upstream, target: str, *, added: Fields = ()) -> Reply:
-    """Repeat the upgrade upstream and join the two connections; the handshake's answer passes unchanged.
+    """Forward an upgrade request and tunnel the two connections. The handshake response is passed on unchanged.
 
     Raises:
         StatusError: 400, the request is no upgrade; else what the upstream server answered.
@@ -105,7 +105,7 @@ async def join(near: RawStream, far: RawStream) -> None:
 
 
 class _EndError(SextantError):
-    """One direction has ended: ends the other as well."""
+    """One direction of a tunnel has ended, which cancels the other."""
 
 
 async def _copy(source: RawStream, sink: RawStream) -> None:
@@ -124,7 +124,7 @@ async def forward(
     added: Fields = (),
     refuse_redirects: bool = False,
 ) -> Reply:
-    """Repeat a request upstream and stream the reply. ``checked``: a failure becomes a Status instead of passing as it is.
+    """Forward a request and stream the response. With ``checked``, an error response is converted to a Status.
 
     Raises:
         StatusError: the upstream server cannot be reached, or ``checked`` and it failed.
@@ -152,7 +152,7 @@ async def forward(
 
 
 async def forward_page(context: RequestContext, upstream: Upstream, target: str, prefix: str) -> Reply:
-    """Repeat a request upstream; redirects and links of HTML pages lead back through the proxy path ``prefix``."""
+    """Forward a request, rewriting redirects and HTML links to go through the proxy path ``prefix``."""
     reply = await forward(context, upstream, target)
     assert isinstance(reply, Response)
     hosts = frozenset({urlsplit(upstream.url).netloc, context.request.headers.get("host")})
@@ -166,7 +166,7 @@ async def forward_page(context: RequestContext, upstream: Upstream, target: str,
 
 
 async def _rewrite_page(reply: Response, links: ProxiedLinks, encoding: str) -> None:
-    """Rewrite a page in place; one that is too large, or packed in an unknown way, passes as it is."""
+    """Rewrite a page's links in place. Oversized pages and unknown content encodings are left unchanged."""
     assert not isinstance(reply.body, bytes)
     source = aiter(reply.body)
     body = b""
@@ -206,7 +206,7 @@ async def _error_text(stream: ClientStream) -> bytes:
 
 
 def answered(code: int, body: bytes) -> StatusError:
-    """What a kubelet answered, as a Status of our own."""
+    """Convert a kubelet's error response to a StatusError."""
     text = body.decode(errors="replace").strip() or f"the server responded with the status code {code}"
     if code == 400:
         return bad_request(text)

@@ -1,1 +1,1 @@
-"""One request: its path, user and body, the form of its reply, and the chain that it passes."""
+"""Request handling: URL parsing, users, bodies, content negotiation and the handler chain."""

@@ -1,4 +1,4 @@
-"""From a request to what an authorizer decides on, and the words of a refusal."""
+"""The authorizer interface, its request attributes and the Forbidden error."""
 
 from dataclasses import dataclass
 from typing import Protocol
@@ -12,7 +12,7 @@ from sextant.apiserver.request.user import UserInfo
 
 @dataclass(frozen=True, slots=True)
 class Attributes:
-    """What an authorizer decides on."""
+    """The attributes of a request that an authorizer decides on."""
 
     user: UserInfo
     verb: str
@@ -60,7 +60,7 @@ def attributes_of(ctx: RequestContext) -> Attributes:
 
 
 def refusal(attributes: Attributes, reason: str) -> StatusError:
-    """403 in Kubernetes' words."""
+    """Return the 403 Forbidden error with Kubernetes' message."""
     user = f'User "{attributes.user.name}"'
     suffix = f": {reason}" if reason else ""
     if not attributes.is_resource:

@@ -1,4 +1,4 @@
-"""Request bodies: from JSON or YAML bytes to a document of the expected kind, with Kubernetes' refusals and warnings."""
+"""Decoding of request bodies into documents of the expected kind, with Kubernetes' errors and warnings."""
 
 from typing import Any
 
@@ -88,7 +88,7 @@ async def read_object(ctx: RequestContext, api_version: str, kind: str) -> JSONO
 
 
 async def read_resource(ctx: RequestContext, registered: RegisteredResource) -> JSONObject:
-    """The body as an object of a resource: decoded, its unknown fields gone, complaints raised or turned into warnings."""
+    """Decode the body as an object of a resource, prune unknown fields and apply field validation."""
     resource, body = registered.resource, await read_body(ctx)
     try:
         document, duplicates = parse(body, content_type(ctx))
@@ -108,7 +108,7 @@ async def read_resource(ctx: RequestContext, registered: RegisteredResource) -> 
 
 
 def clean(obj: JSONObject, registered: RegisteredResource) -> tuple[list[str], list[DecodeError]]:
-    """Bring a document into its kind's shape in place; the unknown fields removed, and the values of wrong types.
+    """Prune a document in place; return the removed unknown fields and the type errors.
 
     Raises:
         StatusError: 400, it is nested too deeply.
@@ -126,7 +126,7 @@ def clean(obj: JSONObject, registered: RegisteredResource) -> tuple[list[str], l
 
 
 def fill_defaults(obj: JSONObject, registered: RegisteredResource) -> None:
-    """Set defaults in place: those of code, and those of a custom resource's schema."""
+    """Apply defaults in place: those of a built-in kind, or those of a custom resource's schema."""
     registered.defaults(obj)
     schema = None if registered.typed else registered.schema()
     if schema is not None:
@@ -209,7 +209,7 @@ def expect_kind(document: Any, api_version: str, kind: str, *, default: bool) ->
 
 
 def manager_of(ctx: RequestContext) -> str:
-    """Who is recorded as the manager of the fields of a write: the parameter, else the program's name."""
+    """Return the field manager of a write: the ``fieldManager`` parameter, or else the User-Agent's program name."""
     named = ctx.param("fieldManager")
     if named:
         return named
@@ -217,7 +217,7 @@ def manager_of(ctx: RequestContext) -> str:
 
 
 def _beginning(body: bytes) -> str:
-    """The first bytes of a body, as they are where they look like JSON."""
+    """Return the first bytes of a body for an error message, verbatim if they look like JSON."""
     if not body:
         return "<empty>"
     start = body[:_SHOWN_BYTES]

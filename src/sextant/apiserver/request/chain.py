@@ -1,6 +1,6 @@
-"""The way of a request: take apart, authenticate, authorize, dispatch, and dress the reply.
+"""The handler chain: parse the request, authenticate, authorize, dispatch and finish the response.
 
-Every failure leaves as a Status; nothing a handler raises reaches the transport.
+Every failure becomes a Status; no exception reaches the transport.
 """
 
 import asyncio
@@ -111,7 +111,7 @@ class HandlerChain:
         return await self._inner(ctx)
 
     async def authenticate(self, request: Request) -> UserInfo:
-        """Who the request comes from.
+        """Return the authenticated user of a request.
 
         Raises:
             StatusError: 401.
@@ -148,7 +148,7 @@ class HandlerChain:
 
 
 async def _hear_out(request: Request) -> None:
-    """Let a client finish its body before it is refused: curl, while it still sends, takes an answer for a broken stream."""
+    """Drain the body before rejecting a request. curl treats a response during its upload as a broken stream."""
     if request.method not in _WITH_BODIES:
         return
     heard = 0

@@ -1,4 +1,4 @@
-"""What passes along the handler chain."""
+"""The per-request context passed along the handler chain."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -28,9 +28,9 @@ class RequestContext:
 
     audit_annotations: dict[str, str] = field(default_factory=dict)
     body: bytes = b""
-    """Once a handler has read it."""
+    """The request body, set once a handler has read it."""
     on_reply: list[Callable[[Reply], None]] = field(default_factory=list)
-    """Called with the reply, a failure's too, before it is sent."""
+    """Callbacks that receive the response, including an error response, before it is sent."""
 
     def param(self, name: str, default: str = "") -> str:
         """The first value of a query parameter."""
@@ -38,7 +38,7 @@ class RequestContext:
         return values[0] if values else default
 
     def warn(self, text: str) -> None:
-        """Add a warning once; more than a reply's headers can carry are dropped."""
+        """Add a warning, ignoring duplicates and any beyond the response's header limit."""
         if len(self.warnings) < MAX_WARNINGS and text not in self.warnings:
             self.warnings.append(text[:MAX_WARNING_LENGTH])
 

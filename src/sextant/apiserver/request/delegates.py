@@ -1,4 +1,4 @@
-"""Group versions that are served by something else than the registry: extension API servers."""
+"""Group versions that are delegated to extension API servers instead of the registry."""
 
 from dataclasses import dataclass
 
@@ -23,9 +23,10 @@ class ListedResource(msgspec.Struct, rename="camel", frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Delegate:
-    """``handle`` gets every authorized request at and below /apis/GROUP/VERSION.
+    """A delegated group version. ``handle`` receives every authorized request under /apis/GROUP/VERSION.
 
-    ``resources`` is None while they are unknown, which discovery shows as stale. The OpenAPI documents are JSON, or empty.
+    ``resources`` is None while they are unknown, which discovery shows as stale. The OpenAPI documents are JSON, or
+    empty.
     """
 
     group: str
@@ -39,7 +40,10 @@ class Delegate:
 
 
 class Delegates:
-    """The delegates by group and version; one that is put hides one that is mounted. ``generation`` counts the changes."""
+    """The delegates by group and version.
+
+    One registered with ``put`` overrides a mounted one. ``generation`` increases with every change.
+    """
 
     def __init__(self) -> None:
         self._delegates: dict[tuple[str, str], Delegate] = {}
@@ -67,7 +71,7 @@ class Delegates:
         return self._delegates.get((group, version)) or self._mounted.get((group, version))
 
     def all(self) -> list[Delegate]:
-        """Those to announce. Of a group that is put no mounted version is, or clients might prefer it."""
+        """Return the delegates for discovery. A group with a ``put`` delegate omits its mounted versions."""
         taken = {group for group, _ in self._delegates}
         return [
             *(delegate for delegate in self._mounted.values() if delegate.group not in taken),

@@ -1,4 +1,4 @@
-"""Which form a reply takes: Accept with its q-values and parameters, JSON, YAML or protobuf, pretty, compressed."""
+"""Content negotiation: the Accept header, JSON, YAML or protobuf, pretty-printing and compression."""
 
 from dataclasses import dataclass, field
 
@@ -36,7 +36,10 @@ class MediaRange:
 
 @dataclass(frozen=True, slots=True)
 class Accepted:
-    """The form agreed on. ``transform`` is "", "Table", "PartialObjectMetadata" or "PartialObjectMetadataList"."""
+    """The negotiated response format.
+
+    ``transform`` is "", "Table", "PartialObjectMetadata" or "PartialObjectMetadataList".
+    """
 
     media_type: str = JSON
     transform: str = ""
@@ -49,7 +52,7 @@ class Accepted:
         return f"{self.media_type};as={self.transform};g=meta.k8s.io;v={self.version}"
 
     def is_like(self, other: "Accepted") -> bool:
-        """Whether both ask for the same part of the document."""
+        """Whether both formats ask for the same transform of the document."""
         return (self.transform, self.version) == (other.transform, other.version)
 
 
@@ -60,13 +63,13 @@ def parse_accept(header: str) -> list[MediaRange]:
 
 
 def negotiate(header: str, *, transforms: bool = False, protobuf: bool = True) -> Accepted:
-    """Choose the form of the reply.
+    """Negotiate the response format.
 
-    ``transforms``: whether tables and metadata can be had of it; ``protobuf``: whether the whole document has such a form.
-    Objects are kept as JSON, so clients that like JSON as much as protobuf get that.
+    ``transforms`` allows tables and partial metadata; ``protobuf`` allows protobuf for the whole document. Objects are
+    stored as JSON, so JSON wins a tie with protobuf.
 
     Raises:
-        StatusError: 406, nothing the client accepts is on offer.
+        StatusError: 406, no acceptable format is available.
 
     """
     clauses = parse_accept(header)
@@ -90,7 +93,7 @@ def negotiate(header: str, *, transforms: bool = False, protobuf: bool = True) -
 
 
 def form_of(ctx: RequestContext, registered: RegisteredResource) -> Accepted:
-    """The form in which the client wants the objects of a resource.
+    """Negotiate the response format for the objects of a resource.
 
     Raises:
         StatusError: 406.
@@ -106,7 +109,7 @@ def object_reply(ctx: RequestContext, obj: JSONObject, code: int = 200) -> Respo
 
 
 def document_reply(ctx: RequestContext, obj: JSONObject, accepted: Accepted, code: int = 200) -> Response:
-    """Reply with a document in a form agreed on."""
+    """Respond with a document in an already negotiated format."""
     if accepted.media_type == PROTOBUF:
         return Response(code, [("content-type", accepted.content_type)], encode_envelope(obj))
     if accepted.media_type == YAML:

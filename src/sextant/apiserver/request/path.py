@@ -1,4 +1,4 @@
-"""What a URL asks for, by Kubernetes' rules (RequestInfoFactory)."""
+"""Parsing of request URLs into verb, resource, namespace and name, like Kubernetes' RequestInfoFactory."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -22,10 +22,11 @@ _LEGACY_VERBS = frozenset({"watch", "proxy"})
 
 @dataclass(frozen=True, slots=True)
 class RequestInfo:
-    """A request taken apart. For a non-resource request only ``verb`` (the method, lower case) and ``path`` are set.
+    """A parsed request. A non-resource request has only ``verb`` (the lower-case method) and ``path``.
 
     ``name`` is also set for list, watch and deletecollection when the field selector fixes ``metadata.name``; RBAC's
-    resourceNames rely on it. ``parts`` is the whole path behind namespace and version: resource, name, subresource, rest.
+    resourceNames rely on it. ``parts`` is the whole path behind namespace and version: resource, name, subresource,
+    rest.
     """
 
     is_resource: bool
@@ -52,7 +53,7 @@ class RequestInfo:
 
 
 def resolve(method: str, path: str, query: Mapping[str, list[str]]) -> RequestInfo:
-    """Take a request apart. ``path`` is percent-encoded, ``query`` decoded."""
+    """Parse a request into a RequestInfo. ``path`` is percent-encoded; ``query`` is decoded."""
     decoded = unquote(path)
     segments = [unquote(part) for part in path.strip("/").split("/")]
     prefix = segments[0]

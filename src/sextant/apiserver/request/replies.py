@@ -1,4 +1,4 @@
-"""Replies of the edges: JSON documents, and the choice of a media type for documents that have several."""
+"""Response helpers for non-resource endpoints: JSON documents, ETags and media type selection."""
 
 import hashlib
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""The tables by which everything that is not a plain object plugs into the server."""
+"""Routing tables for subresources, virtual resources, non-resource paths and middleware."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -13,15 +13,15 @@ SubresourceHandler = Callable[[RequestContext, RegisteredResource], Awaitable[Re
 
 @dataclass(slots=True)
 class Routes:
-    """The tables the edges fill.
+    """The routing tables in which the server's features register their handlers.
 
-    ``subresources``: (group, plural, subresource) -> handler, asked before the core's own "status"; the plural "*" serves the
-    subresource of every resource of the group, ("*", "*", name) of every resource. ``resources``: (group, plural) -> handler
-    for virtual resources without a store (reviews, token requests); it sees every verb. ``namespaced``: those of them that are
-    asked for within a namespace.
-    ``paths``: non-resource paths; an entry ending in "/" serves everything below it, the longest match wins.
-    ``middlewares`` wrap the handler after authentication and before authorization, first one outermost (impersonation).
-    ``readiness``: named checks of /readyz; each returns None when good, else the reason.
+    ``subresources``: (group, plural, subresource) -> handler, asked before the core's own "status"; the plural "*"
+    serves the subresource of every resource of the group, ("*", "*", name) of every resource. ``resources``: (group,
+    plural) -> handler for virtual resources without a store (reviews, token requests); it sees every verb.
+    ``namespaced``: those of them that are asked for within a namespace. ``paths``: non-resource paths; an entry ending
+    in "/" serves everything below it, the longest match wins. ``middlewares`` wrap the handler after authentication and
+    before authorization, first one outermost (impersonation). ``readiness``: named checks of /readyz; each returns None
+    when good, else the reason.
     """
 
     subresources: dict[tuple[str, str, str], SubresourceHandler] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""What is served right now, in discovery's order: the registered resources and those that only answer."""
+"""The currently served resources, stored and virtual, in discovery order."""
 
 import base64
 import hashlib
@@ -22,7 +22,7 @@ class ServedVersion:
 
     @property
     def priorities(self) -> tuple[int, int]:
-        """Of the group and of the version; the highest is listed first."""
+        """Return the group's and the version's priority. Discovery lists the highest first."""
         if self.delegate is None:
             return local_priorities(self.group)
         return self.delegate.group_priority, self.delegate.version_priority
@@ -76,7 +76,7 @@ class ServedResources:
         return sorted(resource.subresources, key=lambda entry: entry.name)
 
     def storage_version_hash(self, resource: Resource) -> str:
-        """The mark by which clients notice a change of the storage version; "" for what is not stored."""
+        """Return discovery's storageVersionHash, or "" for a resource that is not stored."""
         if not resource.persistent:
             return ""
         stored = _storage_resource(self._registry, resource)

@@ -1,4 +1,4 @@
-"""Requests counted and timed, under kube-apiserver's names and labels."""
+"""Request count and latency metrics, with kube-apiserver's names and labels."""
 
 from typing import Final
 
@@ -15,11 +15,11 @@ _DURATION: Final = "apiserver_request_duration_seconds"
 
 
 class RequestStats:
-    """A resource becomes a label once it has answered with success, so that made-up paths add no series."""
+    """Request metrics. A resource is used as a label only after a successful request, which bounds cardinality."""
 
     def __init__(self, requests: dict[tuple[str, str, int], int] | None = None) -> None:
         self.requests = {} if requests is None else requests
-        """By verb, resource and code."""
+        """Request counts by verb, resource and status code."""
         self._served: set[tuple[str, ...]] = set()
         self._meter = Meter()
         self._total = self._meter.counter("apiserver_request_total", "Requests answered.", "code", *_LABELS)

@@ -1,4 +1,4 @@
-"""Who a request comes from."""
+"""The authenticated user and the authenticator interface."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -18,9 +18,9 @@ class UserInfo:
 
 
 IN_PROCESS = "in-process"
-"""The address of callers that need no socket."""
+"""The remote address of in-process callers."""
 NOBODY = UserInfo("")
-"""Whose credentials were refused."""
+"""The user recorded for a request whose authentication failed."""
 ANONYMOUS = UserInfo("system:anonymous", groups=("system:unauthenticated",))
 
 # Who the server itself is when it writes (bootstrap objects, allocators).

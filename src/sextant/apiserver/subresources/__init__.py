@@ -1,4 +1,4 @@
-"""Subresources that are more than a part of their object: binding, eviction, scale, tokens, logs, streams, proxies.
+"""Subresources with their own handlers: binding, eviction, scale, token, log, streams and proxy.
 
-Promises: each answers as kube-apiserver does or refuses with a Status that says what is missing.
+Each responds as kube-apiserver does, or returns a Status that says what is unsupported.
 """

@@ -22,7 +22,7 @@ _OPTION_KINDS = {
 
 
 def admit_connections(routes: Routes, admission: AdmissionChain) -> None:
-    """Put admission before the installed handlers."""
+    """Wrap the installed connect handlers with admission."""
     for (plural, name), kind in _OPTION_KINDS.items():
         routes.subresources["", plural, name] = partial(
             _admitted, routes.subresources["", plural, name], kind, admission

@@ -1,4 +1,4 @@
-"""A log as WebSocket messages, for clients that can read nothing else. Upstream counterpart: ``wsstream.Reader``."""
+"""Streams a log over a WebSocket. Upstream counterpart: ``wsstream.Reader``."""
 
 import base64
 

@@ -1,4 +1,4 @@
-"""pods/binding and bindings, pods/eviction, and what pods cannot do here yet."""
+"""The pods/binding, bindings and pods/eviction endpoints."""
 
 from dataclasses import replace
 
@@ -32,7 +32,7 @@ DISRUPTION_TARGET = "DisruptionTarget"
 
 
 class PodSubresources:
-    """Handlers that write pods on behalf of schedulers and drainers."""
+    """Handlers of pod binding and eviction."""
 
     def __init__(self, registry: ResourceRegistry, environment: Environment) -> None:
         self._registry = registry
@@ -100,7 +100,7 @@ class PodSubresources:
     async def _mark_disrupted(
         self, context: RequestContext, registered: RegisteredResource, options: DeleteOptions
     ) -> DeleteOptions:
-        """Note on the pod why it ends; returns the options for its deletion after that."""
+        """Set the pod's DisruptionTarget condition; return the options for the deletion that follows."""
         now = meta.rfc3339(context.clock.now())
 
         async def transform(pod: JSONObject | None) -> JSONObject:
@@ -169,10 +169,10 @@ def _check_binding(binding: JSONObject) -> None:
 
 
 def bound(pod: JSONObject, binding: JSONObject, now: str) -> JSONObject:
-    """The pod on its node.
+    """Return the pod bound to the binding's node.
 
     Raises:
-        StatusError: 409, it goes away, is on a node already, waits behind gates, or is another pod of that name.
+        StatusError: 409, the pod is terminating, already bound, has scheduling gates or has another uid.
 
     """
     name, spec, metadata = meta.name(pod), pod["spec"], pod["metadata"]
@@ -199,7 +199,7 @@ def bound(pod: JSONObject, binding: JSONObject, now: str) -> JSONObject:
 
 
 def disrupted(pod: JSONObject, now: str) -> JSONObject:
-    """The pod with the condition by which its owner tells an eviction from a failure."""
+    """Return the pod with the DisruptionTarget condition, which distinguishes an eviction from a failure."""
     status = pod.setdefault("status", {})
     conditions = status.get("conditions") or []
     if any(item.get("type") == DISRUPTION_TARGET and item.get("status") == "True" for item in conditions):
@@ -217,13 +217,13 @@ def disrupted(pod: JSONObject, now: str) -> JSONObject:
 
 
 def _goes_anyway(pod: JSONObject) -> bool:
-    """Whether the pod does no work that a budget protects."""
+    """Whether the pod can be evicted regardless of disruption budgets."""
     phase = (pod.get("status") or {}).get("phase")
     return phase in {"Succeeded", "Failed", "Pending", None} or meta.deletion_timestamp(pod) is not None
 
 
 def _is_spared(budget: JSONObject, pod: JSONObject) -> bool:
-    """Whether an unready pod may go without being counted, by the budget's policy for unhealthy pods."""
+    """Whether the budget's unhealthyPodEvictionPolicy lets an unready pod be evicted without being counted."""
     conditions = (pod.get("status") or {}).get("conditions") or []
     is_ready = any(item.get("type") == "Ready" and item.get("status") == "True" for item in conditions)
     if is_ready:
@@ -236,10 +236,10 @@ def _is_spared(budget: JSONObject, pod: JSONObject) -> bool:
 
 
 def charged(budget: JSONObject, pod_name: str, now: str) -> JSONObject:
-    """The budget with one disruption fewer.
+    """Return the budget with one fewer disruption allowed.
 
     Raises:
-        StatusError: 429, none is left or the budget has not been looked at since it changed.
+        StatusError: 429, none is allowed or the budget's status is out of date.
 
     """
     status = budget.setdefault("status", {})

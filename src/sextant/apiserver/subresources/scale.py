@@ -1,6 +1,6 @@
-"""The scale subresource: autoscaling/v1 Scale as a view of another object.
+"""The scale subresource: an autoscaling/v1 Scale view of its parent object.
 
-The core's own GET, PUT and PATCH serve it: the view looks to them like a resource whose store reads and writes the parent.
+The generic GET, PUT and PATCH handlers serve it through a store that reads and writes the parent.
 """
 
 from collections.abc import Callable
@@ -43,7 +43,7 @@ _PATHS = {
 
 @dataclass(frozen=True, slots=True)
 class ScalePaths:
-    """Where the numbers lie in the parent."""
+    """The field paths of the replica counts and selector in the parent object."""
 
     spec_replicas: tuple[str, ...]
     status_replicas: tuple[str, ...]
@@ -89,7 +89,7 @@ class Scales:
 
 
 class ScaleStore:
-    """The part of a store that updates need, reading and writing the parent."""
+    """A minimal store for Scale updates that reads and writes the parent object."""
 
     def __init__(
         self, context: RequestContext, parent: RegisteredResource, paths: ScalePaths, environment: Environment
@@ -133,7 +133,7 @@ class ScaleStore:
 
 
 def scale_of(parent: JSONObject, paths: ScalePaths) -> JSONObject:
-    """The Scale that shows a parent."""
+    """Return the Scale of a parent object."""
     metadata = parent["metadata"]
     kept = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
     status: JSONObject = {"replicas": _number(parent, paths.status_replicas)}
@@ -151,10 +151,10 @@ def scale_of(parent: JSONObject, paths: ScalePaths) -> JSONObject:
 
 
 def apply_scale(parent: JSONObject, scale: JSONObject, paths: ScalePaths) -> JSONObject:
-    """The parent with the scale's number of replicas; a resourceVersion in the scale is a precondition.
+    """Return the parent with the Scale's replicas. A resourceVersion in the Scale is a precondition.
 
     Raises:
-        StatusError: 422, the number is negative or none.
+        StatusError: 422, replicas is negative or not a number.
 
     """
     replicas = (scale.get("spec") or {}).get("replicas") or 0
@@ -188,7 +188,7 @@ def _number(obj: JSONObject, path: tuple[str, ...]) -> int:
 
 
 def _selector(value: Any) -> str:
-    """A selector as text: custom resources keep it so, workloads keep a LabelSelector, replication controllers a map."""
+    """Return a selector as a string, given a string, a LabelSelector or a label map."""
     if isinstance(value, str):
         return value
     if not isinstance(value, dict):

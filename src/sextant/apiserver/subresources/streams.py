@@ -1,4 +1,4 @@
-"""pods/log, exec, attach, portforward and the three proxies."""
+"""The pod log, exec, attach and portforward subresources, and the pod, service and node proxies."""
 
 from dataclasses import replace
 from ipaddress import IPv6Address, ip_address
@@ -62,7 +62,7 @@ class Streams:
         return as_websocket(context.request, reply) if context.request.is_websocket and reply.status == 200 else reply
 
     async def execute(self, context: RequestContext, _registered: RegisteredResource) -> Reply:
-        """Run a command in a container, or attach to its own one."""
+        """Serve exec and attach."""
         await self._require_create(context)
         verb, pod = context.info.subresource, await self._pod(context)
         _require_running(pod, verb)
@@ -121,10 +121,10 @@ class Streams:
         raise service_unavailable(f'no endpoints available for service "{name}"')
 
     async def _require_create(self, context: RequestContext) -> None:
-        """Ask for "create" where a WebSocket's GET came in as "get": who may look at pods may not yet run things in them.
+        """Require the "create" verb for a WebSocket GET, so that read access to pods does not allow exec.
 
         Raises:
-            StatusError: 403, or 405 for a method that is neither.
+            StatusError: 403, or 405 for an unsupported method.
 
         """
         if context.info.verb == "create":
@@ -174,7 +174,7 @@ class Streams:
 
 
 def is_proxyable(host: str) -> bool:
-    """Whether an address that an object names may be dialled: never one that only means something on this machine."""
+    """Whether an address from an object may be proxied to. Host-local addresses such as loopback may not."""
     try:
         address = ip_address(host)
     except ValueError:

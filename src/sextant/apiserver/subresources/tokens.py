@@ -26,7 +26,7 @@ _PLURALS = {"Pod": "pods", "Secret": "secrets", "Node": "nodes"}
 
 
 class TokenRequests:
-    """Issues tokens."""
+    """Handles TokenRequests by issuing service-account tokens."""
 
     def __init__(
         self,

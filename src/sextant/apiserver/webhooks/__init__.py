@@ -1,1 +1,1 @@
-"""Servers of others that this one asks: about writes, and to convert custom resources."""
+"""Clients for admission webhooks and CRD conversion webhooks."""

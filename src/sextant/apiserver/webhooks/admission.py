@@ -41,13 +41,13 @@ class Hook(NamedTuple):
 
     @property
     def is_needed(self) -> bool:
-        """Whether a write fails that the webhook could not be asked about."""
+        """Whether the failurePolicy is Fail, so that a failed call rejects the request."""
         return self.settings.get("failurePolicy") != "Ignore"
 
 
 @dataclass(frozen=True, slots=True)
 class Webhooks:
-    """What both plug-ins need."""
+    """The dispatcher shared by the mutating and validating webhook plug-ins."""
 
     configured: Mapping[str, Followed]
     matcher: Matcher
@@ -56,12 +56,12 @@ class Webhooks:
     authorizer: Authorizer
 
     def of(self, plural: str) -> Iterator[Hook]:
-        """All webhooks of one kind of configuration, in the order in which they are asked."""
+        """Yield the webhooks of one configuration resource, in call order."""
         found = self.configured[plural].all()
         return (Hook(meta.name(obj), hook) for obj in found for hook in obj.get("webhooks") or [])
 
     async def seen_by(self, hook: Hook, request: AdmissionRequest) -> "Seen | None":
-        """Return the write as ``hook`` is to see it; None: it is not asked."""
+        """Return the request in the version that ``hook`` matches, or None if it does not match."""
         registered = await self.matcher.match(hook.settings, request)
         if registered is None:
             return None
@@ -80,10 +80,10 @@ class Webhooks:
         return seen if holds else None
 
     async def ask(self, hook: Hook, request: AdmissionRequest, seen: "Seen", *, may_patch: bool) -> list[Any]:
-        """Return the patch of a webhook that allows the write.
+        """Call a webhook and return its patch.
 
         Raises:
-            StatusError: it does not, or could not be asked although it must be.
+            StatusError: it denied the request, or the call failed and its failurePolicy is Fail.
 
         """
         if request.dry_run and hook.settings.get("sideEffects") not in ("None", "NoneOnDryRun"):
@@ -118,7 +118,7 @@ class Webhooks:
 
 
 class Seen(NamedTuple):
-    """A write in the version that a webhook asks for."""
+    """An admission request converted to the version that a webhook matches."""
 
     registered: RegisteredResource
     new: JSONObject | None
@@ -126,7 +126,7 @@ class Seen(NamedTuple):
 
 
 class ValidatingWebhooks(PassivePlugin):
-    """Asks all that match at once; the first refusal is told."""
+    """Calls all matching validating webhooks concurrently and reports the first denial."""
 
     name = "ValidatingAdmissionWebhook"
 
@@ -148,7 +148,7 @@ class ValidatingWebhooks(PassivePlugin):
 
 
 class MutatingWebhooks(PassivePlugin):
-    """Asks one after the other; each sees what those before it changed."""
+    """Calls mutating webhooks in sequence; each sees the changes of the previous ones."""
 
     name = "MutatingAdmissionWebhook"
 
@@ -173,7 +173,7 @@ class MutatingWebhooks(PassivePlugin):
         rounds.end(request)
 
     async def _apply(self, hook: Hook, request: AdmissionRequest, seen: Seen) -> bool:
-        """Ask, and change the object as the answer says; return whether that made a difference."""
+        """Call a webhook and apply its patch; return whether the object changed."""
         operations = await self._webhooks.ask(hook, request, seen, may_patch=True)
         if not operations:
             return False
@@ -191,10 +191,10 @@ class MutatingWebhooks(PassivePlugin):
 
 
 def _patched(obj: JSONObject, operations: list[Any], registered: RegisteredResource) -> JSONObject:
-    """Return the object with the patch, in the shape of its kind and with its defaults.
+    """Return the object patched, pruned and defaulted.
 
     Raises:
-        StatusError: 500, the patch does not fit, or what it makes is no such object.
+        StatusError: 500, the patch does not apply or its result is invalid.
 
     """
     try:

@@ -1,4 +1,4 @@
-"""Calls of webhooks: a document is sent as their ``clientConfig`` says, and the answer read."""
+"""The webhook HTTP client: posts a document as a ``clientConfig`` specifies and decodes the response."""
 
 import base64
 import binascii
@@ -24,11 +24,11 @@ _Key = tuple[str, str | None, str]
 
 
 class CallError(SextantError):
-    """A webhook could not be asked, or its answer is none."""
+    """A webhook call failed or returned an invalid response."""
 
 
 class WebhookCalls:
-    """Connections to webhooks; they are kept and shared."""
+    """An HTTP client for webhooks, with pooled connections."""
 
     def __init__(self, services: Services, clock: Clock) -> None:
         self._services = services
@@ -36,10 +36,10 @@ class WebhookCalls:
         self._clients: OrderedDict[_Key, HttpClient] = OrderedDict()
 
     async def ask(self, config: JSONObject, document: JSONObject, seconds: int) -> JSONObject:
-        """Post ``document`` and return the answer's.
+        """Post ``document`` and return the response document.
 
         Raises:
-            CallError: with words as Kubernetes has them.
+            CallError: the call failed; the message is Kubernetes'.
 
         """
         shown = _shown_url(config, seconds)
@@ -75,7 +75,7 @@ class WebhookCalls:
         return reply.status, reply.body
 
     async def _target(self, config: JSONObject) -> tuple[str, str, str]:
-        """Return where to connect to, whose name the certificate must have, and the path."""
+        """Return the address to connect to, the TLS server name and the path."""
         service = config.get("service")
         if service is None:
             parts = urlsplit(str(config.get("url", "")))
@@ -104,7 +104,7 @@ class WebhookCalls:
 
 
 def _certificates(bundle: str | None) -> bytes | None:
-    """Return the authorities to trust; None: those of the system."""
+    """Return the CA bundle to trust, or None for the system's."""
     if not bundle:
         return None
     try:
@@ -123,7 +123,7 @@ def _shown_url(config: JSONObject, seconds: int) -> str:
 
 
 def _refusal(status: int, body: bytes) -> str:
-    """Return what an HTTP error says: a status' message, else its text."""
+    """Return the message of an HTTP error: that of its Status, or else its body."""
     try:
         found: Any = orjson.loads(body)
     except orjson.JSONDecodeError:

@@ -1,4 +1,4 @@
-"""AdmissionReview: what webhooks are asked, and what their answers may say."""
+"""Building AdmissionReview requests and validating the responses."""
 
 import base64
 from dataclasses import dataclass
@@ -18,7 +18,7 @@ _GROUP: Final = "admission.k8s.io"
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A webhook's verdict. ``patch`` has the operations of a JSON patch."""
+    """A webhook's AdmissionResponse. ``patch`` holds JSON patch operations."""
 
     is_allowed: bool
     patch: list[Any]
@@ -35,7 +35,7 @@ class _Result(msgspec.Struct):
 
 
 class _Response(msgspec.Struct, rename="camel"):
-    """The types that an answer's fields must have."""
+    """The expected field types of an AdmissionResponse."""
 
     allowed: bool | None = None
     patch: str | None = None
@@ -45,10 +45,10 @@ class _Response(msgspec.Struct, rename="camel"):
 
 
 def ask(webhook: JSONObject, uid: str, request: JSONObject) -> JSONObject:
-    """Return the review to send, in the first version that the webhook reads.
+    """Build an AdmissionReview in the first supported version that the webhook accepts.
 
     Raises:
-        CallError: it reads none that is written here.
+        CallError: it accepts no supported version.
 
     """
     version = next(
@@ -65,7 +65,7 @@ def ask(webhook: JSONObject, uid: str, request: JSONObject) -> JSONObject:
 
 
 def read(review: JSONObject, asked: JSONObject, *, may_patch: bool) -> Answer:
-    """Return what a webhook answered to ``asked``.
+    """Parse a webhook's response to the review ``asked``.
 
     Raises:
         CallError: the answer breaks the protocol.
@@ -120,7 +120,7 @@ def _operations(patch: Any) -> list[Any]:
 
 
 def denial(name: str, result: JSONObject) -> StatusError:
-    """Return the refusal of a write as its sender sees it."""
+    """Return the error that the client gets when a webhook denies its request."""
     said = result.get("message") or result.get("reason")
     denied = f'admission webhook "{name}" denied the request'
     found = status.failure(

@@ -1,4 +1,4 @@
-"""Where the endpoints of services are: webhooks and API services are reached like that."""
+"""Resolution of Services to endpoints, for webhooks and APIServices."""
 
 import random
 from ipaddress import ip_address
@@ -11,7 +11,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class UnreachableServiceError(SextantError):
-    """A service is not there, or has nothing behind it. ``reason`` is that of an APIService's condition."""
+    """A Service does not exist or has no ready endpoints. ``reason`` is used in the APIService's condition."""
 
     def __init__(self, message: str, reason: str) -> None:
         super().__init__(message)
@@ -19,7 +19,7 @@ class UnreachableServiceError(SextantError):
 
 
 class Services:
-    """Looks up addresses when asked, so that a service's next endpoints are found as soon as they are ready."""
+    """Resolves a Service on every call, so that new endpoints are used as soon as they are ready."""
 
     def __init__(self, objects: LiveObjects, rng: random.Random) -> None:
         self._objects = objects
@@ -51,7 +51,7 @@ class Services:
         return self._rng.choice(ready)
 
     async def _in_slices(self, namespace: str, name: str, port_name: str) -> list[tuple[str, int]]:
-        """A service without a selector may have slices only."""
+        """Return a port's ready endpoints from EndpointSlices, which may be all that a selector-less Service has."""
         return [
             (endpoint["addresses"][0], port["port"])
             for endpoint_slice in await self._objects.list("discovery.k8s.io", "endpointslices", namespace)

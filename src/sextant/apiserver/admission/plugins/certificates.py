@@ -1,4 +1,4 @@
-"""Requests for certificates: they name who made them, and only those who may speak for a signer approve and sign."""
+"""Admission of certificate requests: records the requester, and authorizes approval and signing per signer."""
 
 import base64
 
@@ -18,7 +18,7 @@ _FILLED = ("username", "uid", "groups", "extra")
 
 
 class CertificateRequester(PassivePlugin):
-    """Upstream does this in the strategy of the kind, which knows the request's user there."""
+    """Records the requesting user in a certificate request. Upstream does this in the kind's strategy."""
 
     name = "CertificateRequester"
 
@@ -38,10 +38,10 @@ class CertificateRequester(PassivePlugin):
 
 
 class SignerPermission(PassivePlugin):
-    """Whoever approves or signs needs that verb on the signer; nobody asks a signer for the group that may do everything.
+    """Requires the approve or sign verb on the signer, and rejects certificate requests for system:masters.
 
-    Upstream: the plug-ins CertificateApproval, CertificateSigning, ClusterTrustBundleAttest and CertificateSubjectRestriction, and
-    the strategy of pods' requests.
+    Upstream: the plug-ins CertificateApproval, CertificateSigning, ClusterTrustBundleAttest and
+    CertificateSubjectRestriction, and the strategy of pods' requests.
     """
 
     name = "SignerPermission"

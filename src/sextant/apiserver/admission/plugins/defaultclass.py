@@ -50,7 +50,7 @@ class DefaultIngressClass(PassivePlugin):
 
 
 def default_of(classes: Sequence[JSONObject], marks: Sequence[str]) -> str:
-    """The class marked as default, "" for none: of several the newest, of equally new ones the first by name."""
+    """Return the default class, or "". Among several, the newest wins, then the first by name."""
     defaults = [item for item in classes if any(meta.annotations(item).get(mark) == "true" for mark in marks)]
     newest = max((meta.creation_timestamp(item) or "" for item in defaults), default="")
     return min((meta.name(item) for item in defaults if (meta.creation_timestamp(item) or "") == newest), default="")

@@ -1,4 +1,4 @@
-"""PersistentVolumeClaimResize: a claim grows only once it is bound, and only where its class allows it."""
+"""PersistentVolumeClaimResize: only a bound claim whose class allows expansion may grow."""
 
 from sextant.api.podresources import parse_list
 from sextant.apimachinery import meta, status

@@ -1,4 +1,4 @@
-"""Plug-ins for clusters whose tenants do not trust each other. All are off by default."""
+"""Admission plug-ins for multi-tenant hardening. All are off by default."""
 
 from sextant.apimachinery import field, meta, status
 from sextant.apimachinery.gvk import GroupKind, parse_api_version
@@ -9,7 +9,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class AlwaysPullImages(PassivePlugin):
-    """Nobody runs an image only because somebody else's credentials have pulled it."""
+    """Forces imagePullPolicy Always, so that a pod cannot use an image pulled with another user's credentials."""
 
     name = "AlwaysPullImages"
 
@@ -25,7 +25,7 @@ class AlwaysPullImages(PassivePlugin):
 
 
 class DenyPrivileged(PassivePlugin):
-    """What kube-apiserver does without ``--allow-privileged``."""
+    """Rejects privileged containers, like kube-apiserver without ``--allow-privileged``."""
 
     name = "DenyPrivileged"
 
@@ -39,7 +39,7 @@ class DenyPrivileged(PassivePlugin):
 
 
 class DenyServiceExternalIPs(PassivePlugin):
-    """With an external IP a service could draw anybody's traffic. Those in use may stay."""
+    """Rejects new ``externalIPs``, with which a Service could intercept any traffic. Existing ones may stay."""
 
     name = "DenyServiceExternalIPs"
 
@@ -50,7 +50,7 @@ class DenyServiceExternalIPs(PassivePlugin):
 
 
 class OwnerReferencesPermissionEnforcement(PassivePlugin):
-    """An owner reference can get an object deleted, or hold up its owner's deletion: both need the right to do so."""
+    """Requires permission to set owner references, which can delete an object or block its owner's deletion."""
 
     name = "OwnerReferencesPermissionEnforcement"
 

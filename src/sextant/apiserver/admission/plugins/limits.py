@@ -1,4 +1,4 @@
-"""LimitRanger: defaults for containers that ask for nothing, and bounds for those that ask for too much or too little."""
+"""LimitRanger: applies a LimitRange's default requests and limits, and enforces its bounds."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -97,7 +97,7 @@ def _compare(item: dict[str, Any], requests: ResourceList, limits: ResourceList)
 
 
 def _compare_claim(item: dict[str, Any], requests: ResourceList) -> Iterator[str]:
-    """Of a claim only the requests count."""
+    """Check a claim against a LimitRange item; only its requests are considered."""
     for name, least in sorted(parse_list(item.get("min")).items()):
         yield from _minimum(item["type"], name, least, requests, {})
     for name, most in sorted(parse_list(item.get("max")).items()):

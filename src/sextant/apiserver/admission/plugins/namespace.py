@@ -1,4 +1,4 @@
-"""NamespaceLifecycle: nothing is created in a namespace that is absent or going, and some namespaces stay."""
+"""NamespaceLifecycle: rejects creation in a missing or terminating namespace, and protects system namespaces."""
 
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource

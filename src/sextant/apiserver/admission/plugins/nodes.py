@@ -1,4 +1,4 @@
-"""Plug-ins around node conditions: new nodes begin tainted, pods tolerate short outages."""
+"""Admission plug-ins for node taints: TaintNodesByCondition and DefaultTolerationSeconds."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ DEFAULT_TOLERATION_SECONDS = 300
 
 
 class TaintNodesByCondition(PassivePlugin):
-    """A new node takes no pods until the node lifecycle controller has seen it ready."""
+    """Taints a new node as not ready until the node lifecycle controller sees it ready."""
 
     name = "TaintNodesByCondition"
 
@@ -23,7 +23,7 @@ class TaintNodesByCondition(PassivePlugin):
 
 
 class DefaultTolerationSeconds(PassivePlugin):
-    """Pods stay for five minutes on a node that is not ready or unreachable, unless they say otherwise."""
+    """Adds five-minute tolerations of the not-ready and unreachable taints to pods that have none."""
 
     name = "DefaultTolerationSeconds"
 

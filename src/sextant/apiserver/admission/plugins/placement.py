@@ -1,4 +1,4 @@
-"""Plug-ins about a pod and its node."""
+"""Admission plug-ins that relate a pod to its node: topology labels, resize checks and node selectors."""
 
 from collections.abc import Iterator
 
@@ -15,7 +15,7 @@ _NODE_SELECTOR = "scheduler.alpha.kubernetes.io/node-selector"
 
 
 class PodTopologyLabels(PassivePlugin):
-    """A pod gets the zone and region of the node it is bound to."""
+    """Copies the node's zone and region labels to a pod when it is bound."""
 
     name = "PodTopologyLabels"
 
@@ -62,7 +62,7 @@ class PodResizeValidator(PassivePlugin):
 
 
 class NodeDeclaredFeatureValidator(PassivePlugin):
-    """Refuses a resize of a kind that the pod's node does not say it can do."""
+    """Rejects a resize that needs a feature which the pod's node does not declare."""
 
     name = "NodeDeclaredFeatureValidator"
 

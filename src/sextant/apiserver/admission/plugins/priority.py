@@ -1,4 +1,4 @@
-"""Priority: the class named by a pod becomes its number and its preemption policy; there is at most one default class."""
+"""Priority: resolves a pod's priority and preemption policy from its class, and allows only one default class."""
 
 from typing import Any
 
@@ -72,7 +72,7 @@ class Priority(PassivePlugin):
         return found
 
     def _keep(self, request: AdmissionRequest) -> None:
-        """An update that does not mention what was computed keeps it."""
+        """Preserve the resolved priority fields when an update omits them."""
         before = (request.old or {}).get("spec") or {}
         spec = request.spec()
         for key in ("priority", "preemptionPolicy"):

@@ -1,4 +1,4 @@
-"""StorageObjectInUseProtection: a claim or volume that is deleted stays while it is in use; a controller then lets it go."""
+"""StorageObjectInUseProtection: adds the finalizer that delays deleting a claim or volume while it is in use."""
 
 from sextant.apimachinery.meta import finalizers
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin

@@ -1,7 +1,7 @@
-"""ResourceQuota: refuses what would exceed a namespace's quotas, and keeps their status up to date.
+"""ResourceQuota: rejects writes that would exceed a namespace's quotas, and updates the quotas' status.
 
-Usage is counted from the objects that exist, plus what writes under way have reserved; so a deletion frees its share at once.
-Does not: share reservations between several API servers.
+Usage is the existing objects plus the reservations of in-flight writes, so a deletion frees quota at once. Reservations
+are not shared between API servers.
 """
 
 from functools import partial
@@ -60,7 +60,7 @@ class ResourceQuota(PassivePlugin):
                 await self._publish(quota, parse_list(quota["spec"]["hard"]), used)
 
     def _release(self, uid: str) -> None:
-        """End an object's reservations, and forget the quotas that have none left in force."""
+        """Release an object's reservations, and drop the entries of quotas that have no active ones."""
         now = self._clock.monotonic()
         for quota_uid, held in list(self._reserved.items()):
             held.pop(uid, None)
@@ -68,14 +68,17 @@ class ResourceQuota(PassivePlugin):
                 del self._reserved[quota_uid]
 
     def _release_if_refused(self, uid: str, reply: Reply) -> None:
-        """After an error of the server the object may have been written all the same: that reservation has to lapse."""
+        """Release the reservation of a rejected write.
+
+        After a server error it may have succeeded, so it expires instead.
+        """
         if isinstance(reply, Response) and 400 <= reply.status < 500:
             self._release(uid)
 
     async def _charge(
         self, request: AdmissionRequest, quota: JSONObject, charge: ResourceList, before: ResourceList
     ) -> ResourceList:
-        """Reserve the write's share; returns what is used with it, nothing if it adds nothing."""
+        """Reserve quota for a write. Returns the resulting usage, which is empty if the write adds nothing."""
         assert request.new is not None
         spec = quota.get("spec") or {}
         is_pod = request.concerns("", "pods", subresource=request.subresource)
@@ -127,7 +130,7 @@ class ResourceQuota(PassivePlugin):
         return totals
 
     async def _add_running(self, totals: ResourceList, group: str, plural: str, quota: JSONObject) -> set[str]:
-        """Add what a kind's objects use; returns which of the reserved ones are among them."""
+        """Add a resource's current usage to ``totals``; return the reserved objects that it already includes."""
         running = self._following(group, plural)
         if await running.current():
             _add(totals, running.of(meta.namespace(quota)))

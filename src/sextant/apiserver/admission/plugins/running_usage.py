@@ -1,4 +1,4 @@
-"""What the objects of a kind use, namespace by namespace, kept as they change: a quota asks without counting them all."""
+"""Incremental quota usage per resource and namespace, so that admission need not count all objects."""
 
 from collections.abc import Callable
 
@@ -13,7 +13,7 @@ _ZERO = Quantity.of(0)
 
 
 class RunningUsage:
-    """The objects of one kind; follows them from the first question on. ``on_gone`` gets the uid of a deleted one."""
+    """Tracks the quota usage of one resource, starting at first use. ``on_gone`` receives a deleted object's uid."""
 
     def __init__(
         self, registry: ResourceRegistry, group: str, plural: str, on_gone: Callable[[str], None] | None = None
@@ -26,7 +26,7 @@ class RunningUsage:
         self._followed: object = None
 
     async def current(self) -> bool:
-        """Take in everything written before this call; False for a kind that is not served."""
+        """Catch up with all earlier writes. Returns False if the resource is not served."""
         registered = self._registry.any_version(*self._kind)
         if registered is None:
             return False

@@ -1,4 +1,4 @@
-"""RuntimeClass: a pod's class must exist; what its runtime costs and which nodes have it become part of the pod."""
+"""RuntimeClass: requires a pod's class to exist, and copies its overhead and scheduling constraints to the pod."""
 
 from typing import Any
 
@@ -31,7 +31,7 @@ class RuntimeClass(PassivePlugin):
         _schedule(request, spec, found.get("scheduling") or {})
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """Other plug-ins may have changed the pod since."""
+        """Check the pod against its class again, since other plug-ins may have mutated it."""
         if request.operation != CREATE or not request.concerns("", "pods"):
             return
         wanted, own = _overhead(await self._class_of(request)), request.spec().get("overhead")

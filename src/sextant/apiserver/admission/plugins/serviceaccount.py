@@ -1,4 +1,4 @@
-"""ServiceAccount: every pod runs as a service account, and finds that account's token where clients look for it."""
+"""ServiceAccount: gives every pod a service account and mounts its token at the standard path."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -44,7 +44,7 @@ class ServiceAccount(PassivePlugin):
             _mount_token(spec, meta.uid(request.new))
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """An account may confine its pods to the secrets that it lists."""
+        """Enforce a service account's restriction of its pods to its mountable secrets."""
         is_new = request.operation == CREATE
         if request.new is None or not request.concerns("", "pods", subresource="" if is_new else "ephemeralcontainers"):
             return
@@ -131,7 +131,7 @@ def _mount_token(spec: dict[str, Any], uid: str) -> None:
 
 
 def _suffix(uid: str) -> str:
-    """Five characters of the names' alphabet, fixed by the pod's uid: a retried write makes the same volume."""
+    """Return a five-character name suffix derived from the pod's uid, so that a retry creates the same volume."""
     number = int(uid.replace("-", "") or "0", 16)
     digits = []
     for _ in range(5):
