@@ -1,4 +1,4 @@
-"""Admission rules in Python: one decorated function is a plug-in of the API server."""
+"""Admission rules in Python: a decorated function becomes an admission plug-in of the API server."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -15,24 +15,24 @@ Config = TypeVar("Config")
 
 
 class DeniedError(SextantError):
-    """Raised by a rule to refuse a request; the text reaches the sender."""
+    """Raised by a rule to deny a request. The message is returned to the client."""
 
 
 class Objects(Protocol):
-    """The cluster's objects, from the API server's caches. A resource that is not served has none."""
+    """Read access to the cluster's objects through the API server's caches. An unserved resource is empty."""
 
     async def find(self, group: str, plural: str, namespace: str, name: str) -> JSONObject | None: ...
 
     async def list(self, group: str, plural: str, namespace: str = "", *, fresh: bool = False) -> list[JSONObject]:
-        """Return them sorted by name; with ``fresh``, including everything written before the call."""
+        """Return the objects sorted by name. With ``fresh``, the result reflects all writes before the call."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Review(Generic[Config]):
-    """What a rule is asked about. On DELETE, ``object`` is the object that goes.
+    """The admission request passed to a rule. On DELETE, ``object`` is the object being deleted.
 
-    A mutating rule changes ``object`` in place. ``state`` is the rule's own and lasts as long as the server.
+    A mutating rule modifies ``object`` in place. ``state`` is private to the rule and lives as long as the server.
     """
 
     operation: str
@@ -56,7 +56,7 @@ RuleFunction = Callable[[Review[Any]], Awaitable[None] | None]
 
 @dataclass(frozen=True, slots=True)
 class AdmissionRule:
-    """What a factory of the kind "admission" makes."""
+    """An admission rule, as built by a factory of the kind "admission"."""
 
     function: RuleFunction
     resources: tuple[str, ...]

@@ -48,7 +48,7 @@ _STRIPPED = fieldset.from_paths(
 
 
 class Writer(NamedTuple):
-    """Who wrote. An applier is the same whatever the version it applies in; its entry says the last one."""
+    """Identifies a field manager entry. An applier is the same in every API version; its entry has the last one."""
 
     manager: str
     operation: str
@@ -57,7 +57,7 @@ class Writer(NamedTuple):
 
 
 class Owned(NamedTuple):
-    """What a writer owns, in which version, and when that last changed."""
+    """The fields that a manager owns, with their API version and the time of the last change."""
 
     fields: FieldSet
     api_version: str
@@ -231,7 +231,7 @@ def _capped(managers: Managers) -> Managers:
 
 
 class ApplyConflict(Exception):  # noqa: N818 - it carries a finding, which becomes a StatusError
-    """Fields of an apply that belong to other managers with other values."""
+    """A server-side apply conflict: the applied fields are owned by other managers with different values."""
 
     def __init__(self, conflicts: dict[Writer, FieldSet]) -> None:
         super().__init__("apply conflict")
@@ -274,7 +274,7 @@ def apply(
 
 
 def misfit(applied: JSONObject, error: TypedError) -> status.StatusError:
-    """What to answer to an apply of a document that does not fit its schema."""
+    """Return the error for an applied document that does not match its schema."""
     kind = f"{applied.get('apiVersion', '')}, Kind={applied.get('kind', '')}"
     text = f"failed to create typed patch object ({meta.namespace(applied)}/{meta.name(applied)}; {kind}): {error}"
     return status.failure(500, "", text)
@@ -292,7 +292,7 @@ def _check_applied(applied: JSONObject, api_version: str) -> None:
 
 
 class _Apply(NamedTuple):
-    """The circumstances of one apply."""
+    """The parameters of one server-side apply."""
 
     manager: str
     api_version: str
@@ -328,7 +328,7 @@ class _Apply(NamedTuple):
         return result
 
     def _before_first_apply(self, live: JSONObject) -> Managers:
-        """Give what was there before anybody was tracked to an owner of its own."""
+        """Assign the fields of an object that has no managers to the "before-first-apply" manager."""
         writer = _writer(BEFORE_FIRST_APPLY, UPDATE, self.api_version, self.subresource)
         empty: JSONObject = {key: live[key] for key in ("apiVersion", "kind") if key in live}
         return _updated(live, empty, {}, writer, self.api_version, self.schema, self.now)
@@ -369,7 +369,7 @@ class _Apply(NamedTuple):
         *,
         force: bool,
     ) -> Managers:
-        """Take the changed fields from the other managers, or raise if they own any and it is not forced."""
+        """Transfer the changed fields from other managers. Without ``force``, raise a conflict if they own any."""
         others = {other: owned for other, owned in managers.items() if other != writer}
         taken = fieldset.without_trees(fieldset.union(change.modified, change.added), *ignored)
         conflicts = {other: fieldset.intersection(owned.fields, taken) for other, owned in others.items()}

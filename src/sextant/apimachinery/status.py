@@ -9,7 +9,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class StatusError(SextantError):
-    """A failure that travels as a Status object; ``str`` is its message."""
+    """An API error, sent and received as a Status object. ``str`` is its message."""
 
     def __init__(self, status: JSONObject) -> None:
         super().__init__(status.get("message", ""))
@@ -80,7 +80,7 @@ def conflict(group_resource: GroupResource, name: str, message: str) -> StatusEr
 
 
 def apply_conflict(causes: Sequence[JSONObject], message: str) -> StatusError:
-    """Return a server-side apply that would take fields from other managers; one cause per field."""
+    """Return the 409 for a server-side apply conflict, with one cause per field."""
     return failure(409, "Conflict", message, {"causes": list(causes)})
 
 

@@ -1,4 +1,4 @@
-"""Documents seen through a schema: which fields they set, how two differ, how one merges into the other.
+"""Schema-aware operations for server-side apply: field sets, comparison and merging.
 
 Upstream counterpart: structured-merge-diff's typed values. Values that no schema describes are deduced: objects are
 granular, lists are atomic.
@@ -380,7 +380,7 @@ def with_named_fields(root: FieldSet, schema: Schema | None) -> FieldSet:
 
 
 def reconciled(root: FieldSet, schema: Schema | None) -> FieldSet:
-    """Return the set after changes of the schema: parts of what has become atomic turn into the whole."""
+    """Adjust a field set to schema changes: children of a now atomic field are replaced by the field itself."""
     out = root
     for element, node in root.items():
         if not node or element == SELF:

@@ -53,7 +53,7 @@ _ORPHAN, _FOREGROUND = "orphan", "foregroundDeletion"
 
 
 def regex_message(message: str, pattern: str, *examples: str) -> str:
-    """Return a failed pattern as upstream words it, examples first."""
+    """Return upstream's message for a value that does not match a pattern, with examples."""
     if not examples:
         return f"{message} (regex used for validation is '{pattern}')"
     shown = " or ".join(f"'{example}', " for example in examples)
@@ -88,14 +88,14 @@ def dns1035_label(name: str) -> list[str]:
 
 
 def path_segment(name: str) -> list[str]:
-    """Names that need only be safe in a URL path, such as those of RBAC objects."""
+    """Validate a name that only has to be a safe URL path segment, such as that of an RBAC object."""
     if name in {".", ".."}:
         return [f"may not be '{name}'"]
     return [f"may not contain '{part}'" for part in ("/", "%") if part in name]
 
 
 def qualified_name(key: str) -> list[str]:
-    """Return a label key: an optional DNS subdomain, a slash, and a name."""
+    """Validate a qualified name such as a label key: an optional DNS subdomain and slash, then a name."""
     prefix, slash, name = key.rpartition("/")
     if "/" in prefix:
         text = f"a valid label key {regex_message(_KEY_TEXT, _KEY, 'MyName', 'my.name', '123-abc')}"
@@ -176,7 +176,7 @@ def validate_annotations(annotations: Mapping[str, str], path: Path) -> list[Fie
 
 
 def validate_label_selector(selector: JSONObject | None, path: Path) -> list[FieldError]:
-    """Return a ``LabelSelector`` inside a spec."""
+    """Validate a ``LabelSelector`` inside a spec."""
     if not selector:
         return []
     errors = validate_labels(selector.get("matchLabels") or {}, path.child("matchLabels"))
@@ -217,7 +217,7 @@ def validate_field_manager(manager: str, path: Path) -> list[FieldError]:
 
 
 def validate_object_meta(meta: JSONObject, namespaced: bool, name_fn: NameFunction, path: Path) -> list[FieldError]:
-    """Metadata of an object to create, after name generation."""
+    """Validate the metadata of an object being created, after name generation."""
     errors = []
     prefix, name = meta.get("generateName") or "", meta.get("name") or ""
     if prefix:
@@ -315,7 +315,7 @@ _IMMUTABLE = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestam
 
 
 def validate_object_meta_update(new: JSONObject, old: JSONObject, path: Path) -> list[FieldError]:
-    """Metadata of an update: what may not change, and what may not appear once an object is being deleted."""
+    """Validate a metadata update: immutable fields, and what may not be added while the object is being deleted."""
     errors = []
     if old.get("deletionTimestamp"):
         added = sorted(set(new.get("finalizers") or []) - set(old.get("finalizers") or []))

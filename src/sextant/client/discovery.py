@@ -1,4 +1,4 @@
-"""What the server can do: aggregated discovery (with the older form as fallback), cached, and names to resources.
+"""Cached API discovery (aggregated, with a legacy fallback) and the REST mapper.
 
 Upstream counterpart: client-go ``discovery`` and ``restmapper``.
 """
@@ -39,7 +39,7 @@ class APIResource:
 
 @dataclass(slots=True)
 class RESTMapper:
-    """Names to resources. Groups come in the server's order of preference, versions too."""
+    """Maps names and kinds to resources. Groups and versions are tried in the server's order of preference."""
 
     resources: list[APIResource] = field(default_factory=list)
     # Groups whose resources could not be read: what is missing here may exist all the same.
@@ -104,7 +104,7 @@ class Discovery:
         return self._mapper
 
     async def resource_for(self, text: str) -> APIResource:
-        """Find by a typed name; what is unknown is asked of the server once more."""
+        """Find a resource by a user-typed name, refreshing discovery once if it is unknown."""
         try:
             return (await self.mapper()).find(text)
         except UnknownResourceError:
@@ -112,7 +112,7 @@ class Discovery:
             return (await self.mapper()).find(text)
 
     async def resource_of(self, obj: JSONObject) -> APIResource:
-        """Find by an object's apiVersion and kind; what is unknown is asked of the server once more."""
+        """Find a resource by an object's apiVersion and kind, refreshing discovery once if it is unknown."""
         api_version, kind = obj.get("apiVersion", ""), obj.get("kind", "")
         try:
             return (await self.mapper()).for_kind(api_version, kind)

@@ -1,6 +1,6 @@
-"""Somewhere to reach an API server: over the network by a kubeconfig, or in the same process.
+"""API endpoints: a remote API server given by a kubeconfig, or one in the same process.
 
-Controllers, the scheduler and the node take an endpoint and cannot tell which it is.
+Controllers, the scheduler and the node work the same with either.
 """
 
 import os
@@ -18,18 +18,18 @@ from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
 
 _LIMITS = ClientLimits(idle_connections=128)
-"""The store answers a whole batch of writes at once; each connection that is not kept then costs the next batch a handshake."""
+"""Keep many idle connections: group commit completes writes in bursts, and the next burst would need new handshakes."""
 
 
 class ApiEndpoint(Protocol):
-    """What a component needs of an API server: a transport that carries its identity where it may choose one."""
+    """A source of transports to an API server. Where it can, a transport authenticates as the requested user."""
 
     def transport(self, user: str, groups: tuple[str, ...] = ()) -> Transport: ...
 
 
 @dataclass(frozen=True, slots=True)
 class RemoteEndpoint:
-    """An API server over the network; the identity is the kubeconfig's, whatever ``user`` is asked for."""
+    """A remote API server. It always uses the kubeconfig's identity and ignores ``user``."""
 
     config: ClientConfig
     clock: Clock = field(default_factory=SystemClock)
@@ -43,7 +43,7 @@ class RemoteEndpoint:
 
 
 def client_for(endpoint: ApiEndpoint, user: str, groups: tuple[str, ...] = ()) -> RestClient:
-    """A client that acts as ``user``, a component's own name."""
+    """Return a client for ``endpoint`` that acts as ``user``, usually the component's name."""
     agent = user.removeprefix("system:")
     if isinstance(endpoint, RemoteEndpoint):
         return endpoint.client(agent)
@@ -51,7 +51,7 @@ def client_for(endpoint: ApiEndpoint, user: str, groups: tuple[str, ...] = ()) -
 
 
 def connect(config: ClientConfig, *, user_agent: str = "sextant", clock: Clock | None = None) -> RestClient:
-    """A client for what a kubeconfig's context says; without a ``proxy-url``, the environment's proxy counts."""
+    """Return a client for a kubeconfig context. Without ``proxy-url``, the environment's proxy settings apply."""
     tls = None
     if config.server.startswith("https://"):
         tls = ClientTLS(

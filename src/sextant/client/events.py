@@ -1,8 +1,7 @@
-"""Events that tell people what a component did, without flooding the server.
+"""The event recorder, with deduplication, aggregation and rate limiting.
 
-The same event again raises the count of the first; many that differ only in their text become one; an object that
-causes more than a burst is heard of only now and then. Losing an event is allowed, delaying the caller is not.
-Upstream counterpart: client-go ``tools/record``.
+A repeated event increments the first one's count, similar events are combined, and each object is rate limited after a
+burst. Events may be dropped, but recording never blocks the caller. Upstream counterpart: client-go ``tools/record``.
 """
 
 import asyncio
@@ -51,7 +50,7 @@ class _Sent:
 
 
 class EventCorrelator:
-    """Decides what becomes of an event. Pure: the time comes with the call."""
+    """Deduplicates, aggregates and rate limits events. It does no I/O; the caller passes the time."""
 
     def __init__(self) -> None:
         self._buckets: OrderedDict[str, _Bucket] = OrderedDict()
@@ -81,7 +80,7 @@ class EventCorrelator:
 
 
 def _remembered(memory: OrderedDict[str, Any], key: str, make: Any) -> Any:
-    """Look up with the oldest forgotten first."""
+    """Get or create an entry in a bounded cache that evicts its oldest entries."""
     if key not in memory:
         memory[key] = make()
         if len(memory) > REMEMBERED:
@@ -112,7 +111,7 @@ class EventRecorder:
         self.event(obj, "Warning", reason, message)
 
     def event(self, obj: JSONObject, kind: EventType, reason: str, message: str) -> None:
-        """Note an event about ``obj`` (an object, or a reference to one with its kind and name)."""
+        """Record an event about ``obj``, which is an object or an object reference with kind and name."""
         now = self._clock.now()
         reference = reference_to(obj)
         place = "/".join([self._component, *(reference.get(key, "") for key in ("kind", "namespace", "name", "uid"))])
@@ -141,14 +140,14 @@ class EventRecorder:
         self._wake.set()
 
     async def run(self) -> None:
-        """Write what is noted, for ever."""
+        """Write recorded events until cancelled."""
         while True:
             await self._wake.wait()
             self._wake.clear()
             await self.flush()
 
     async def flush(self) -> None:
-        """Write what is noted so far. What the server refuses is logged and dropped."""
+        """Write the events recorded so far. Events that the server rejects are logged and dropped."""
         while self._queue:
             event = self._queue.popleft()
             try:
@@ -173,7 +172,7 @@ class EventRecorder:
             self._sent.popitem(last=False)
 
     async def _repeat(self, event: JSONObject, known: _Sent) -> bool:
-        """Raise the count of the event already there; False if it is there no more."""
+        """Increment the count of an existing Event. Returns False if it no longer exists."""
         patch = {"count": known.count + 1, "lastTimestamp": event["lastTimestamp"], "message": event["message"]}
         try:
             await self._client.patch(CORE_EVENTS, known.name, patch, event["metadata"]["namespace"])

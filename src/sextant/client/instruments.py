@@ -22,7 +22,7 @@ _WORKED: Final = PROCESS.histogram("workqueue_work_duration_seconds", "Time of t
 
 
 class QueueMetrics:
-    """Follows the keys of one work queue."""
+    """The metrics of one work queue."""
 
     def __init__(self, name: str, clock: Clock) -> None:
         self._name = name

@@ -51,9 +51,9 @@ class ClientConfig:
     proxy_url: str = ""
 
     def current_token(self) -> str:
-        """Return the bearer token; a token file is read anew each time, as it is rotated in place.
+        """Return the bearer token. A token file is reread on each call, because it is rotated in place.
 
-        ``token`` counts beside a token file only while that cannot be read.
+        If a token file is configured, ``token`` is used only while the file is unreadable.
         """
         if self.token_file is None:
             return self.token
@@ -65,7 +65,7 @@ class ClientConfig:
             return self.token
 
     def headers(self) -> tuple[tuple[str, str], ...]:
-        """Return the request headers that carry the rest of the identity."""
+        """Return the identity headers other than the bearer token."""
         found: list[tuple[str, str]] = []
         if self.username:
             pair = base64.b64encode(f"{self.username}:{self.password}".encode()).decode()
@@ -108,7 +108,7 @@ class Kubeconfig:
         return config
 
     def merge(self, other: "Kubeconfig") -> None:
-        """Take from ``other`` what is not defined here."""
+        """Merge in the entries of ``other`` that are not defined here."""
         for section in _SECTIONS:
             mine: dict[str, JSONObject] = getattr(self, section)
             for name, value in getattr(other, section).items():
@@ -151,7 +151,7 @@ class Kubeconfig:
 
 
 def single_user(server: str, user: str, ca: bytes, certificate: bytes, key: bytes, name: str = "sextant") -> Kubeconfig:
-    """One cluster and one user with a client certificate, everything inside, so that the file can be moved."""
+    """Return a self-contained kubeconfig with one cluster and one client-certificate user."""
 
     def text(data: bytes) -> str:
         return base64.b64encode(data).decode()
@@ -227,7 +227,7 @@ def in_cluster(environ: Mapping[str, str] | None = None, folder: Path = SERVICE_
 
 
 def load_client_config(paths: Iterable[Path] | None = None, context: str = "") -> ClientConfig:
-    """Return what a program should use: the kubeconfig if there is one, else the pod's own account."""
+    """Return the client configuration from the kubeconfig if there is one, otherwise the in-cluster one."""
     config = load(paths)
     if paths is None and not config.clusters and not context:
         return in_cluster()

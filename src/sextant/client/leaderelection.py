@@ -1,8 +1,8 @@
-"""Leader election on a Lease: of several processes one works, another takes over when it falls silent.
+"""Leader election with a Lease: one process leads, and another takes over when it stops renewing.
 
-Expiry is judged by the time at which *this* process last saw the lease change, never by the times written in it: clocks
-of different machines do not agree. A leader that cannot renew in time stops leading before others may start.
-Upstream counterpart: client-go ``tools/leaderelection``.
+Expiry is measured from when this process last saw the Lease change, never from its timestamps, because clocks differ
+between machines. A leader that cannot renew in time stops before another can start. Upstream counterpart: client-go
+``tools/leaderelection``.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ class LeadershipLostError(SextantError):
 
 @dataclass(frozen=True, slots=True)
 class LeaseSettings:
-    """Where the lease is and its times in seconds."""
+    """The Lease's location and the election's timing, in seconds."""
 
     namespace: str
     name: str
@@ -48,7 +48,7 @@ class LeaseSettings:
 
 
 class LeaseObserver:
-    """What is known of the lease, by local time. Pure."""
+    """The last observed state of the Lease, timed by the local clock."""
 
     def __init__(self, settings: LeaseSettings) -> None:
         self._settings = settings
@@ -66,7 +66,7 @@ class LeaseObserver:
         return (self._spec or {}).get("holderIdentity") or ""
 
     def may_take(self, now: float) -> bool:
-        """Whether the lease is ours, nobody's, or silent for its whole duration."""
+        """Whether the Lease is ours, has no holder, or has expired."""
         if self.holder in {"", self._settings.identity}:
             return True
         seconds = (self._spec or {}).get("leaseDurationSeconds") or self._settings.lease_seconds
@@ -144,7 +144,7 @@ class LeaderElector:
         self._logger.info("leading", extra={"lease": self._settings.name, "identity": self._settings.identity})
 
     async def release(self) -> None:
-        """Give the lease back so that another need not wait for its end."""
+        """Release the Lease, so that another candidate need not wait for it to expire."""
         try:
             lease = await self._client.get(LEASES, self._settings.name, self._settings.namespace)
             if (lease.get("spec") or {}).get("holderIdentity") == self._settings.identity:

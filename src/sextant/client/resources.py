@@ -1,4 +1,4 @@
-"""Names of API resources: the address of a kind, and constants for the ones most programs use."""
+"""ResourceType, which identifies an API resource, and constants for the common resources."""
 
 from dataclasses import dataclass
 from urllib.parse import quote
@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 @dataclass(frozen=True, slots=True)
 class ResourceType:
-    """Where objects of one kind live in the API, and what they are called."""
+    """Identifies an API resource: its group, version, names and scope."""
 
     group: str
     version: str

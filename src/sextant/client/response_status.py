@@ -1,4 +1,4 @@
-"""Replies that say no, as errors: the server's own Status, or one made from the HTTP status."""
+"""Converts HTTP error responses to StatusError, using the server's Status if there is one."""
 
 from http import HTTPStatus
 from typing import Any
@@ -28,7 +28,7 @@ _REASONS = {
 
 
 def error_from_response(code: int, headers: Headers, body: bytes) -> StatusError:
-    """Turn into an error a reply with an HTTP status of 400 or above; a body that is no Status becomes its message."""
+    """Return the error for an HTTP status of 400 or above. A body that is not a Status becomes the message."""
     status = _parsed_status(headers, body)
     if status is None:
         text = body[:2048].decode("utf-8", "replace").strip() or _phrase(code)
@@ -37,7 +37,7 @@ def error_from_response(code: int, headers: Headers, body: bytes) -> StatusError
 
 
 def error_from_status(status: dict[str, Any], code: int = 0) -> StatusError:
-    """Turn a Status document into an error; one also comes in an ERROR event of a watch."""
+    """Return the error for a Status document, from a response or a watch's ERROR event."""
     return StatusError(status if status.get("code") else {**status, "code": code or 500})
 
 

@@ -36,9 +36,9 @@ MAX_RETRIES = 10
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """What a list or watch returns: which objects, how much of them, and at which resourceVersion.
+    """List and watch options: selectors, resourceVersion and metadata-only responses.
 
-    ``metadata_only`` asks for objects without spec and status; a server that cannot leave them out sends all.
+    ``metadata_only`` requests objects without spec and status; a server that does not support it sends full objects.
     """
 
     labels: str = ""
@@ -106,10 +106,10 @@ DEFAULT_DELETE = DeleteOptions()
 
 @dataclass(slots=True)
 class RestClient:
-    """One user's view of one API server.
+    """A client for one API server, acting as one user.
 
-    ``token_source`` is asked before each request, so that a rotated token is picked up. Requests answered with 429 or a
-    503 that names ``Retry-After`` are repeated after that time, as the server has not acted on them.
+    ``token_source`` is called before each request, so rotated tokens are picked up. A 429, or a 503 with
+    ``Retry-After``, is retried after that delay, since the server has not processed the request.
     """
 
     transport: Transport
@@ -208,7 +208,7 @@ class RestClient:
     async def delete(
         self, resource: ResourceType, name: str, namespace: str = "", *, options: DeleteOptions = DEFAULT_DELETE
     ) -> JSONObject:
-        """Ask for deletion; the answer is a Status when the object is gone, else the object with its finalizers."""
+        """Delete an object. Returns a Status if it is gone, or the object if finalizers delay the deletion."""
         return await self.call("DELETE", resource.path(namespace, name), (), options.body())
 
     async def delete_collection(
@@ -259,7 +259,7 @@ class RestClient:
         content_type: str = JSON,
         accept: str = JSON,
     ) -> JSONObject:
-        """One exchange of JSON documents; the way to paths that have no method here."""
+        """Send a JSON request to any path and return the JSON response."""
         response = await self.request(
             method, path, query, b"" if body is None else orjson.dumps(body), content_type=content_type, accept=accept
         )
@@ -277,11 +277,11 @@ class RestClient:
         accept: str = JSON,
         timeout_seconds: float | None = None,
     ) -> ClientResponse:
-        """One exchange of bytes.
+        """Send a request with a raw body and return the raw response.
 
         Raises:
-            StatusError: the server refused.
-            TransportError: no complete reply was received.
+            StatusError: the server returned an error.
+            TransportError: no complete response was received.
 
         """
         headers = self._headers(accept, content_type if body else "")
@@ -307,7 +307,7 @@ class RestClient:
         raise error_from_response(response.status, response.headers, response.body)
 
     async def stream(self, method: str, path: str, query: Query = (), *, accept: str = JSON) -> ClientStream:
-        """Like ``request``, for a reply that is read piece by piece: watches and logs."""
+        """Like ``request``, but stream the response, as for watches and logs."""
         stream = await self.transport.stream(
             method, _target(path, query), headers=self._headers(accept, ""), timeout_seconds=self.timeout_seconds
         )
@@ -355,7 +355,7 @@ def _namespace(obj: JSONObject) -> str:
 
 
 def _typed(resource: ResourceType, obj: JSONObject) -> JSONObject:
-    """Items of a list come without kind and apiVersion; the server wants them back."""
+    """Add apiVersion and kind, which list items lack but the server requires."""
     if "kind" in obj and "apiVersion" in obj:
         return obj
     return {"apiVersion": resource.api_version, "kind": resource.kind, **obj}

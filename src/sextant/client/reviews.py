@@ -1,4 +1,4 @@
-"""Asks the cluster who somebody is and what they may do, for servers that leave both to it."""
+"""Delegated authentication and authorization through TokenReview and SubjectAccessReview."""
 
 import hashlib
 
@@ -12,7 +12,7 @@ _ANSWER_SECONDS = 10.0
 
 
 class Reviews:
-    """An answer counts for ten seconds."""
+    """Sends reviews to the API server and caches each result for ten seconds."""
 
     def __init__(self, client: RestClient) -> None:
         self._client = client

@@ -18,10 +18,10 @@ class WatchEvent(NamedTuple):
 
 
 class Watch:
-    """An open watch, iterated event by event.
+    """An open watch, as an async iterator of events.
 
-    Iteration ends when the server ends the stream in order and raises ``TransportError`` when it breaks.
-    ``last_activity`` is the monotonic time at which bytes last arrived: a dead connection shows there and nowhere else.
+    Iteration stops when the server closes the stream cleanly and raises ``TransportError`` if it breaks.
+    ``last_activity`` is the monotonic time of the last received bytes, the only way to detect a dead connection.
     """
 
     def __init__(self, stream: ClientStream, clock: Clock) -> None:

@@ -1,8 +1,8 @@
-"""The work queue of controllers: fair, stingy, delayed, rate-limited, with priorities.
+"""The controller work queue: deduplicating, with delays, rate limiting and priorities.
 
-Promises: keys come out by priority, then in the order they came in; a key is in the queue at most once; a key is never
-given out twice at the same time: one that is added while being worked on comes again, once, after ``done``.
-Upstream counterpart: client-go ``util/workqueue`` and controller-runtime's priority queue.
+Keys are returned by priority, then in FIFO order. A key is queued at most once and is never processed concurrently: one
+added during processing is requeued after ``done``. Upstream counterpart: client-go ``util/workqueue`` and
+controller-runtime's priority queue.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ LOW_PRIORITY = -100
 
 
 class QueuePolicy(Generic[K]):
-    """The pure part: what is waiting, what is being worked on. No time, no waiting."""
+    """The synchronous core of the work queue: the queued and the in-progress keys."""
 
     def __init__(self) -> None:
         # For each waiting key its priority and the number of its entry in the heap.
@@ -83,14 +83,14 @@ class QueuePolicy(Generic[K]):
             heapq.heappush(self._heap, (-priority, number, key))
 
     def _drop_stale(self) -> None:
-        """Drop the entries that a raised priority has left behind: their numbers are not the keys' own any more."""
+        """Drop the queue entries that were superseded when their key's priority was raised."""
         while self._heap and self._dirty.get(self._heap[0][2], (0, -1))[1] != self._heap[0][1]:
             heapq.heappop(self._heap)
 
 
 @dataclass(slots=True)
 class RateLimiter(Generic[K]):
-    """When a failed key may come again: per key exponential, over all keys a token bucket; the later of the two."""
+    """Computes retry delays: the maximum of a per-key exponential backoff and an overall token bucket."""
 
     base_seconds: float = 0.005
     maximum_seconds: float = 1000.0
@@ -101,7 +101,7 @@ class RateLimiter(Generic[K]):
     _filled: float = 0.0
 
     def when(self, key: K, now: float) -> float:
-        """Seconds from ``now`` until ``key`` may come again; each call counts as one more failure."""
+        """Return the seconds from ``now`` until ``key`` may be retried. Each call counts as a failure."""
         failures = self._failures.get(key, 0)
         self._failures[key] = failures + 1
         # Beyond 2**64 the float overflows; the maximum has been reached long before.
@@ -109,7 +109,7 @@ class RateLimiter(Generic[K]):
         return max(exponential, self._reserve(now))
 
     def forget(self, key: K) -> None:
-        """``key`` succeeded: its next failure starts at the shortest delay."""
+        """Reset the backoff of ``key`` after a success."""
         self._failures.pop(key, None)
 
     def failures(self, key: K) -> int:
@@ -124,7 +124,7 @@ class RateLimiter(Generic[K]):
 
 
 class DelayPolicy(Generic[K]):
-    """Keys that become due later; of several deadlines of a key the earliest counts. Pure."""
+    """The delayed keys of a work queue. If a key is added several times, its earliest deadline wins."""
 
     def __init__(self) -> None:
         self._due: dict[K, tuple[float, int]] = {}
@@ -162,7 +162,7 @@ class ShutDownError(Exception):
 
 
 class WorkQueue(Generic[K]):
-    """The queue as controllers use it. ``run`` must run for delayed keys to come due."""
+    """An async work queue for controllers. Delayed keys are released only while ``run`` is running."""
 
     def __init__(
         self, clock: Clock | None = None, rate_limiter: RateLimiter[K] | None = None, *, name: str = ""
@@ -187,12 +187,12 @@ class WorkQueue(Generic[K]):
 
     @property
     def waiting(self) -> int:
-        """How many keys wait for their time."""
+        """The number of delayed keys."""
         return len(self._delayed)
 
     @property
     def is_idle(self) -> bool:
-        """Nothing ready and nothing in work; delayed keys may remain."""
+        """Whether no key is ready or in progress. Delayed keys may remain."""
         return self._policy.is_idle
 
     def add(self, key: K, priority: int = NORMAL_PRIORITY) -> None:

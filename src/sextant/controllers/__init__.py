@@ -1,6 +1,6 @@
-"""The controllers of a cluster: each makes the world as the objects of one kind say.
+"""The built-in controllers, each of which reconciles the objects of one kind.
 
-Promises: level-triggered, one key at a time, safe to kill after any write; they talk to the API server only through
-``sextant.client``. Each is a set of pure functions that decide and a thin shell that reads caches and writes.
-Upstream counterpart: kube-controller-manager.
+They are level-triggered, process a key in one worker at a time, and are safe to kill after any write. They reach the
+API server only through ``sextant.client``. Each consists of pure decision functions and a thin layer that reads caches
+and writes. Upstream counterpart: kube-controller-manager.
 """

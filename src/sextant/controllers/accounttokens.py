@@ -1,6 +1,7 @@
-"""Secrets of type ``kubernetes.io/service-account-token`` hold a token of the account that they name.
+"""The token controller: populates Secrets of type ``kubernetes.io/service-account-token``.
 
-Upstream counterpart: ``pkg/controller/serviceaccount/tokens_controller.go``. The token is bound to its secret and ends with it.
+The token is bound to its Secret and is invalid once that is deleted. Upstream counterpart:
+``pkg/controller/serviceaccount/tokens_controller.go``.
 """
 
 import base64
@@ -26,7 +27,7 @@ def account_of(secret: JSONObject) -> str:
 
 
 class TokenSecretController:
-    """Fills such secrets, and deletes those whose account is gone."""
+    """Populates service-account token Secrets, and deletes those whose account no longer exists."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -63,7 +64,7 @@ class TokenSecretController:
         return None
 
     async def _account(self, secret: JSONObject, uid: str | None) -> JSONObject | None:
-        """Only the server knows whether an account is gone that the cache lacks or has otherwise."""
+        """Return the Secret's service account, asking the server if the cache lacks it or has another uid."""
         found = self._accounts.get(account_of(secret))
         if found is not None and uid in {None, found["metadata"]["uid"]}:
             return found

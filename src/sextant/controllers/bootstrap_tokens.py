@@ -1,4 +1,4 @@
-"""What a node needs to join with a bootstrap token: a signed cluster-info, its certificate approved, the token gone afterwards.
+"""Controllers for joining with a bootstrap token: cluster-info signing, CSR approval and token cleanup.
 
 Upstream counterparts: ``pkg/controller/bootstrap`` and ``pkg/controller/certificates/approver``.
 """
@@ -52,7 +52,7 @@ class TokenCleaner:
 
 
 class BootstrapSigner:
-    """Signs cluster-info's kubeconfig with each token, so that the token's holder can trust the authority in it."""
+    """Signs the kubeconfig in cluster-info with each bootstrap token, so that a joining node can trust its CA."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._tokens = context.client, _tokens(context)
@@ -80,7 +80,7 @@ class BootstrapSigner:
 
 
 class KubeletApprover:
-    """Approves a kubelet's client certificate when its requester may create ``nodeclient``, or renews its own."""
+    """Approves a kubelet's client CSR if the requester may create ``nodeclient`` or is renewing its own certificate."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._clock = context.client, context.clock

@@ -1,6 +1,7 @@
-"""Certificates for approved requests of the signers that every cluster has.
+"""The CSR signing controller for the built-in signers.
 
-Upstream counterpart: ``pkg/controller/certificates/signer``. What a signer does not stand for is refused in the request's status.
+A request that violates its signer's rules is marked as failed in its status. Upstream counterpart:
+``pkg/controller/certificates/signer``.
 """
 
 import base64
@@ -34,17 +35,17 @@ _EXTENDED = {"client auth": ExtendedKeyUsageOID.CLIENT_AUTH, "server auth": Exte
 
 @dataclass(frozen=True, slots=True)
 class Authority:
-    """Who signs, read anew for each certificate: the files may have been renewed."""
+    """The signing CA. It is reloaded for each certificate, because its files may have been renewed."""
 
     certificate: x509.Certificate
     key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
     @classmethod
     def read(cls, certificate_file: str, key_file: str) -> "Authority":
-        """Of a bundle the first certificate counts.
+        """Load the CA, using the first certificate of a bundle.
 
         Raises:
-            TerminalError: the files do not hold a pair.
+            TerminalError: the files do not hold a matching certificate and key.
 
         """
         try:
@@ -58,7 +59,7 @@ class Authority:
 
 
 class CertificateSigner:
-    """Signs what is approved; does nothing without an authority's files."""
+    """Signs approved CertificateSigningRequests. Does nothing if no CA files are configured."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._clock, self._config = context.client, context.clock, context.config

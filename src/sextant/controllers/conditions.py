@@ -30,7 +30,7 @@ def make(kind: str, status: str, reason: str, message: str, now: float) -> JSONO
 
 
 def with_condition(conditions: Conditions | None, new: JSONObject) -> Conditions:
-    """Return the conditions with ``new`` among them; the time of transition stays unless the status changes."""
+    """Return the conditions with ``new`` set. lastTransitionTime changes only if the status does."""
     result: Conditions = []
     old = find(conditions, new["type"])
     if old is not None and old["status"] == new["status"]:

@@ -1,4 +1,4 @@
-"""What every controller is given."""
+"""The configuration and shared context of all controllers."""
 
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -11,7 +11,7 @@ from sextant.foundation.clock import Clock
 
 @dataclass(frozen=True, slots=True)
 class ControllersConfig:
-    """What users set. Times in seconds."""
+    """User-facing settings of the controllers. Durations are in seconds."""
 
     # The names of controllers to run: "*" for all, "-name" to leave one out.
     controllers: tuple[str, ...] = ("*",)
@@ -28,7 +28,7 @@ class ControllersConfig:
 
 @dataclass(frozen=True, slots=True)
 class ControllerContext:
-    """The shared surroundings of the controllers of one process."""
+    """The dependencies shared by the controllers of one process."""
 
     client: RestClient
     informers: InformerFactory
@@ -44,6 +44,6 @@ class ControllerContext:
 
 
 class Controller(Protocol):
-    """Created with a context, it registers its watches; ``run`` then works until cancelled and may be run again."""
+    """A controller. Its constructor registers watches; ``run`` works until cancelled and can be restarted."""
 
     async def run(self) -> None: ...

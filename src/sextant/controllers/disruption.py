@@ -1,6 +1,6 @@
-"""Disruption budgets: how many of the pods that a budget speaks of may be evicted at this moment.
+"""The disruption controller: computes how many pods each PodDisruptionBudget allows to be evicted.
 
-Upstream counterpart: ``pkg/controller/disruption``. The eviction endpoint takes from what is written here.
+The eviction endpoint decrements this status. Upstream counterpart: ``pkg/controller/disruption``.
 """
 
 from collections.abc import Iterable
@@ -29,11 +29,11 @@ _UNMANAGED = (
 
 
 class UncountableError(SextantError):
-    """Nobody says how many pods there ought to be."""
+    """The expected number of pods cannot be determined."""
 
 
 class Scales:
-    """How many pods their controllers are to have."""
+    """Looks up the desired replica counts of pods' controllers."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -89,7 +89,7 @@ def _controllers(pods: Pods) -> Iterable[tuple[JSONObject, str]]:
 
 
 class DisruptionController:
-    """Keeps the status of each budget."""
+    """Keeps the status of each PodDisruptionBudget up to date."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._clock, self._recorder = context.client, context.clock, context.recorder
@@ -124,7 +124,7 @@ class DisruptionController:
         return Result(after=max(min(waits), 1.0)) if waits else None
 
     async def _demand(self, budget: JSONObject, pods: Pods) -> tuple[int, int]:
-        """Return how many pods there ought to be, and how many of them healthy."""
+        """Return the expected number of pods and the desired number of healthy ones."""
         spec = budget["spec"]
         at_least = spec.get("minAvailable")
         if isinstance(at_least, int):

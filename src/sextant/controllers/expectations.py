@@ -1,7 +1,7 @@
-"""What a controller has done and not yet seen: protection against acting twice on a stale cache.
+"""Controller expectations: writes not yet seen in the cache, to avoid acting twice on stale data.
 
-After creating three pods a controller waits until its cache has shown three creations before it counts pods again.
-Deletions are kept by UID, as one pod's deletion is shown several times. What never shows is given up after five minutes.
+After creating three pods, a controller waits until its cache has shown three creations before it counts again.
+Deletions are tracked by UID, because one deletion produces several events. Expectations expire after five minutes.
 Upstream counterpart: ``pkg/controller/controller_utils.go``.
 """
 
@@ -46,7 +46,7 @@ class Expectations:
             expected.creations -= count
 
     def deletion_observed(self, key: str, uid: str) -> None:
-        """Strike off a deletion seen, or known to have failed."""
+        """Clear an expected deletion that was observed or has failed."""
         if expected := self._expected.get(key):
             expected.deletions.discard(uid)
 
@@ -54,7 +54,7 @@ class Expectations:
         self._expected.pop(key, None)
 
     def _renewed(self, key: str) -> _Expected:
-        """One sync may expect both creations and deletions: the second does not replace the first."""
+        """Return the key's record with a fresh timestamp. One sync may expect both creations and deletions."""
         if self.satisfied(key):
             self._expected[key] = _Expected(self._clock.monotonic())
         return self._expected[key]

@@ -1,4 +1,4 @@
-"""How the controllers are made: they require somewhere to reach the API."""
+"""The factory of the controller manager component, which requires an API endpoint."""
 
 from typing import Any
 
@@ -20,9 +20,10 @@ def create(config: ControllersConfig, deps: Deps) -> ControllerManager:
 
 
 def manager_on(endpoint: ApiEndpoint, config: ControllersConfig, registry: Registry | None = None) -> ControllerManager:
-    """Controllers that act as their own service accounts where the endpoint lets them.
+    """Create a controller manager whose controllers use their own service accounts, if the endpoint allows it.
 
-    Those in ``registry`` run beside the built-in ones. No role is made for them: as code of this process they have all rights.
+    Controllers from ``registry`` run beside the built-in ones. As in-process code they get full permissions instead of
+    a role.
     """
     added = {name: _constructor(registry.get(KIND, name)) for name in registry.types(KIND)} if registry else {}
     if taken := sorted(added.keys() & {*CONTROLLERS, *SERVICE_ACCOUNTS.values()}):

@@ -1,4 +1,4 @@
-"""ControllerRevisions: the templates that a daemon set or stateful set has had, by number.
+"""ControllerRevision history: the numbered pod templates of a DaemonSet or StatefulSet.
 
 Upstream counterpart: ``pkg/controller/history``.
 """
@@ -24,7 +24,7 @@ REVISION_HASH_LABEL = "controller.kubernetes.io/hash"
 
 
 def snapshot(owner: JSONObject) -> JSONObject:
-    """Return what a revision keeps: a patch that brings the template back."""
+    """Return a revision's data: a patch that restores the owner's pod template."""
     data = {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
     # Other programs compare the bytes with what Go writes, which sorts all keys.
     ordered: JSONObject = orjson.loads(orjson.dumps(data, option=orjson.OPT_SORT_KEYS))
@@ -38,7 +38,7 @@ def template_of(revision: JSONObject) -> JSONObject:
 
 
 def matching(revisions: Revisions, data: JSONObject) -> JSONObject | None:
-    """Find the newest revision that keeps exactly this."""
+    """Find the newest revision whose data equals ``data``."""
     return next((revision for revision in reversed(in_order(revisions)) if revision.get("data") == data), None)
 
 
@@ -60,7 +60,7 @@ def to_clean_up(revisions: Revisions, used: set[str], limit: int) -> Revisions:
 
 
 class History:
-    """The revisions of the owners of one kind."""
+    """Manages the ControllerRevisions of the owners of one kind."""
 
     def __init__(self, client: RestClient, owners: ResourceType, store: Indexer, hash_label: str = HASH_LABEL) -> None:
         self._hash_label = hash_label

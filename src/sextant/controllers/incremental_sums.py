@@ -1,4 +1,4 @@
-"""Sums over many parts that follow a change by counting only the part that changed. Pure."""
+"""Incremental sums, which are updated by recounting only the part that changed."""
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping
@@ -9,9 +9,10 @@ Name = TypeVar("Name", bound=Hashable)
 
 
 class Tally(Generic[Part, Name]):
-    """``total`` sums what was last ``put`` for each part and has no zeros. ``stale`` are the parts to count again.
+    """An incremental sum.
 
-    ``basis`` is what every count depends on: with another basis, a new tally is needed.
+    ``total`` adds up the last value ``put`` for each part and omits zeros. ``stale`` holds the parts to recount.
+    ``basis`` is the input that all counts depend on; if it changes, a new instance is needed.
     """
 
     def __init__(self, basis: object, parts: Iterable[Part]) -> None:
@@ -21,7 +22,7 @@ class Tally(Generic[Part, Name]):
         self._counts: dict[Part, Mapping[Name, int]] = {}
 
     def parts(self) -> set[Part]:
-        """Return the parts that count for anything."""
+        """Return the parts with a non-zero count."""
         return set(self._counts)
 
     def put(self, part: Part, counts: Mapping[Name, int]) -> None:

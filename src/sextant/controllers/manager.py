@@ -25,11 +25,11 @@ class UnknownControllerError(SextantError):
 
 
 class ControllerManager:
-    """A component. Each controller runs behind a restart guard: one that fails does not stop the others.
+    """The controller manager component. A failed controller is restarted without stopping the others.
 
-    ``client_as`` gives the client of a service account in kube-system; each controller then acts as its own, while caches
-    and events are the manager's. Without it everything is done with ``client``.
-    With a ``lease``, nothing but the election runs until this process leads, and a lost lease ends the process.
+    ``client_as`` returns a client for a service account in kube-system. With it, each controller uses its own account,
+    while caches and events use the manager's; without it, everything uses ``client``. With a ``lease``, controllers
+    start only after this process becomes leader, and losing the lease ends the process.
     """
 
     def __init__(

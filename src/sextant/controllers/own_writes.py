@@ -8,7 +8,7 @@ RETRY_SECONDS = 0.05
 
 
 class OwnWrites:
-    """The newest resourceVersion written per key, into one store's kind."""
+    """Tracks the newest resourceVersion written for each key, for one cached resource."""
 
     def __init__(self, store: Indexer) -> None:
         self._store = store
@@ -20,7 +20,7 @@ class OwnWrites:
             self._versions[key] = max(self._versions.get(key, 0), int(version))
 
     def is_behind(self, key: str) -> bool:
-        """Whether the cache lacks something written for ``key``: to act now would be to act twice."""
+        """Whether the cache has not yet seen the last write for ``key``, so that acting now could repeat it."""
         wanted = self._versions.get(key)
         if wanted is None:
             return False

@@ -1,4 +1,4 @@
-"""Who belongs to whom: controller references, adoption of orphans, release of what no longer matches.
+"""Controller references: adopting orphans, and releasing objects that no longer match the selector.
 
 Upstream counterpart: ``pkg/controller/controller_ref_manager.go``.
 """
@@ -53,12 +53,12 @@ def candidates(store: Indexer, owner: JSONObject, selector: Selector = EVERYTHIN
 
 
 class OwnerGoneError(SextantError):
-    """The cached owner does not exist any more, or not for long."""
+    """The cached owner has been deleted or is terminating."""
 
 
 @dataclass(slots=True)
 class Claims:
-    """What to do about candidates: ``owned`` stay, ``adopt`` get a reference, ``release`` lose it."""
+    """Candidates by action: ``owned`` are kept, ``adopt`` get a controller reference, ``release`` lose it."""
 
     owned: Objects = field(default_factory=list)
     adopt: Objects = field(default_factory=list)
@@ -66,7 +66,7 @@ class Claims:
 
 
 def plan_claims(owner: JSONObject, selector: Selector, found: Iterable[JSONObject]) -> Claims:
-    """Sort candidates. An owner that is being deleted neither adopts nor releases. Pure."""
+    """Classify candidates as owned, to adopt or to release. A terminating owner neither adopts nor releases."""
     claims = Claims()
     metadata = owner["metadata"]
     is_deleting = bool(metadata.get("deletionTimestamp"))
@@ -86,7 +86,7 @@ def plan_claims(owner: JSONObject, selector: Selector, found: Iterable[JSONObjec
 
 
 class Claimer:
-    """Carries claims out for owners of one kind over objects of another."""
+    """Adopts and releases objects of one kind for owners of another, like upstream's ControllerRefManager."""
 
     def __init__(self, client: RestClient, owners: ResourceType, owned: ResourceType) -> None:
         self._client = client
@@ -114,7 +114,7 @@ class Claimer:
             raise OwnerGoneError(f"{self._owners} {metadata['name']!r} is gone or going: it adopts nothing")
 
     async def _patch(self, obj: JSONObject, reference: JSONObject) -> bool:
-        """Patch one owner reference; False if the object is gone. The UID guards against a successor of its name."""
+        """Patch one owner reference, with the UID as a precondition. Returns False if the object is gone."""
         metadata = obj["metadata"]
         patch = {"metadata": {"uid": metadata["uid"], "ownerReferences": [reference]}}
         try:

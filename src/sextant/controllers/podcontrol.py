@@ -1,4 +1,4 @@
-"""Owning pods with generated names, for ReplicaSets, DaemonSets and Jobs alike: claiming, creating and deleting them.
+"""Pod control for ReplicaSets, DaemonSets and Jobs: claiming, creating and deleting pods.
 
 Upstream counterpart: ``RealPodControl`` and the expectations in ``pkg/controller/controller_utils.go``.
 """
@@ -26,14 +26,14 @@ T = TypeVar("T")
 
 
 class Owned(NamedTuple):
-    """An owner's pods. Unless ``is_current``, they lack some of its own writes: to act on them would be to act twice."""
+    """An owner's pods. If ``is_current`` is false, the cache lacks some of its writes and must not be acted on."""
 
     pods: list[JSONObject]
     is_current: bool
 
 
 class PodControl:
-    """The pods of the owners of one kind. Queues an owner in ``runner`` when it changes, or a pod it has or may adopt."""
+    """Manages pods for the owners of one kind. Enqueues an owner when it or an owned or adoptable pod changes."""
 
     def __init__(self, context: ControllerContext, kind: ResourceType, runner: Runner) -> None:
         self._client = context.client
@@ -69,7 +69,7 @@ class PodControl:
         return Owned(await self._claimer.claim(owner, selector_of(owner), found), is_current)
 
     async def create(self, owner: JSONObject, places: Sequence[T], make: Callable[[T], JSONObject]) -> None:
-        """Create ``make(place)`` for each place, in growing batches; the first failure ends that and is raised."""
+        """Create ``make(place)`` for each place in slow-start batches. The first failure stops this and is raised."""
         if not places:
             return
         self._expectations.expect_creations(_uid(owner), len(places))
@@ -137,14 +137,14 @@ class PodControl:
             self._runner.enqueue(key_of(owner))
 
     def _strike_off(self, pod: JSONObject) -> JSONObject | None:
-        """Stop waiting for a pod's deletion, and return the owner that waited."""
+        """Clear the expectation of a pod's deletion; return the owner that expected it."""
         if owner := self._deleters.pop(_uid(pod), None):
             self._expectations.deletion_observed(_uid(owner), _uid(pod))
         return owner
 
 
 def pod_of(owner: JSONObject, kind: ResourceType) -> JSONObject:
-    """Make a pod of the owner's template, for the server to name."""
+    """Build a pod from the owner's template, with ``generateName`` set."""
     name, namespace = owner["metadata"]["name"], owner["metadata"]["namespace"]
     return pods.pod_from_template(
         owner["spec"]["template"], controller_reference(owner, kind), namespace, prefix=f"{name}-"

@@ -1,4 +1,4 @@
-"""Pod garbage collection: pods that nobody else will clean up.
+"""Pod garbage collection: deletes terminated, orphaned and unscheduled terminating pods.
 
 Upstream counterpart: ``pkg/controller/podgc``.
 """
@@ -23,7 +23,7 @@ _STATE_INDEX = "ending"
 
 
 class PodGarbageCollector:
-    """Looks every few seconds at the pods that have ended, are ending, or have lost their node."""
+    """Checks every few seconds for terminated pods, terminating pods and pods of deleted nodes."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -44,7 +44,7 @@ class PodGarbageCollector:
             await self._clock.sleep(CHECK_SECONDS)
 
     async def collect(self) -> None:
-        """One round."""
+        """Run one garbage collection pass."""
         if self._pods.count(_STATE_INDEX, "finished") > self._kept:
             for pod in terminated_beyond(self._pods.by_index(_STATE_INDEX, "finished"), self._kept):
                 await self._delete(pod, fail=False)
@@ -80,7 +80,7 @@ class PodGarbageCollector:
         return any(taint["key"] == OUT_OF_SERVICE for taint in (node.get("spec") or {}).get("taints") or ())
 
     async def _delete(self, pod: JSONObject, why: str = "", *, fail: bool = True) -> None:
-        """Delete without grace. A pod that has not ended is first marked as failed: its owner must count it."""
+        """Force-delete a pod. One that has not terminated is first marked Failed, so that its owner counts it."""
         metadata = pod["metadata"]
         try:
             if fail and not pods.is_finished(pod):
@@ -117,7 +117,7 @@ def terminated_beyond(found: Pods, kept: int) -> Pods:
 
 
 def unscheduled_terminating(found: Pods) -> Pods:
-    """Return the pods that are to go and are on no node: no agent will end them. Pure."""
+    """Return the terminating pods that were never scheduled, which no kubelet will finish deleting."""
     return [pod for pod in found if pods.is_terminating(pod) and not pod["spec"].get("nodeName")]
 
 

@@ -1,4 +1,4 @@
-"""What controllers ask about pods, and pods made from templates. Pure."""
+"""Pure pod helpers for controllers: state predicates, deletion ranking and pods from templates."""
 
 import math
 from collections.abc import Iterable, Mapping
@@ -65,7 +65,7 @@ def seconds_to_available(pods: Iterable[JSONObject], min_ready_seconds: int, now
 def pod_from_template(
     template: JSONObject, reference: JSONObject, namespace: str, *, name: str = "", prefix: str = ""
 ) -> JSONObject:
-    """Make the pod that ``reference``'s owner wants: named ``name``, or by the server from ``prefix``."""
+    """Build a pod from a template, owned by ``reference``, with either ``name`` or the generateName ``prefix``."""
     source = template.get("metadata") or {}
     metadata: JSONObject = {"name": name} if name else {"generateName": prefix}
     metadata |= {"namespace": namespace, "ownerReferences": [reference]}
@@ -87,11 +87,11 @@ _PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 2}
 
 
 def rank_for_deletion(pods: Iterable[JSONObject], per_node: Mapping[str, int], now: float) -> Pods:
-    """Order pods, the first to delete first.
+    """Sort pods by deletion preference, most preferred first.
 
-    Unassigned, then pending, then unready ones; then low deletion cost, pods whose node has most of the group, those
-    ready for the shortest time, most restarts, the newest. Ages count by their powers of two: of pods that are about
-    equally old any may go, so that not always the newest node loses.
+    The order is: unassigned, pending, unready, low deletion cost, on the node with most related pods, ready for the
+    shortest time, most restarts, newest. Ages are compared on a log2 scale, so that scale-down does not always hit the
+    newest node.
     """
     return sorted(pods, key=lambda pod: _deletion_rank(pod, per_node, now))
 

@@ -1,7 +1,7 @@
-"""Resource quotas: their status says what is used now, also after something went.
+"""The resource quota controller: keeps ``status.used`` current, including after deletions.
 
-Writes are held against a fresh count by the API server itself; this is for those who read.
-Upstream counterpart: ``pkg/controller/resourcequota``.
+Admission enforces quotas with its own fresh count, so this status is informational. Upstream counterpart:
+``pkg/controller/resourcequota``.
 """
 
 from collections.abc import Iterable
@@ -29,7 +29,7 @@ _ZERO = Quantity.of(0)
 
 
 class ResourceQuotaController:
-    """Counts what each quota limits."""
+    """Recomputes the usage of each ResourceQuota."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -53,7 +53,7 @@ class ResourceQuotaController:
         await self.runner.run()
 
     def _mark_stale(self, kind: Kind, obj: JSONObject) -> Iterable[str]:
-        """Note that an object is to be counted again, and return the quotas beside it."""
+        """Mark an object for recounting; return the quotas of its namespace."""
         keys = [key_of(quota) for quota in self._quotas.by_index("namespace", obj["metadata"]["namespace"])]
         for key in keys:
             if usage := self._usage.get(key):
@@ -96,7 +96,7 @@ class ResourceQuotaController:
         return usage
 
     async def _counted(self, kind: Kind, namespace: str) -> ResourceList:
-        """Ask the server for the number alone."""
+        """Fetch only the object count of a resource from the server."""
         group, plural = kind
         name = f"{plural}.{group}" if group else plural
         try:
@@ -116,7 +116,7 @@ def _charges(spec: JSONObject, kind: Kind, obj: JSONObject | None) -> dict[tuple
 
 
 def is_other_usage(old: JSONObject | None, new: JSONObject | None) -> bool:
-    """Whether a change can matter to a quota: pods report much that cannot."""
+    """Whether an update can change quota usage. Most pod status updates cannot."""
     if old is None or new is None:
         return True
     return old.get("spec") != new.get("spec") or is_finished(old) != is_finished(new)

@@ -1,4 +1,4 @@
-"""ReplicaSets, and ReplicationControllers before them: so many pods like this one, no more and no less."""
+"""The ReplicaSet and ReplicationController controllers, which keep the desired number of pods running."""
 
 from collections import Counter
 from typing import ClassVar
@@ -70,7 +70,7 @@ class ReplicaSetController:
             await self._control.delete(replica_set, ranked[: min(-missing, BURST)])
 
     def _per_node(self, replica_set: JSONObject) -> Counter[str]:
-        """Count active pods per node over all replica sets of the same owner: a rollout spreads as one."""
+        """Count active pods per node across all ReplicaSets of the same owner, so that a rollout spreads evenly."""
         owner = controller_of(replica_set)
         related = self._sets.by_index(CONTROLLER_INDEX, owner["uid"]) if owner else [replica_set]
         return Counter(
@@ -114,6 +114,6 @@ def _failure_conditions(old: Objects | None, failure: Exception | None, differen
 
 
 class ReplicationControllerController(ReplicaSetController):
-    """The same for the older kind, whose selector is a plain set of labels."""
+    """The ReplicaSet controller adapted to ReplicationControllers, whose selector is a plain label map."""
 
     owners = REPLICATIONCONTROLLERS

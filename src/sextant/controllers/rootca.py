@@ -1,4 +1,4 @@
-"""Every active namespace has the config map ``kube-root-ca.crt``, from which pods learn whom to trust."""
+"""Publishes the cluster's CA bundle in every active namespace, as the ConfigMap ``kube-root-ca.crt``."""
 
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner

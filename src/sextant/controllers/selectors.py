@@ -1,4 +1,4 @@
-"""From a pod to the objects that select it, without asking every one in its namespace."""
+"""A reverse index from a pod's labels to the objects whose selectors match it."""
 
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -27,9 +27,9 @@ def selector_of(obj: JSONObject) -> Selector:
 
 
 class SelectorIndex:
-    """Files objects under the labels that their selectors demand.
+    """Indexes objects by the labels that their selectors require.
 
-    A look-up costs one probe for each distinct set of label keys in use, of which even large clusters have few.
+    A lookup costs one probe per distinct set of label keys in use, and even large clusters have few.
     """
 
     def __init__(self, store: Indexer) -> None:

@@ -1,4 +1,4 @@
-"""Doing many writes carefully."""
+"""Slow-start batching of API writes."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -9,7 +9,8 @@ async def slow_start(
 ) -> tuple[int, Exception | None]:
     """Run ``action(0) … action(count - 1)`` in batches of 1, 2, 4 … and stop after a batch with a failure.
 
-    Return how many succeeded and the first failure. A quota that refuses one refuses all: few are tried in vain.
+    Returns the number of successes and the first failure. This avoids many doomed requests when, for example, a quota
+    rejects them all.
     """
     done = 0
     size = min(count, initial)

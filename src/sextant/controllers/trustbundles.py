@@ -1,4 +1,4 @@
-"""Whom to trust for the API server's certificate, as a trust bundle that pods can mount; and old requests of pods go.
+"""Publishes the API server's CA as a ClusterTrustBundle, and cleans up old PodCertificateRequests.
 
 Upstream counterparts: ``pkg/controller/certificates/clustertrustbundlepublisher`` and ``.../cleaner/pcrcleaner.go``.
 """
@@ -19,7 +19,7 @@ REQUEST_SECONDS = 15 * 60.0
 
 
 class TrustBundlePublisher:
-    """One bundle, named by its contents; those of earlier authorities go."""
+    """Maintains one ClusterTrustBundle named after its contents, and deletes those of earlier CAs."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -55,7 +55,7 @@ class TrustBundlePublisher:
 
 
 class PodCertificateRequestCleaner:
-    """Deletes requests when nobody waits for their answer any more."""
+    """Deletes PodCertificateRequests that are too old to be needed."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._clock = context.client, context.clock

@@ -16,7 +16,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class TTLAfterFinishedController:
-    """Deletes jobs whose time is over, with what belongs to them."""
+    """Deletes finished Jobs and their dependents after ttlSecondsAfterFinished."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client

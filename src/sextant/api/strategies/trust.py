@@ -85,7 +85,7 @@ def check_bundle_projection(source: JSONObject, path: Path) -> list[FieldError]:
 
 
 def check_certificate_projection(source: JSONObject, path: Path) -> list[FieldError]:
-    """Refuse with the pod what its node could never ask a signer for."""
+    """Validate a podCertificate projection, rejecting what the node could never request from a signer."""
     signer, seconds = source.get("signerName") or "", source.get("maxExpirationSeconds")
     errors = check_signer(signer, path.child("signerName"))
     if source.get("keyType") not in _KEY_TYPES:

@@ -1,8 +1,7 @@
-"""The Common Expression Language, as Kubernetes uses it in validation rules, admission policies and match conditions.
+"""The Common Expression Language (CEL), as used in validation rules, admission policies and match conditions.
 
-``compile_expression`` checks a text against the types of its variables and returns what runs it. Pure: no I/O, no clock; what an
-evaluation may cost is bounded.
-Upstream counterpart: github.com/google/cel-go with k8s.io/apiserver/pkg/cel.
+``compile_expression`` type-checks an expression and returns a Program. Evaluation does no I/O, reads no clock and has a
+bounded cost. Upstream counterpart: github.com/google/cel-go with k8s.io/apiserver/pkg/cel.
 """
 
 import math
@@ -35,7 +34,7 @@ _Foresee = Callable[[Mapping[str, Any]], Least]
 
 
 class Program:
-    """A checked expression. ``type`` is that of its value; ``variables`` are those that it looks at."""
+    """A compiled expression. ``type`` is its result type; ``variables`` are the variables that it references."""
 
     __slots__ = ("_foresee", "_run", "source", "type", "variables", "worst_cost")
 
@@ -56,14 +55,14 @@ class Program:
         self._foresee = foresee
 
     def evaluate(self, variables: Mapping[str, Any], budget: Budget | None = None, *, must_hold: bool = False) -> Any:
-        """Return the value for these variables, which are JSON documents or values of the language.
+        """Evaluate the expression. Variables are JSON documents or CEL values.
 
-        A long evaluation ends early when no value is within its budget. ``must_hold`` is for callers that refuse on false
-        and on errors alike: it then also ends when only false is.
+        A long evaluation stops early once it cannot finish within its budget. ``must_hold`` is for callers that treat
+        false and errors alike: evaluation then also stops when only a false result is affordable.
 
         Raises:
-            EvaluationError: there is none.
-            CostLimitError: finding it costs more than ``budget`` has left, or than one call may.
+            EvaluationError: the evaluation failed.
+            CostLimitError: the cost exceeds the remaining ``budget`` or the per-call limit.
 
         """
         budget = budget or Budget()
@@ -81,7 +80,7 @@ class Program:
 
 
 def _review(foresee: _Foresee, variables: Mapping[str, Any], budget: Budget, limit: int, *, must_hold: bool) -> None:
-    """Look ahead once, when the evaluation has had a whole slice."""
+    """After the first time slice, check once whether the evaluation can still finish within its budget."""
     if limit - budget.left < SLICE:
         return
     budget.review = None
@@ -94,10 +93,10 @@ def _review(foresee: _Foresee, variables: Mapping[str, Any], budget: Budget, lim
 def compile_expression(
     source: str, variables: Mapping[str, Type], functions: Mapping[str, Sequence[Overload]] = KUBERNETES
 ) -> Program:
-    """Parse and check ``source``.
+    """Parse and type-check ``source``.
 
     Raises:
-        CompileError: it cannot have a value; the message shows every problem with its place.
+        CompileError: it is invalid; the message shows every problem with its position.
 
     """
     tree = parse(source)

@@ -1,4 +1,4 @@
-"""Finds the type of every part of an expression, and what does not fit, before anything runs."""
+"""The CEL type checker."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -35,7 +35,7 @@ _CHOICE: Final = "_?_:_"
 
 
 class Checker:
-    """Checks one expression against variables and functions. The calls that it chose are in ``chosen``."""
+    """Type-checks one expression against declared variables and functions. ``chosen`` holds the resolved overloads."""
 
     def __init__(self, source: str, variables: Mapping[str, Type], functions: Mapping[str, Sequence[Overload]]) -> None:
         self._source = source
@@ -44,15 +44,15 @@ class Checker:
         self._may_mix = False
         self._problems: list[tuple[int, str]] = []
         self.used: set[str] = set()
-        """The names that the expression asks for."""
+        """The variables that the expression references."""
         self.chosen: dict[Call, Sequence[Overload]] = {}
-        """The overloads that fit each call, and thereby which names of two parts are functions."""
+        """The matching overloads of each call. This also identifies which dotted names are functions."""
 
     def check(self, node: Node) -> Type:
-        """Return the type of the whole.
+        """Return the expression's type.
 
         Raises:
-            CompileError: it has none; the message has every problem.
+            CompileError: it does not type-check; the message lists every problem.
 
         """
         found = self._type(node)
@@ -226,7 +226,7 @@ class Checker:
         return found.params[0]
 
     def _common(self, nodes: Sequence[Node], types: Sequence[Type]) -> Type:
-        """Return the one type of a literal's elements: Kubernetes wants them all alike."""
+        """Return the element type of a literal. Kubernetes requires homogeneous literals."""
         found = DYN if self._may_mix and len(set(types)) > 1 else common(types)
         if found is not None:
             return found

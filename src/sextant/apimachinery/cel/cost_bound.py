@@ -1,6 +1,6 @@
-"""What an expression costs at least for given variables, so that one that cannot end within its budget ends early.
+"""A lower bound on an expression's cost for given variables, to stop early when it exceeds the budget.
 
-Only the turns of macros are counted, and only those that no element can cut short. Failing may always be cheaper.
+Only comprehension iterations that cannot be short-circuited are counted. An evaluation that fails may cost less.
 """
 
 import math
@@ -16,9 +16,9 @@ _Known = dict[str, Any]
 
 
 class Least(NamedTuple):
-    """The least cost of being true and of being false; infinite for what cannot be. Other values have theirs in both.
+    """The minimum cost of a true and of a false result; infinite if that result is impossible.
 
-    ``size`` is the least number of the value's elements.
+    Non-boolean values have the same cost in both. ``size`` is the minimum number of elements.
     """
 
     if_true: float = 0
@@ -37,7 +37,7 @@ class Least(NamedTuple):
 
 
 def least_cost(tree: Node, maker: Maker, variables: Mapping[str, Any]) -> Least:
-    """``maker`` has made ``tree``. Parts without macros are evaluated, on a small budget of their own."""
+    """Return the minimum cost of ``tree``, compiled by ``maker``. Macro-free parts are evaluated on a small budget."""
     known = {name: one.so_far() if isinstance(one, Lazy) else one for name, one in variables.items()}
     try:
         return _Foresight(maker).least(tree, known)
@@ -46,7 +46,7 @@ def least_cost(tree: Node, maker: Maker, variables: Mapping[str, Any]) -> Least:
 
 
 class _Foresight:
-    """The variables of macros are not among the known ones: a part that has a value without them has it in every turn."""
+    """Computes cost bounds. Loop variables are unknown, so a part that evaluates without them is loop-invariant."""
 
     def __init__(self, maker: Maker) -> None:
         self._maker = maker

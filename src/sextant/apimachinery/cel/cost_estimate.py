@@ -1,6 +1,6 @@
-"""What a checked expression may cost at worst, by cel-go's and Kubernetes' formulas.
+"""Worst-case cost estimation of a checked expression, with the formulas of cel-go and Kubernetes.
 
-A size that neither a schema nor a literal tells counts as 0, so nothing is refused here that upstream would run.
+A size not known from a schema or literal counts as 0, so nothing is rejected that upstream accepts.
 """
 
 import math
@@ -18,7 +18,7 @@ _PARSERS: Final = frozenset({"url", "ip", "cidr", "isIP", "isCIDR", "quantity", 
 
 
 class Estimate(NamedTuple):
-    """``size`` is that of the value: its characters or elements."""
+    """An estimated cost. ``size`` is the value's length in characters or elements."""
 
     cost: int
     size: int = 0

@@ -1,6 +1,6 @@
-"""Runs checked expressions: every part becomes a Python closure once, and is called with the variables after that.
+"""The CEL interpreter: compiles a checked expression to Python closures.
 
-No text of an expression becomes Python code. What is evaluated is paid from a ``Budget``, so that no expression runs for long.
+Expression text is never turned into Python source. Every step is charged to a ``Budget``, which bounds the run time.
 """
 
 import base64
@@ -24,20 +24,20 @@ from sextant.apimachinery.cel.values import (
 )
 
 PER_CALL: Final = 1_000_000
-"""What one evaluation may cost, as in Kubernetes."""
+"""The cost limit of a single evaluation, as in Kubernetes."""
 SLICE: Final = 5_000
 AFTER_SLICE: Final[ContextVar[Callable[[], None] | None]] = ContextVar("after_slice", default=None)
-"""Called whenever a budget has paid another ``SLICE``, which takes some milliseconds."""
+"""A callback run after every ``SLICE`` of cost, which takes a few milliseconds."""
 FALLBACKS: Final = frozenset({"or", "orValue"})
 """Methods of optionals whose argument is evaluated only where there is no value."""
 
 
 class CostLimitError(EvaluationError):
-    """An expression used up its budget."""
+    """An expression exceeded its cost budget."""
 
 
 class Budget:
-    """What evaluations may cost together; a step costs 1. ``review`` is called after each slice."""
+    """A cost budget shared by several evaluations. A step costs 1; ``review`` is called after each slice."""
 
     __slots__ = ("_slice_left", "left", "review")
 
@@ -60,7 +60,7 @@ class Budget:
 
 
 class Scope:
-    """The variables of one evaluation, and what it may still cost."""
+    """The variables and remaining cost of one evaluation."""
 
     __slots__ = ("budget", "values")
 
@@ -73,13 +73,13 @@ Run = Callable[[Scope], Any]
 
 
 class Maker:
-    """Makes the closures of one expression. ``unescape`` turns the name of an object's field into that of its document."""
+    """Compiles an expression to closures. ``unescape`` maps a CEL field name to the document's property name."""
 
     def __init__(self, chosen: Mapping[Call, Sequence[Overload]], unescape: Callable[[str], str]) -> None:
         self._chosen = chosen
         self._unescape = unescape
         self.looping: set[Node] = set()
-        """The parts made so far that are or contain a macro over a list or map."""
+        """The compiled nodes that are or contain a comprehension."""
 
     def make(self, node: Node) -> Run:
         before = len(self.looping)
@@ -154,7 +154,7 @@ class Maker:
         return lambda scope: _optionally(_present(operand(scope)), name, read)
 
     def _inlined(self, node: Node) -> Run:
-        """As a key or as a branch, a path costs upstream nothing for its variable."""
+        """Compile a key or branch operand. As upstream, a path there is not charged for its variable."""
         run = self.make(node)
 
         def refunded(scope: Scope) -> Any:
@@ -313,14 +313,14 @@ def _is_path(node: Node | None) -> bool:
 
 
 def turn_cost(node: Loop) -> int:
-    """What each turn costs besides its expressions: upstream's expansion of the macro reads and extends its result."""
+    """Return a comprehension's fixed cost per iteration, which upstream spends on its accumulator."""
     if node.kind == "map" and node.condition is None:
         return 12 if _is_path(node.result) else 2  # upstream makes a list of each result, free if it is constant
     return {"all": 3, "exists": 4}.get(node.kind, 0)
 
 
 class _Turns:
-    """The turns of a macro: sets its variables for each element and pays for it, at least 1."""
+    """Iterates a comprehension: binds its variables for each element and charges at least 1 per iteration."""
 
     def __init__(
         self, scope: Scope, variables: tuple[str, ...], many: Any, read: Callable[[Any], Any] | None, cost: int
@@ -333,7 +333,7 @@ class _Turns:
         self._cost = cost
 
     def __iter__(self) -> Any:
-        """Yield the key and the element of each turn."""
+        """Yield the key and the element of each iteration."""
         values, budget, names, read = self.scope.values, self.scope.budget, self._variables, self._read
         for key, raw in self._pairs:
             before = budget.left
@@ -460,7 +460,7 @@ def _truth(value: Any) -> bool:
 
 
 def _logical(parts: Sequence[Run], *, decisive: bool) -> Run:
-    """``&&`` and ``||``: whichever side decides does, even if the other one fails."""
+    """Compile ``&&`` or ``||``. A decisive operand wins even if another operand fails."""
 
     def run(scope: Scope) -> bool:
         failure: EvaluationError | None = None
@@ -529,7 +529,7 @@ def _value_type(held: Type) -> Type | None:
 
 
 def reader(wanted: Type | None) -> Callable[[Any], Any] | None:
-    """Return what turns a value of a JSON document into one of this type; None where it is that already."""
+    """Return the converter from a JSON value to this CEL type, or None if no conversion is needed."""
     return None if wanted is None else _READERS.get(wanted.name)
 
 

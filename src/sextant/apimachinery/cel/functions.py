@@ -1,7 +1,7 @@
-"""The functions that expressions may call: declarations for the checker, and what runs.
+"""CEL function libraries: overload declarations for the checker, and their implementations.
 
-A declaration is text: ``(string).startsWith(string) bool`` is a method, ``size(list<A>) int`` a function, ``ip.isCanonical(string) bool``
-a function with a name of two parts.
+Declarations are strings: ``(string).startsWith(string) bool`` is a method, ``size(list<A>) int`` a function, and
+``ip.isCanonical(string) bool`` a namespaced function.
 """
 
 import re
@@ -19,7 +19,7 @@ _DECLARATION: Final = re.compile(r"(?:\((?P<self>.+?)\)\.)?(?P<name>[^(]+)\((?P<
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Overload:
-    """One way to call a function. ``cost`` is told the arguments; without it a call counts 1."""
+    """One overload of a function. ``cost`` computes a call's cost from its arguments; the default is 1."""
 
     name: str
     params: tuple[Type, ...]
@@ -43,7 +43,7 @@ class Library:
         self.overloads: dict[str, list[Overload]] = {}
 
     def define(self, *declarations: str, cost: Cost | None = None) -> Callable[[F], F]:
-        """Declare the decorated function in one or several ways."""
+        """Declare the decorated function with one or more overloads."""
 
         def declared(call: F) -> F:
             for text in declarations:
@@ -86,7 +86,7 @@ def joined(libraries: Iterable[Library]) -> dict[str, list[Overload]]:
 
 
 def dispatcher(overloads: Sequence[Overload]) -> tuple[Callable[..., Any], Cost | None]:
-    """Return what to call for overloads that the checker could not tell apart: the first argument's type decides."""
+    """Return a function that chooses among ambiguous overloads at run time, by the first argument's type."""
     first = overloads[0]
     if all(overload.call is first.call for overload in overloads):
         return first.call, first.cost

@@ -1,4 +1,4 @@
-"""The types of objects from their structural schema, and the names that their fields have in expressions."""
+"""CEL types derived from structural schemas, and the escaping of field names."""
 
 import re
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""From text to a tree: the grammar of the language with its macros and optional selection.
+"""The CEL parser, including macros and optional field selection.
 
 Upstream: github.com/google/cel-spec ``doc/langdef.md`` and cel-go's parser for macros and error texts.
 """
@@ -13,13 +13,13 @@ from sextant.apimachinery.cel.values import INT64_MAX, UINT64_MAX, UInt
 from sextant.foundation.errors import SextantError
 
 MAX_DEPTH: Final = 60
-"""Of nested expressions; every level costs the parser a dozen of Python's frames."""
+"""The maximum nesting depth. Each level uses about a dozen Python stack frames."""
 MAX_TERMS: Final = 5_000
 MAX_CHARACTERS: Final = 100_000
 
 
 class CompileError(SextantError, ValueError):
-    """An expression is not one. ``str()`` shows where, as Go's implementation does."""
+    """An expression is invalid. ``str()`` shows the position, as cel-go does."""
 
     def __init__(self, source: str, problems: "Sequence[tuple[int, str]]") -> None:
         super().__init__("\n".join(_shown(source, position, text) for position, text in problems))
@@ -35,7 +35,7 @@ def _shown(source: str, position: int, text: str) -> str:
 
 @dataclass(slots=True, eq=False)
 class Node:
-    """One expression. ``type`` is set by the checker."""
+    """A syntax tree node. ``type`` is set by the checker."""
 
     position: int
     type: Type = field(default=DYN, init=False)
@@ -85,12 +85,12 @@ class MapOf(Node):
     entries: list[tuple[Node, Node, bool]]
     """Key, value, and whether the value is an optional that may be left out."""
     type_name: str = ""
-    """That of a message, whose keys are the names of its fields: ``JSONPatch{op: "remove", path: "/spec/a"}``."""
+    """The type name of a message literal, such as ``JSONPatch{op: "remove", path: "/spec/a"}``."""
 
 
 @dataclass(slots=True, eq=False)
 class Loop(Node):
-    """A macro over a list or map: ``kind`` is its name, ``variables`` one or two."""
+    """A comprehension macro over a list or map. ``kind`` is the macro's name; it binds one or two ``variables``."""
 
     kind: str
     over: Node
@@ -477,10 +477,10 @@ _SPELLED: Final = {"existsOne": "exists_one", "transformList": "map"}
 
 
 def parse(source: str) -> Node:
-    """Read an expression.
+    """Parse an expression.
 
     Raises:
-        CompileError: it is none.
+        CompileError: it has a syntax error.
 
     """
     return Parser(source).parse()

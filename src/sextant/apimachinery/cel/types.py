@@ -17,11 +17,11 @@ class Type:
     params: "tuple[Type, ...]" = ()
     fields: "Mapping[str, Type] | None" = field(default=None, compare=False)
     is_union: bool = field(default=False, compare=False)
-    """Values may be text or numbers: only ``type`` and conversions look closer."""
+    """Whether this is an int-or-string value, which only ``type`` and the conversions distinguish."""
     max_size: int = field(default=0, compare=False)
-    """The most characters or elements that a schema allows; 0 where none tells."""
+    """The schema's maximum length or item count; 0 if it has none."""
     is_unordered: bool = field(default=False, compare=False)
-    """Of a list that is a set or has keys: its order does not count when it is compared."""
+    """Whether this is a set or map list, whose order is ignored in comparisons."""
 
     def __str__(self) -> str:
         return f"{self.name}({', '.join(map(str, self.params))})" if self.params else self.name

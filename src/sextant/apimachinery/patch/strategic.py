@@ -188,7 +188,7 @@ def _merge_items(original: list[JSONObject], patch: list[JSONObject], rules: _Li
 
 
 def _drop_directives(value: Any) -> Any:
-    """Return a patch value as content: what its directives and nulls would remove is not there anyway."""
+    """Return a patch value as plain content, without its directives and nulls."""
     if isinstance(value, dict):
         return {
             key: _drop_directives(item) for key, item in value.items() if item is not None and not _is_directive(key)

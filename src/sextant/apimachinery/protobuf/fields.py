@@ -1,4 +1,4 @@
-"""Which fields the messages have: numbers, types, and what Go's JSON calls them."""
+"""Protobuf field descriptors of the built-in kinds: numbers, types and JSON names."""
 
 import zlib
 from dataclasses import dataclass

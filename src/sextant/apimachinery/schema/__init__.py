@@ -1,9 +1,8 @@
-"""OpenAPI schemas compiled to walkers: decode, validate, default and prune JSON documents.
+"""OpenAPI schemas compiled to walkers that decode, validate, default and prune JSON documents.
 
-Promises: compiling is lazy per node, so a schema that is never used costs nothing; walkers never raise on any JSON
-value (nesting beyond the interpreter's limit is reported as an error of the document); texts are Kubernetes' own.
-Does not: evaluate CEL rules (`has_cel` tells that there are some) or run RE2 (patterns are translated for `re`).
-Upstream counterpart: apiextensions-apiserver's structural schemas, kube-openapi's validator, Go's JSON decoder.
+Nodes are compiled lazily, so an unused schema costs nothing. Walkers never raise on a JSON value; excessive nesting is
+reported as an error of the document. Messages are Kubernetes' own. CEL rules are evaluated elsewhere (`has_cel` detects
+them). Upstream counterpart: apiextensions-apiserver's structural schemas, kube-openapi's validator, Go's JSON decoder.
 """
 
 from sextant.apimachinery.schema.decoding import DecodeError

@@ -19,9 +19,10 @@ from sextant.foundation.jsonio import JSONObject
 
 @dataclass(frozen=True, slots=True)
 class DecodeError:
-    """A value that Go would refuse: ``expected`` is a Go type, ``got`` Go's word for the JSON value.
+    """A type error as Go's JSON decoder reports it: ``expected`` is a Go type, ``got`` the JSON value's kind.
 
-    Go names the field of a struct, not what lies below it in maps and lists: the last ``below_field`` letters of the path.
+    Go reports only the struct field, so it omits the last ``below_field`` characters of the path (map keys and list
+    indexes).
     """
 
     path: str
@@ -50,7 +51,7 @@ class DecodeError:
 
 
 class Rewrite(NamedTuple):
-    """Not an error: the canonical text of the value."""
+    """A leaf check's result that replaces the value with its canonical text."""
 
     text: str
 
@@ -212,7 +213,7 @@ def _descend(problems: Problems, part: str, child: SchemaNode, item: Any, struct
 
 
 def _owned(problem: DecodeError | None, path: str, struct: str) -> DecodeError | None:
-    """Give a value of the wrong type to the struct that holds it, be it the field itself or an item of it."""
+    """Attribute a type error, in a field or in one of its items, to the enclosing Go struct."""
     if problem is None or problem.detail or not struct:
         return problem
     if not path:
@@ -307,7 +308,7 @@ def _int_or_string(value: Any, _struct: str) -> DecodeError | None:
 
 
 def _decoded_apart(expected: str, got: str) -> DecodeError:
-    """Describe a value that its type decodes by itself: Go then knows no struct around it."""
+    """Return the error for a type with its own Go unmarshaler, which names no enclosing struct."""
     return DecodeError("", expected, got, "", f"json: cannot unmarshal {got} into Go value of type {expected}")
 
 

@@ -19,11 +19,11 @@ _TYPE_FIELDS = ("apiVersion", "kind", "metadata")
 
 
 def ignore(_value: Any) -> None:
-    """Walk nothing: the node holds nothing that the walker could change."""
+    """The no-op walker, for nodes that need no change."""
 
 
 def is_leaf(schema: SchemaNode) -> bool:
-    """Whether nothing below can be known: scalars and opaque values."""
+    """Whether the schema has no children: a scalar or an opaque value."""
     return not (schema.properties or schema.items is not None or schema.additional is not None)
 
 

@@ -1,4 +1,4 @@
-"""What one node of a schema says about itself and its children: all that patches, apply and the walkers ask."""
+"""Schema navigation: a node's type, children and merge markers, as patches, apply and the walkers need them."""
 
 from collections.abc import Callable
 from functools import cached_property
@@ -29,7 +29,7 @@ def resource_schema(openapi: JSONObject, metadata: JSONObject) -> JSONObject:
 
 
 class References(Generic[Node]):
-    """The nodes of one family of schemas: each ``$ref`` is resolved and compiled once."""
+    """Resolves the ``$ref`` references of a set of schemas, compiling each target once."""
 
     def __init__(self, make: "Callable[[JSONObject, References[Node]], Node]", resolve: Resolve | None) -> None:
         self._make = make

@@ -22,7 +22,7 @@ class NestingError(ValueError):
 
 
 class References(Family["Schema"]):
-    """A family of compiled schemas, kept in ``nodes``."""
+    """A set of compiled schemas that can reference each other, kept in ``nodes``."""
 
     def __init__(self, nodes: dict[bytes, "Schema"], resolve: Resolve | None) -> None:
         super().__init__(Schema, resolve)

@@ -1,8 +1,8 @@
-"""Regular expressions as RE2 has them, in time linear in the text: patterns come from whoever may write definitions.
+"""A linear-time matcher for RE2 patterns, since CRD authors' patterns are untrusted.
 
-Promises: whether a pattern is found in a text, with the meaning and the errors of Go's ``regexp``; a text of n characters
-costs at most n steps of at most the pattern's size, and a search that would cost too much says so.
-Does not: tell where a match is, or know Unicode scripts (``Greek``); general categories (``Lu``) it does.
+It tests whether a pattern matches, with the semantics and errors of Go's ``regexp``. A text of n characters takes at
+most n steps, each bounded by the pattern's size, and a search that is too expensive raises. Match positions and Unicode
+scripts (``Greek``) are not supported; general categories (``Lu``) are.
 """
 
 from sextant.apimachinery.schema.regexprogram import ANY_END, BEGIN, NEWLINE, OTHER, WORD, Program, assemble
@@ -17,11 +17,11 @@ _MAX_TRANSITIONS = 5000
 
 
 class SearchLimitError(Exception):
-    """The pattern and the text together ask for more work than a search may take."""
+    """A regex search exceeded its work limit."""
 
 
 class _State:
-    """A state of the automaton: where the pattern may be, and what kind of character came before."""
+    """A DFA state: the set of NFA positions, and the class of the previous character."""
 
     __slots__ = ("before", "following", "places")
 
@@ -33,7 +33,7 @@ class _State:
 
 
 class Regex:
-    """A compiled pattern: a deterministic automaton that is built as texts ask for it."""
+    """A compiled pattern, matched with a lazily built DFA."""
 
     def __init__(self, pattern: str) -> None:
         self.pattern = pattern
@@ -80,7 +80,7 @@ class Regex:
         return state
 
     def _closure(self, state: _State, after: int) -> list[int] | None:
-        """The places that wait for a character, reached without taking one; None when the end is reached."""
+        """Return a state's epsilon closure, or None if it reaches the accepting state."""
         program = self._program
         # A search may begin anywhere: the start is always among the places.
         stack, seen, waiting = [program.start, *state.places], set[int](), list[int]()

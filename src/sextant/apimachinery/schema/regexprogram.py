@@ -33,7 +33,10 @@ _CHECKS: dict[str, Check] = {
 
 @dataclass(slots=True)
 class Program:
-    """``sets`` take a character and ``assertions`` check a position, both go on at ``targets``; ``branches`` go on freely."""
+    """An NFA program. ``sets`` consume a character, ``assertions`` test a position, ``branches`` are epsilon moves.
+
+    Sets and assertions continue at ``targets``.
+    """
 
     start: int = 0
     end: int = 0

@@ -63,7 +63,10 @@ class Alternation:
 
 @dataclass(frozen=True, slots=True)
 class Repetition:
-    """``most`` None: without end. Greedy or not makes no difference to whether something is found."""
+    """A repetition; ``most`` is None if unbounded.
+
+    Greediness is ignored, since it does not affect whether text matches.
+    """
 
     part: "Node"
     least: int
@@ -110,7 +113,7 @@ _OCTAL, _HEXADECIMAL = "01234567", "0123456789abcdefABCDEF"
 
 
 def _outside(ranges: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
-    """The ranges of everything else; ``ranges`` are in order and apart."""
+    """Return the complement of ``ranges``, which must be sorted and disjoint."""
     found, begin = [], 0
     for low, high in ranges:
         if ord(low) > begin:

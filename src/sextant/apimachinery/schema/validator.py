@@ -170,7 +170,7 @@ def _pattern_rule(pattern: str) -> Rule:
 
 
 def _is_found(search: Callable[[str], bool], value: str) -> bool:
-    """What takes too long to be found counts as not found: nothing is stored that has not been checked."""
+    """Whether the pattern matches. A search over the work limit counts as no match, so the value is rejected."""
     try:
         return search(value)
     except SearchLimitError:
@@ -206,7 +206,7 @@ def _bound(word: str, limit: float, broken: Callable[[Any], bool], *, strict: bo
 
 
 def _shown(limit: float, value: Any) -> str:
-    """Limits are printed in the number type of the value."""
+    """Format a limit in the value's own number type."""
     return str(int(limit)) if isinstance(value, int) else field.format_float(float(limit))
 
 
@@ -380,7 +380,7 @@ def _composite(text: str) -> list[Problem]:
 
 
 def _closest(parts: list[SchemaNode], failures: list[list[Problem]]) -> list[Problem]:
-    """Upstream tells of the alternative with the most checks passed: that with most properties, then fewest errors."""
+    """Return the errors of the best-matching alternative, as upstream does: most properties, then fewest errors."""
     return min(
         zip(parts, failures, strict=True), key=lambda one: (-len(one[0].node.get("properties", ())), len(one[1]))
     )[1]

@@ -12,7 +12,7 @@ from sextant.wire.tls import ClientTLS
 
 @dataclass(frozen=True, slots=True)
 class FrontProxy:
-    """How this server speaks for users to extension API servers, and what those are told to trust."""
+    """Front-proxy authentication: the proxy's client credentials, and what extension API servers must trust."""
 
     client: ClientTLS = field(default_factory=ClientTLS)
     authority: bytes = b""

@@ -28,7 +28,7 @@ class Pod:
         self.has_own_users = minor >= 35 and self.spec.get("hostUsers") is False
 
     def setting(self, path: str, is_bad: Callable[[Any], object]) -> dict[str, Any]:
-        """Return who sets a field of the security context to a bad value, with the value."""
+        """Map each container (or the pod) that sets a securityContext field to a forbidden value to that value."""
         holders = [(POD, self.spec), *((container["name"], container) for container in self.containers)]
         values = ((name, at(holder, f"securityContext.{path}")) for name, holder in holders)
         return {name: value for name, value in values if value is not None and is_bad(value)}

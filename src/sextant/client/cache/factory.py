@@ -1,4 +1,4 @@
-"""One informer per resource type for everybody who asks: the controllers of a process share their caches."""
+"""The shared informer factory: the controllers of a process share one informer per resource."""
 
 import asyncio
 import logging
@@ -17,11 +17,11 @@ _Key = tuple[ResourceType, str, Selection]
 
 
 class CacheSyncTimeoutError(SextantError):
-    """Some caches did not fill in time."""
+    """Some informer caches did not sync in time."""
 
 
 class InformerFactory:
-    """Informers by (resource, namespace, selection). Those asked for while running start at once."""
+    """Shared informers by (resource, namespace, selection). One requested after ``run`` starts immediately."""
 
     def __init__(self, client: RestClient, *, settings: ReflectorSettings | None = None) -> None:
         self.client = client
@@ -38,7 +38,7 @@ class InformerFactory:
         *,
         transform: Transform = drop_managed_fields,
     ) -> SharedInformer:
-        """Return the informer of this resource. ``transform`` counts for the first who asks."""
+        """Return the shared informer of a resource. Only the first caller's ``transform`` is used."""
         key = (resource, namespace, selection or Selection())
         if key not in self._informers:
             self._informers[key] = SharedInformer(
@@ -53,7 +53,7 @@ class InformerFactory:
         return self._informers[key]
 
     def find(self, resource: ResourceType) -> SharedInformer | None:
-        """Return an informer of all objects of a resource in the factory's scope, if somebody asked for one."""
+        """Return the existing informer for all objects of a resource in the factory's scope, or None."""
         for (known, _, selection), informer in self._informers.items():
             if known == resource and selection == Selection():
                 return informer
@@ -72,10 +72,10 @@ class InformerFactory:
             await tasks.cancel()
 
     async def wait_synced(self, timeout_seconds: float = 120.0) -> None:
-        """Return when every cache asked for so far is filled.
+        """Wait until all informers requested so far have synced.
 
         Raises:
-            CacheSyncTimeoutError: some are not, after ``timeout_seconds``; the message names them and why.
+            CacheSyncTimeoutError: ``timeout_seconds`` passed; the message names the unsynced caches and the reasons.
 
         """
         informers = list(self._informers.values())
@@ -90,7 +90,7 @@ class InformerFactory:
             raise CacheSyncTimeoutError(f"caches not filled after {timeout_seconds:g} s: {', '.join(late)}") from exc
 
     def status(self) -> dict[str, dict[str, Any]]:
-        """For readiness and metrics: what each cache holds and how long it has heard nothing."""
+        """Return each cache's contents summary and idle time, for readiness checks and metrics."""
         return {
             str(informer.resource): {
                 "synced": informer.has_synced,

@@ -1,4 +1,4 @@
-"""The store behind an informer: objects by key, and by the values that index functions give them."""
+"""The store behind an informer: objects by key, with secondary indexes."""
 
 from collections.abc import Callable, Iterable, Mapping
 
@@ -23,7 +23,7 @@ def by_namespace(obj: JSONObject) -> Iterable[str]:
 
 
 class Indexer:
-    """Objects by key. Every change keeps all indices exact: stale values go, empty sets are dropped."""
+    """Objects by key. Every change updates all indexes and drops their empty entries."""
 
     def __init__(self, index_functions: Mapping[str, IndexFunction] | None = None) -> None:
         self._objects: dict[str, JSONObject] = {}
@@ -47,7 +47,7 @@ class Indexer:
         return list(self._objects)
 
     def by_index(self, index: str, value: str) -> Objects:
-        """Return the objects that ``index`` files under ``value``, oldest filing first."""
+        """Return the objects whose ``index`` value is ``value``, in insertion order."""
         return [self._objects[key] for key in self._indices[index].get(value, ())]
 
     def count(self, index: str, value: str) -> int:
@@ -58,7 +58,7 @@ class Indexer:
         return list(self._indices[index])
 
     def add_index(self, name: str, function: IndexFunction) -> None:
-        """File all present and coming objects by ``function``.
+        """Add an index over all current and future objects.
 
         Raises:
             ValueError: the name is taken by another function.

@@ -38,22 +38,22 @@ Deleted = JSONObject | DeletedFinalStateUnknown
 
 
 def last_state(deleted: Deleted) -> JSONObject:
-    """Return the object of a deletion, however it became known."""
+    """Return the deleted object, unwrapping a DeletedFinalStateUnknown tombstone."""
     return deleted.object if isinstance(deleted, DeletedFinalStateUnknown) else deleted
 
 
 def drop_managed_fields(obj: JSONObject) -> JSONObject:
-    """Drop what nobody reads from a cache and what is half of a small object; the default transform."""
+    """The default transform: drop managedFields, which caches do not need and which is half of a small object."""
     obj["metadata"].pop("managedFields", None)
     return obj
 
 
 @dataclass(frozen=True, slots=True)
 class EventHandler:
-    """Callbacks, run in order, after the store has changed. They must not block: they note what to do and return.
+    """Informer callbacks, called in order after the store is updated. They must not block.
 
-    ``on_add`` is told whether the object was there before the handler. ``on_update`` also reports resyncs (same
-    resourceVersion) and an object replaced by another of the same name: compare the UIDs where it matters.
+    ``on_add`` is told whether the object is part of the handler's initial list. ``on_update`` also reports resyncs
+    (same resourceVersion) and an object recreated under the same name, so compare UIDs where that matters.
     """
 
     on_add: Callable[[JSONObject, bool], None] = lambda _obj, _initial: None
@@ -62,7 +62,7 @@ class EventHandler:
 
 
 class Registration:
-    """A handler's place: its own unbounded queue, and whether it has seen the initial objects."""
+    """A registered event handler, with its own unbounded queue and its sync state."""
 
     def __init__(self, handler: EventHandler, logger: logging.Logger) -> None:
         self._handler = handler
@@ -92,7 +92,7 @@ class Registration:
         self._push(self._synced.set)
 
     async def run(self, clock: Clock) -> None:
-        """Deliver for ever. A handler's failure is logged; it must not stop the others' events."""
+        """Deliver events until cancelled. A handler's exception is logged and does not stop delivery."""
         while True:
             await self._wake.wait()
             for _ in range(min(BURST, len(self._queue))):
@@ -154,7 +154,7 @@ class SharedInformer:
         await self._synced.wait()
 
     def add_handler(self, handler: EventHandler) -> Registration:
-        """Register ``handler``; it hears of the present objects as additions, then of every change."""
+        """Register ``handler``. It receives the existing objects as additions, then every change."""
         registration = Registration(handler, self._logger)
         for obj in self.store.list():
             registration.added(obj, is_initial=True)
@@ -176,9 +176,9 @@ class SharedInformer:
                 group.create_task(self._resync(), name=f"{self.resource}.resync")
 
     async def wait_for(self, resource_version: str) -> None:
-        """Return when the store contains everything up to ``resource_version``: the barrier for reading own writes.
+        """Wait until the store has reached ``resource_version``, so that a caller can read its own writes.
 
-        The version must be one that an object of this informer has had, or the wait lasts until the next bookmark.
+        The version must be that of one of this informer's objects; otherwise the wait lasts until the next bookmark.
         """
         wanted = _number(resource_version)
         if _number(self.store.resource_version) >= wanted:
@@ -250,7 +250,7 @@ class SharedInformer:
         self._advance(final["metadata"].get("resourceVersion", ""))
 
     def _typed(self, obj: JSONObject) -> JSONObject:
-        """Say what the object is: lists leave it out, and metadata comes as PartialObjectMetadata."""
+        """Set apiVersion and kind, which list items lack and which metadata-only responses replace."""
         obj["apiVersion"] = self.resource.api_version
         obj["kind"] = self.resource.kind
         return obj

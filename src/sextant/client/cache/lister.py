@@ -1,4 +1,4 @@
-"""Reading from a cache with the words of the API: by name, by namespace, by selector."""
+"""Listers: read an informer's cache by name, namespace or label selector."""
 
 from collections.abc import Iterable
 
@@ -37,7 +37,7 @@ class Lister:
         return self._indexer.by_index(index, value)
 
     def _with_rarest_label(self, namespace: str, selector: Selector) -> Objects:
-        """Return a superset of what matches. Labels are indexed from the first such question on."""
+        """Return candidates from the selector's rarest label. The label index is built on first use."""
         choices = [
             [f"{namespace} {requirement.key}={value}" for value in requirement.values]
             for requirement in selector.requirements

@@ -13,7 +13,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class DeltaType(Enum):
-    """What a queued notification says."""
+    """The type of a queued delta."""
 
     ADDED = "Added"
     UPDATED = "Updated"

@@ -1,4 +1,4 @@
-"""The reflector: keeps a sink equal to the server, by a streaming list or a list, then watches for ever.
+"""The reflector: lists (or streams) a resource, then watches it to keep a sink in sync with the server.
 
 Upstream counterpart: client-go ``tools/cache/reflector.go``.
 """
@@ -36,7 +36,7 @@ class Sink(Protocol):
 
 
 class WatchStalledError(SextantError):
-    """An open watch delivered nothing for longer than a live server stays silent."""
+    """A watch was idle for longer than a healthy server stays silent."""
 
 
 class _InitialEventsUnavailableError(SextantError):
@@ -45,10 +45,10 @@ class _InitialEventsUnavailableError(SextantError):
 
 @dataclass(frozen=True, slots=True)
 class ReflectorSettings:
-    """Times in seconds.
+    """Reflector timing, in seconds.
 
-    ``idle_seconds`` bounds the silence of an open watch: servers send a bookmark about every minute, so longer silence
-    means a connection that is open on this side only. ``initial_idle_seconds`` is the same for a streaming list.
+    ``idle_seconds`` is the idle timeout of a watch. Servers send a bookmark about once a minute, so a longer silence
+    means a half-open connection. ``initial_idle_seconds`` is the same for a streaming list.
     """
 
     watch_min_seconds: int = 300
@@ -62,10 +62,10 @@ class ReflectorSettings:
 
 
 class Reflector:
-    """Copies one resource type (of one namespace, by one selection) into a sink; ``run`` ends only by cancellation.
+    """Syncs one resource, optionally limited by namespace and selectors, into a sink until cancelled.
 
-    ``resource_version`` is the newest version handed to the sink. A watch is always resumed there, and a list is never
-    asked for anything older, unless the server has forgotten that version.
+    ``resource_version`` is the newest version delivered to the sink. Watches resume from it, and a relist never
+    requests an older one unless the server has compacted it.
     """
 
     def __init__(
@@ -99,7 +99,7 @@ class Reflector:
 
     @property
     def idle_seconds(self) -> float:
-        """The age of the last sign of life from the server: the measure of how stale the sink may be."""
+        """Seconds since the last data from the server, which bounds how stale the sink may be."""
         active = max(self.last_contact, self._watch.last_activity if self._watch else self.last_contact)
         return self._clock.monotonic() - active
 
@@ -112,7 +112,7 @@ class Reflector:
             await self._pause()
 
     async def _list_and_watch(self) -> None:
-        """One synchronisation, then watches until one of them makes a new list necessary."""
+        """List once, then watch until a relist is needed."""
         watch = await self._synchronise()
         self.last_error = ""
         while True:
@@ -122,7 +122,7 @@ class Reflector:
                 return
 
     async def _synchronise(self) -> Watch | None:
-        """Fill the sink. The watch that a streaming list leaves open is returned for going on with."""
+        """Do the initial list. Returns the still open watch if a streaming list was used."""
         if self._stream_lists:
             try:
                 return await self._stream_list()
@@ -291,7 +291,7 @@ class Reflector:
             await self._clock.sleep(left)
 
     def _lost_version(self, error: StatusError) -> bool:
-        """Note whether the server refuses our version, so that the next list asks for the newest state."""
+        """Record whether the server rejected our resourceVersion, so that the next list requests the latest state."""
         if is_expired(error) or is_too_large_resource_version(error):
             self._is_version_lost = True
             return True

@@ -1,9 +1,8 @@
-"""The reconciler framework: from watched objects to a function that makes the world as one of them wants it.
+"""The reconciler framework for writing controllers and operators.
 
-Promises: one key is never worked on twice at the same time; a failed key comes again, later each time; a reconcile function
-starts only when all the caches it reads are filled. It is level-triggered: the function gets a key or an object, never
-the event, and must look at what is.
-Upstream counterpart: controller-runtime.
+A key is never reconciled concurrently, a failed key is retried with backoff, and reconciling starts only after all
+caches have synced. It is level-triggered: the reconcile function gets a key or an object, never the event, and must
+read the current state. Upstream counterpart: controller-runtime.
 """
 
 from importlib import import_module

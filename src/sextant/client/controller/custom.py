@@ -1,4 +1,4 @@
-"""Custom resources as Python classes: the Structs of spec and status, and the definition made from them."""
+"""Custom resources as Python classes: spec and status Structs, and the CRD generated from them."""
 
 import typing
 from collections.abc import Callable, Mapping, Sequence
@@ -18,9 +18,9 @@ StatusT = TypeVar("StatusT")
 class CustomResource(
     msgspec.Struct, Generic[SpecT, StatusT], kw_only=True, omit_defaults=True, rename={"api_version": "apiVersion"}
 ):
-    """An object of a kind defined in Python: ``class Database(CustomResource[DatabaseSpec, DatabaseStatus])``.
+    """Base class of custom resources: ``class Database(CustomResource[DatabaseSpec, DatabaseStatus])``.
 
-    Take ``None`` as the second type for a kind without a status of its own; it still has conditions.
+    Use ``None`` as the second type for a kind without its own status fields; it still has conditions.
     """
 
     api_version: str = ""
@@ -55,7 +55,7 @@ class CustomResource(
 
 @dataclass(frozen=True, slots=True)
 class Definition:
-    """What ``@crd`` was told, and the types of the class."""
+    """A custom resource's definition: the arguments of ``@crd`` and the class's spec and status types."""
 
     resource: ResourceType
     spec: Any
@@ -128,7 +128,7 @@ def crd(
     scale: tuple[str, str] | None = None,
     categories: Sequence[str] = (),
 ) -> Callable[[type[R]], type[R]]:
-    """Make a class a kind of the API: ``definition_of(cls).manifest()`` is its CustomResourceDefinition."""
+    """Declare a class as a custom resource. ``definition_of(cls).manifest()`` returns its CRD."""
 
     def define(cls: type[R]) -> type[R]:
         spec, status = _parameters(cls)

@@ -1,9 +1,11 @@
-"""The operator: custom resources, reconcile functions and everything they need to run.
+"""Operator: runs reconcile functions for custom resources.
 
-app = Operator("greeter")
+Example::
 
-@app.reconciler(Greeting, owns=[DEPLOYMENTS])
-async def reconcile(greeting: Greeting, ctx: Context[Greeting]) -> None: ...
+    app = Operator("greeter")
+
+    @app.reconciler(Greeting, owns=[DEPLOYMENTS])
+    async def reconcile(greeting: Greeting, ctx: Context[Greeting]) -> None: ...
 """
 
 import asyncio
@@ -41,7 +43,7 @@ ESTABLISH_SECONDS = 30.0
 
 
 class NotEstablishedError(SextantError):
-    """The server did not accept a kind in time; the message has its reason."""
+    """A CRD did not become established in time. The message includes the server's reason."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,9 +87,9 @@ class Operator:
     ) -> Callable[[ReconcileFunction[C]], ReconcileFunction[C]]:
         """Register a reconcile function for a kind.
 
-        It is called for each change of an object of the kind, of what the object controls (``owns``) and of what
-        ``watches`` maps to it. With a ``finalizer``, ``cleanup`` runs before the object goes. With ``prune``, what the
-        object controls and the function no longer applies is deleted.
+        It is called when an object of the kind changes, when an object that it controls changes (``owns``), and when
+        ``watches`` maps a changed object to it. With a ``finalizer``, ``cleanup`` runs before the object is deleted.
+        With ``prune``, controlled objects that the function no longer applies are deleted.
         """
         if bool(finalizer) != (cleanup is not None):
             raise ValueError("finalizer and cleanup belong together: one is given without the other")
@@ -117,7 +119,7 @@ class Operator:
 
     @property
     def factory(self) -> Factory[Any, Any]:
-        """What the entry point ``controller/NAME`` leads to, for the operator to run among the cluster's own controllers."""
+        """Return the factory for a ``controller/NAME`` entry point, to run the operator in the controller manager."""
         return Factory("controller", self.name, dict, lambda _, deps: _Managed(self, deps["context"].client))
 
     async def start(self, host: Host) -> None:
@@ -127,7 +129,7 @@ class Operator:
         host.spawn(self._run_installed(self._client), name=f"operator.{self.name}")
 
     async def stop(self) -> None:
-        """Nothing to flush: the host ends the tasks, and what was not written is found again."""
+        """Do nothing: the host cancels the tasks, and unfinished work is reconciled after the next start."""
 
     def main(self) -> None:
         """Run with the user's kubeconfig (or in a pod) until interrupted."""
@@ -145,7 +147,7 @@ class Operator:
             await client.close()
 
     async def run(self, client: RestClient, *, lease: LeaseSettings | None = None) -> None:
-        """Install the kinds and work until cancelled; with a ``lease`` only while leading."""
+        """Install the CRDs and reconcile until cancelled. With a ``lease``, reconcile only while leader."""
         await self.install(client)
         if lease is None:
             await self._run_installed(client)
@@ -187,7 +189,7 @@ class Operator:
 
 @dataclass(frozen=True, slots=True)
 class _Managed:
-    """An operator as the controller manager runs it."""
+    """Adapts an operator to the controller manager's Controller interface."""
 
     operator: Operator
     client: RestClient
@@ -218,7 +220,7 @@ async def _established(client: RestClient, name: str) -> None:
 
 
 class _Work:
-    """From a key to a call of the reconcile function."""
+    """Looks up a work queue key's object and calls the reconcile function with it."""
 
     def __init__(
         self, one: _Registered, surroundings: Surroundings, primary: SharedInformer, owned: list[SharedInformer]
@@ -252,7 +254,7 @@ class _Work:
         return result
 
     def _typed_part(self, raw: JSONObject) -> JSONObject:
-        """Leave out what the class does not speak of: a status that holds nothing but conditions."""
+        """Drop a status that holds only conditions, which the resource class does not model."""
         if self._one.definition.status is not type(None):
             return raw
         return {key: value for key, value in raw.items() if key != "status"}

@@ -1,4 +1,4 @@
-"""Which changes matter: functions of (old, new) that decide whether a key is queued. Pure.
+"""Predicates: functions of (old, new) that decide whether an event enqueues a key.
 
 ``old`` is None for an addition, ``new`` is None for a deletion.
 """
@@ -15,12 +15,12 @@ def always(_old: JSONObject | None, _new: JSONObject | None) -> bool:
 
 
 def generation_changed(old: JSONObject | None, new: JSONObject | None) -> bool:
-    """Hold for a change of the spec, and for the beginning of a deletion: both raise the generation."""
+    """True if the generation changed, which happens on a spec change and when deletion starts."""
     return _changed(old, new, "generation")
 
 
 def resource_version_changed(old: JSONObject | None, new: JSONObject | None) -> bool:
-    """Hold for every change, not for a resync."""
+    """True for every real change, false for a resync."""
     return _changed(old, new, "resourceVersion")
 
 

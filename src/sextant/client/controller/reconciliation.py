@@ -1,4 +1,4 @@
-"""What a reconcile function holds in its hands: the cluster as it wants it, and the object's status."""
+"""The context passed to a reconcile function: applying and reading objects, and updating the status."""
 
 import hashlib
 from collections.abc import Callable, Mapping
@@ -26,7 +26,7 @@ C = TypeVar("C", bound=CustomResource[Any, Any])
 
 @dataclass(slots=True)
 class Surroundings:
-    """What all reconciliations of an operator share."""
+    """The dependencies shared by all reconciliations of an operator."""
 
     name: str
     client: RestClient
@@ -49,7 +49,7 @@ class Conditions:
         return next((condition for condition in self.items if condition["type"] == kind), None)
 
     def set(self, kind: str, status: bool | None, reason: str, message: str = "") -> None:
-        """Set a condition to True, False or (None) Unknown; the time of transition moves only if the status does."""
+        """Set a condition to True, False or Unknown (None). lastTransitionTime changes only if the status does."""
         text = "Unknown" if status is None else str(bool(status))
         old = self.get(kind)
         is_same = old is not None and old["status"] == text
@@ -65,9 +65,9 @@ class Conditions:
 
 
 class Context(Generic[C]):
-    """One reconciliation of one object.
+    """The context of one reconciliation of one object.
 
-    ``status`` is a copy to be changed freely: it is written once, at the end, and only if it differs.
+    ``status`` is a copy that may be modified freely. It is written once, at the end, and only if it changed.
     """
 
     def __init__(self, surroundings: Surroundings, definition: Definition, raw: JSONObject) -> None:
@@ -85,18 +85,18 @@ class Context(Generic[C]):
 
     @property
     def client(self) -> RestClient:
-        """The client, for what has no method here."""
+        """The REST client, for operations that the context does not offer."""
         return self._in.client
 
     async def apply(self, *objects: JSONObject) -> list[JSONObject]:
-        """Make objects as given, by server-side apply, owned by this object and in its namespace unless they say otherwise.
+        """Server-side apply objects. By default they are owned by the reconciled object and in its namespace.
 
-        What was applied before and has not changed since is not sent again.
+        An object that is unchanged since it was last applied is not sent again.
         """
         return [await self._apply_one(obj) for obj in objects]
 
     async def get(self, resource: ResourceType, name: str, namespace: str | None = None) -> JSONObject | None:
-        """Read an object: of owned and watched kinds from the cache, which is waited for to hold what was applied."""
+        """Get an object. Owned and watched kinds are read from the cache, after it has caught up with ``apply``."""
         space = self._namespace_for(resource) if namespace is None else namespace
         informer = self._in.informers.find(resource)
         key = f"{space}/{name}" if space else name
@@ -113,7 +113,7 @@ class Context(Generic[C]):
             raise
 
     async def delete(self, resource: ResourceType, name: str, namespace: str | None = None) -> None:
-        """Delete an object; that it is gone already is no error."""
+        """Delete an object, ignoring NotFound."""
         space = self._namespace_for(resource) if namespace is None else namespace
         try:
             await self._in.client.delete(resource, name, space)
@@ -125,7 +125,7 @@ class Context(Generic[C]):
         self._in.recorder.event(self._raw, kind, reason, message)
 
     async def prune(self, owned: list[SharedInformer]) -> None:
-        """Delete what this object controls and what was not applied this time."""
+        """Delete the objects that this object controls but that were not applied in this reconciliation."""
         uid = self._raw["metadata"]["uid"]
         for informer in owned:
             for obj in informer.store.list():

@@ -1,4 +1,4 @@
-"""One controller at run time: watches feed a work queue, workers feed keys to a reconcile function."""
+"""The controller loop: watches feed a work queue, and workers pass its keys to a reconcile function."""
 
 import asyncio
 import itertools
@@ -29,13 +29,13 @@ _PACED_OBJECTS_PER_SECOND = 2_000
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What a reconcile function may ask for: to be called again ``after`` so many seconds."""
+    """A reconcile function's result: requeue the key ``after`` this many seconds."""
 
     after: float = 0.0
 
 
 class TerminalError(SextantError):
-    """Trying again will not help: the key is dropped until its object changes."""
+    """A reconcile error that is not retried. The key is reconciled again when its object changes."""
 
 
 Reconcile = Callable[[str], Awaitable[Result | None]]
@@ -43,19 +43,19 @@ Reconcile = Callable[[str], Awaitable[Result | None]]
 
 @dataclass(slots=True)
 class RunnerStats:
-    """Counts since the start."""
+    """A controller's counters since it started."""
 
     reconciled: int = 0
     failed: int = 0
 
 
 def own_key(obj: JSONObject) -> Keys:
-    """Map an object to its own key: the mapper of the kind a controller is for."""
+    """Map an object to its own key. This is the mapper for a controller's primary kind."""
     return (key_of(obj),)
 
 
 def controller_key(kind: str) -> Mapper:
-    """Map an object to the key of the ``kind`` that controls it: the mapper of owned kinds."""
+    """Return a mapper from an owned object to the key of its controller of the given ``kind``."""
 
     def keys(obj: JSONObject) -> Keys:
         metadata = obj["metadata"]
@@ -83,9 +83,9 @@ class Runner:
         self._logger = logging.getLogger(f"sextant.controller.{name}")
 
     def watch(self, informer: SharedInformer, mapper: Mapper = own_key, *, when: Predicate = always) -> Registration:
-        """Queue the keys that ``mapper`` finds in each added, changed or deleted object.
+        """Enqueue the keys that ``mapper`` returns for each added, updated or deleted object.
 
-        Of a change both states are mapped: an object that moves from one owner to another concerns both.
+        An update maps both the old and the new state, so an object that changes owner enqueues both owners.
         """
 
         def on_add(obj: JSONObject, is_initial: bool) -> None:
@@ -119,9 +119,9 @@ class Runner:
             self.queue.add(key, priority)
 
     def pace(self, key: str, objects: int) -> None:
-        """Say that reconciling ``key`` reads so many objects: if they are many, its next changes are handled as one batch.
+        """Report how many objects reconciling ``key`` reads, so that changes to a large key are batched.
 
-        The pause grows with the size, so a key's work per second is bounded however large it is and however often it changes.
+        The delay grows with the count, which bounds a key's work per second regardless of its size and rate of change.
         """
         if objects >= _PACED_FROM_OBJECTS:
             self._resting_until[key] = self._clock.monotonic() + objects / _PACED_OBJECTS_PER_SECOND

@@ -1,4 +1,4 @@
-"""Structural schemas from msgspec Structs: what a Python class says of its fields, as OpenAPI says it. Pure."""
+"""Generates structural OpenAPI schemas from msgspec Structs."""
 
 from typing import Any
 

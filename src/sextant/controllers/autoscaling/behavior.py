@@ -1,4 +1,4 @@
-"""How far and how fast an autoscaler follows its metrics: stabilization windows, rate policies, bounds. Pure."""
+"""HorizontalPodAutoscaler scaling behavior: stabilization windows, rate policies and replica bounds."""
 
 import math
 from collections.abc import Iterable
@@ -12,7 +12,7 @@ LONGEST_PERIOD_SECONDS = 1800
 
 
 class History:
-    """One autoscaler's recent recommendations and changes. The size that it finds counts as recommended."""
+    """An autoscaler's recent recommendations and scale events. The initial size counts as a recommendation."""
 
     def __init__(self, uid: str, replicas: int, now: float) -> None:
         self.uid = uid
@@ -23,7 +23,7 @@ class History:
         self._changes = [*_within(self._changes, LONGEST_PERIOD_SECONDS, now), (now, by)]
 
     def stabilized(self, spec: JSONMapping, current: int, wanted: int, now: float) -> tuple[int, str]:
-        """Note a recommendation; return what the recent ones agree on, and the reason for ``AbleToScale``."""
+        """Record a recommendation; return the stabilized replica count and the ``AbleToScale`` reason."""
         up = _rules(spec, "scaleUp").get("stabilizationWindowSeconds", 0)
         down = _rules(spec, "scaleDown").get("stabilizationWindowSeconds", DOWNSCALE_WINDOW_SECONDS)
         lowest = min([wanted, *(count for _, count in _within(self._recommendations, up, now))])
@@ -35,7 +35,7 @@ class History:
         return stable, "ScaleUpStabilized" if stable < wanted else "ScaleDownStabilized"
 
     def limited(self, spec: JSONMapping, current: int, wanted: int, now: float) -> tuple[int, str]:
-        """Return what bounds and policies allow, and the reason for ``ScalingLimited``."""
+        """Return the replica count allowed by the bounds and rate policies, and the ``ScalingLimited`` reason."""
         least, most = spec.get("minReplicas", 1), spec["maxReplicas"]
         floor, ceiling = 0, max(2 * current, 4)
         if spec.get("behavior"):

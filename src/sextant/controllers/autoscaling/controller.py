@@ -1,4 +1,4 @@
-"""HorizontalPodAutoscalers: read the target's scale and the metrics, write the scale and the status."""
+"""The HorizontalPodAutoscaler controller: reads the target's scale and metrics, writes the scale and status."""
 
 from sextant.apimachinery.labels import SelectorError, parse_selector
 from sextant.apimachinery.meta import key_of, rfc3339
@@ -46,11 +46,11 @@ _METRIC_FAILED = "the HPA was unable to compute the replica count: {}"
 
 
 class _BlockedError(Exception):
-    """The round ends without a change. Its arguments are the condition that is false, the reason and the detail."""
+    """Ends a reconcile without scaling. The arguments are the false condition's type, reason and message."""
 
 
 class _Round:
-    """One look at one autoscaler, and the status that results."""
+    """The state of one reconcile of an autoscaler, including the resulting status."""
 
     def __init__(self, autoscaler: JSONObject, now: float) -> None:
         self.autoscaler, self.spec, self.now = autoscaler, autoscaler["spec"], now
@@ -130,7 +130,7 @@ class HorizontalAutoscaler:
         look.status["desiredReplicas"] = desired
 
     async def _resize(self, path: str, replicas: int) -> None:
-        """The scale is read again, as the target's status changes while metrics are fetched."""
+        """Set the target's replicas. The scale is read again, since it may have changed while metrics were fetched."""
         try:
             scale = await self._client.call("GET", path)
             await self._client.call("PUT", path, body={**scale, "spec": {"replicas": replicas}})
@@ -140,7 +140,7 @@ class HorizontalAutoscaler:
             raise _BlockedError("AbleToScale", "FailedUpdateScale", str(error)) from error
 
     async def _desired(self, look: _Round, scale: JSONObject, current: int, history: History) -> tuple[int, str]:
-        """The next size, and why. A target that somebody else set to zero is left alone."""
+        """Return the desired replica count and the reason. A target scaled to zero by someone else is left alone."""
         least, most = look.spec.get("minReplicas", 1), look.spec["maxReplicas"]
         look.status.pop("currentMetrics", None)
         if not current and not conditions.is_true(look.status["conditions"], "ScaledToZero"):

@@ -1,4 +1,4 @@
-"""``metrics.k8s.io``, served inside the API server. Kubelets are read only while somebody asks."""
+"""The resource metrics API (``metrics.k8s.io``), served in the API server. Kubelets are scraped on demand."""
 
 import asyncio
 import logging
@@ -34,7 +34,7 @@ _log = logging.getLogger("sextant.controllers.autoscaling")
 
 
 class NodeMetrics(Object):
-    """What a node used in the window that ends at the timestamp."""
+    """A node's resource usage in the window that ends at the timestamp."""
 
     timestamp: str
     window: str
@@ -42,14 +42,14 @@ class NodeMetrics(Object):
 
 
 class ContainerMetrics(msgspec.Struct):
-    """CPU as a rate, memory as the working set."""
+    """A container's resource usage: CPU as a rate, memory as the working set."""
 
     name: str
     usage: dict[str, str]
 
 
 class PodMetrics(Object):
-    """What the containers of a pod used in the window that ends at the timestamp."""
+    """The resource usage of a pod's containers in the window that ends at the timestamp."""
 
     timestamp: str
     window: str
@@ -123,7 +123,7 @@ class UsageCollector:
 
 
 def _of_pods(pods: Iterable[JSONObject], usage: Mapping[str, Mapping[Subject, Usage | None]]) -> Iterator[PodMetrics]:
-    """Only a pod's own node is believed, and only when it has a rate for every container that it reports."""
+    """Yield pod metrics, only from each pod's own node and only if every reported container has a CPU rate."""
     for pod in pods:
         spec, meta = pod["spec"], pod["metadata"]
         there = usage.get(spec.get("nodeName"), {})
@@ -144,7 +144,7 @@ def _head(measured: JSONObject, usage: Usage) -> JSONObject:
 
 
 class ResourceMetrics:
-    """A component. An APIService of the same name, such as metrics-server's, takes its place."""
+    """The component that serves metrics.k8s.io. An APIService of that name, such as metrics-server's, overrides it."""
 
     def __init__(self, endpoint: ApiEndpoint) -> None:
         collector = UsageCollector(client_for(endpoint, USER))

@@ -1,4 +1,4 @@
-"""How many replicas a metric asks for. Pure; all values are thousandths.
+"""The replica calculator: desired replicas for a metric. Pure functions; all values are milli-units.
 
 Upstream counterpart: podautoscaler/replica_calculator.go.
 """
@@ -20,13 +20,13 @@ INITIAL_READINESS_SECONDS = 30.0
 
 
 class MetricError(SextantError):
-    """A metric gives no number of replicas."""
+    """A replica count cannot be computed from a metric."""
 
 
 class Reading(NamedTuple):
     value: int
     since: float = math.inf
-    """When the window of a rate began."""
+    """The start of a rate's measurement window."""
 
 
 class Tolerance(NamedTuple):
@@ -39,7 +39,7 @@ class Tolerance(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """What is scaled. Each method returns replicas, and the metric's ``current`` for the autoscaler's status."""
+    """Computes replicas for a scale target. Each method also returns the metric's ``current`` value for the status."""
 
     replicas: int
     observed_replicas: int
@@ -76,7 +76,7 @@ class Workload:
         return math.ceil(ratio * sum(phase(pod) == "Running" and is_ready(pod) for pod in self._selected())), current
 
     def by_share(self, value: int, target: int) -> tuple[int, JSONObject]:
-        """``target`` is each replica's share of ``value``."""
+        """Compute replicas for an AverageValue target: ``target`` is the desired ``value`` per replica."""
         count = self.observed_replicas
         is_near = count and self.tolerance.covers(value / (target * count))
         return count if is_near else math.ceil(value / target), {"averageValue": _text(math.ceil(value / (count or 1)))}
@@ -102,7 +102,7 @@ class Workload:
         return self.pods
 
     def _grouped(self, readings: Mapping[str, Reading], resource: str) -> tuple[dict[str, int], list[str], list[str]]:
-        """The values that count, the pods without one, and the pods that are still starting."""
+        """Split the pods into usable metric values, pods without metrics and pods that are still starting."""
         values, missing, unready = {}, [], []
         for pod in self._selected():
             name = pod["metadata"]["name"]

@@ -1,4 +1,4 @@
-"""An autoscaler's metrics, read from whoever serves the resource, custom and external metrics APIs."""
+"""Fetches an autoscaler's metrics from the resource, custom and external metrics APIs."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -35,7 +35,7 @@ class MetricSources:
         self._client, self._discovery, self._namespace, self._selector = client, discovery, namespace, selector
 
     async def propose(self, metric: JSONObject, workload: Workload) -> Proposal:
-        """Raises ``MetricError``."""
+        """Return the replica count that one metric proposes. Raises ``MetricError`` if it has none."""
         kind = metric["type"]
         member = kind[:1].lower() + kind[1:]
         source = metric.get(member) or {}
@@ -84,7 +84,7 @@ class MetricSources:
         return readings
 
     async def _place_of(self, described: JSONObject) -> tuple[str, ...]:
-        """A Namespace is always the autoscaler's own."""
+        """Return the metrics API path of a described object. A Namespace always means the autoscaler's own."""
         if described["kind"] == "Namespace":
             return ("metrics",)
         return (await resource_of(described, self._discovery)).group_resource, described["name"]

@@ -1,4 +1,4 @@
-"""Which autoscalers' targets select a pod, without asking every one in its namespace."""
+"""An index from pods to the autoscalers whose targets select them."""
 
 from collections.abc import Iterable
 

@@ -1,4 +1,4 @@
-"""CPU and memory in use, from two readings of a kubelet's ``/metrics/resource``. Pure."""
+"""CPU and memory usage, computed from two scrapes of a kubelet's ``/metrics/resource``."""
 
 import re
 from collections import defaultdict
@@ -13,7 +13,7 @@ SHORTEST_WINDOW_SECONDS = 0.5
 
 
 class Subject(NamedTuple):
-    """A container; with all fields empty, the node."""
+    """Identifies a container, or the node itself if all fields are empty."""
 
     namespace: str = ""
     pod: str = ""
@@ -34,7 +34,7 @@ class Usage(NamedTuple):
 
 
 def read_counters(text: str, now: float) -> dict[Subject, Counters]:
-    """Samples without a timestamp count as taken ``now``."""
+    """Parse a kubelet's resource metrics. Samples without a timestamp get ``now``."""
     samples: defaultdict[Subject, dict[str, float]] = defaultdict(dict)
     for name, pairs, value, stamp in _SAMPLE.findall(text):
         named = dict(_LABEL.findall(pairs))
@@ -51,7 +51,7 @@ def read_counters(text: str, now: float) -> dict[Subject, Counters]:
 
 
 def usage_between(before: Counters | None, after: Counters) -> Usage | None:
-    """A container that has started since ``before`` is measured from its start."""
+    """Return the usage between two readings. A container started after ``before`` is measured from its start."""
     if after.started and (before is None or after.started > before.started):
         before = Counters(after.started, 0.0)
     if before is None or after.cpu_seconds < before.cpu_seconds or after.time - before.time < SHORTEST_WINDOW_SECONDS:

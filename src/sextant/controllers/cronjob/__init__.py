@@ -1,4 +1,4 @@
-"""Cron jobs: a job at each time that a schedule names.
+"""The CronJob controller: creates a Job at each scheduled time.
 
 Upstream counterpart: ``pkg/controller/cronjob``.
 """

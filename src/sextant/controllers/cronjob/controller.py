@@ -1,4 +1,4 @@
-"""The shell of the cron job controller."""
+"""The CronJob controller's reconcile loop."""
 
 from datetime import datetime
 
@@ -27,7 +27,7 @@ Jobs = list[JSONObject]
 
 
 class CronJobController:
-    """See the package."""
+    """Reconciles CronJobs: starts due jobs and prunes the job history."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -61,7 +61,7 @@ class CronJobController:
         return Result(after=wait)
 
     async def _start_due(self, cron_job: JSONObject, owned: Jobs, status: JSONObject) -> tuple[float, Jobs]:
-        """Start the job that is due, if one is and may. Returns the time until the next, and the jobs there then are."""
+        """Start the due job, if any and if allowed. Returns the seconds until the next run, and the current jobs."""
         spec = cron_job["spec"]
         try:
             schedule = parse(spec["schedule"], spec.get("timeZone"))

@@ -1,4 +1,4 @@
-"""What a cron job has to do now. Pure."""
+"""Pure decision functions of the CronJob controller."""
 
 from copy import deepcopy
 from dataclasses import dataclass
@@ -20,7 +20,7 @@ TOO_MANY_MISSED = 100
 
 @dataclass(frozen=True, slots=True)
 class Due:
-    """``time`` is the latest missed time to catch up with, None for none; ``missed`` counts all that were missed."""
+    """A CronJob's missed runs. ``time`` is the most recent one to start, if any; ``missed`` is their count."""
 
     time: datetime | None
     missed: int
@@ -29,7 +29,7 @@ class Due:
 
 
 def what_is_due(cron_job: JSONObject, schedule: Schedule | Interval, now: float) -> Due:
-    """Find the latest time that was missed: of several only that one is caught up with."""
+    """Find the most recent missed schedule time. Earlier missed times are not run."""
     moment = datetime.fromtimestamp(now, UTC)
     status, spec = cron_job.get("status") or {}, cron_job["spec"]
     since = parse_rfc3339(status.get("lastScheduleTime") or cron_job["metadata"]["creationTimestamp"])
@@ -68,7 +68,7 @@ def _last_before(schedule: Schedule, moment: datetime) -> datetime | None:
 
 
 def make_job(cron_job: JSONObject, due: datetime) -> JSONObject:
-    """Make the job of a time: its name follows from the minute, so that it is made once whoever tries."""
+    """Build the Job for a scheduled time. Its name is derived from the minute, so it is created only once."""
     metadata, template = cron_job["metadata"], cron_job["spec"]["jobTemplate"]
     minute = int(due.timestamp()) // 60
     return {

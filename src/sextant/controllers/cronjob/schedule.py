@@ -1,7 +1,7 @@
-"""Cron schedules: five fields or a name, in a time zone; or ``@every`` and a duration. Pure.
+"""Cron schedule parsing: five fields, a named schedule or ``@every`` with a duration, in a time zone.
 
-Times that a change to summer time leaves out are skipped; of hours that come twice the first counts, unless the
-schedule names every hour.
+Times skipped by a daylight saving change do not run. In a repeated hour only the first occurrence runs, unless the
+schedule matches every hour.
 """
 
 import calendar
@@ -32,7 +32,7 @@ class ScheduleError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """The minutes at which something is due."""
+    """A parsed cron schedule: the set of minutes at which it fires."""
 
     minutes: frozenset[int]
     hours: frozenset[int]
@@ -74,16 +74,16 @@ class Schedule:
 
 @dataclass(frozen=True, slots=True)
 class Interval:
-    """Due so many seconds after it last was."""
+    """An ``@every`` schedule, which fires a fixed number of seconds after the previous run."""
 
     seconds: int
 
 
 def parse(text: str, zone: str | None = None) -> Schedule | Interval:
-    """Read a schedule.
+    """Parse a cron schedule.
 
     Raises:
-        ScheduleError: it is not one; the message says which part.
+        ScheduleError: it is invalid; the message names the field.
 
     """
     if text.startswith("@every "):
@@ -113,7 +113,7 @@ def parse(text: str, zone: str | None = None) -> Schedule | Interval:
 
 
 def _is_star(text: str) -> bool:
-    """Whether a field leaves the choice of days to the other; ``*/2`` does not."""
+    """Whether a day field is unrestricted, so that the other day field decides. ``*/2`` is restricted."""
     return any(part.removesuffix("/1") in {"*", "?"} for part in text.split(","))
 
 

@@ -1,5 +1,4 @@
-"""Daemon sets: one pod on every node that suits.
+"""The DaemonSet controller: runs one pod on every eligible node.
 
-Not yet: surge during updates (maxSurge above 0 is treated as maxUnavailable 1).
 Upstream counterpart: ``pkg/controller/daemon``.
 """

@@ -1,4 +1,4 @@
-"""The shell of the daemon set controller. It looks only at the nodes where something changed, except in a rolling update."""
+"""The DaemonSet reconcile loop. Outside rolling updates it visits only the nodes where something changed."""
 
 from collections.abc import Iterable
 
@@ -22,7 +22,7 @@ _set_of = controller_key(DAEMONSETS.kind)
 
 
 class DaemonSetController:
-    """See the package."""
+    """Reconciles DaemonSets: keeps one pod on every eligible node."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -70,7 +70,10 @@ class DaemonSetController:
         return Result(after=pods.seconds_to_available(owned, min_ready, now))
 
     def _tally(self, key: str, daemon_set: JSONObject, digest: str) -> Tally[str, str]:
-        """For a new or changed set all nodes are stale, also those that only its pods name."""
+        """Return the set's per-node counts.
+
+        For a new or changed set, all nodes and its pods' nodes are marked stale.
+        """
         basis = (uid(daemon_set), daemon_set["spec"], digest)
         if key not in self._tallies or self._tallies[key].basis != basis:
             targets = map(target_node, self._control.candidates(daemon_set))
@@ -89,7 +92,7 @@ class DaemonSetController:
         return owned
 
     async def _settle(self, daemon_set: JSONObject, names: set[str], digest: str, now: float) -> set[str]:
-        """Make and end pods on these nodes, and return those that need another look."""
+        """Create and delete pods on these nodes; return the nodes that need another sync."""
         nodes = [node for name in sorted(names) if (node := self._nodes.get(name))]
         found = [pod for name in names for pod in self._candidates_on(name, daemon_set)]
         owned, is_current = await self._control.claim_among(daemon_set, found)

@@ -1,4 +1,4 @@
-"""Which nodes a daemon's pod belongs on, and how it is pinned there. Pure."""
+"""Node eligibility for DaemonSet pods, and the affinity that pins a pod to its node."""
 
 from copy import deepcopy
 
@@ -13,7 +13,7 @@ _EXISTS_NO_SCHEDULE = ("disk-pressure", "memory-pressure", "pid-pressure", "unsc
 
 
 def daemon_tolerations(spec: JSONObject) -> list[JSONObject]:
-    """Return the pod's tolerations with those every daemon has: it stays on a node in trouble."""
+    """Return the pod's tolerations plus the default DaemonSet tolerations of node problems."""
     wanted = [(name, "NoExecute") for name in _EXISTS_NO_EXECUTE] + [
         (name, "NoSchedule") for name in _EXISTS_NO_SCHEDULE
     ]

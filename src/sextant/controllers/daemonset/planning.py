@@ -1,4 +1,4 @@
-"""What a daemon set needs now: pods to make and to end, and its counts. Pure."""
+"""Pure decision functions of the DaemonSet controller: pods to create and delete, and the status."""
 
 from collections import Counter
 from dataclasses import dataclass, field
@@ -19,7 +19,7 @@ _REVISION = "revision "
 
 @dataclass(slots=True)
 class DaemonPlan:
-    """``create`` are names of nodes."""
+    """The actions of one DaemonSet sync. ``create`` holds node names."""
 
     create: list[str] = field(default_factory=list)
     delete: Pods = field(default_factory=list)
@@ -33,7 +33,7 @@ def by_target(owned: Pods) -> dict[str, Pods]:
 
 
 def plan(daemon_set: JSONObject, nodes: list[JSONObject], owned: Pods, digest: str, now: float) -> DaemonPlan:
-    """Plan one step: first every node gets its one pod, then old pods make way as availability allows."""
+    """Plan one sync: first give every node its pod, then replace old pods as availability allows."""
     result = DaemonPlan()
     placed = by_target(owned)
     rolling = _rolling_update(daemon_set)
@@ -65,9 +65,9 @@ def _rolling_update(daemon_set: JSONObject) -> JSONObject | None:
 
 
 def _surplus(there: Pods, surging_to: str | None) -> Pods:
-    """Return all of a node's pods but one; during a surge, all but an old and a new one.
+    """Return a node's excess pods: all but one, or during a surge all but one old and one new.
 
-    An ended daemon is no daemon: it goes, and its deletion brings the next one.
+    A terminated pod is always excess; deleting it triggers its replacement.
     """
     alive = [pod for pod in there if not pods.is_terminating(pod)]
     kept: set[bool] = set()
@@ -91,7 +91,7 @@ class _Update:
     now: float
 
     def replace(self, max_unavailable: int) -> DaemonPlan:
-        """Delete old pods: those that serve nobody at once, others within ``max_unavailable``."""
+        """Delete old pods: unavailable ones at once, available ones within ``max_unavailable``."""
         unavailable = sum(not self._serves(there) for there in self.active.values())
         old = [pod for there in self.active.values() for pod in there if not self._is_new(pod)]
         idle = [pod for pod in old if not self._serves([pod])]
@@ -124,7 +124,7 @@ class _Update:
 
 
 def next_status(daemon_set: JSONObject, nodes: list[JSONObject], owned: Pods, digest: str, now: float) -> JSONObject:
-    """Count all nodes at once, for callers that keep no tally."""
+    """Compute the status from all nodes at once, without incremental counts."""
     placed, total = by_target(owned), Counter[str]()
     for node in nodes:
         total += count_node(daemon_set, node, placed.get(node["metadata"]["name"], []), digest, now)

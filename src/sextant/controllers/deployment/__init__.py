@@ -1,4 +1,4 @@
-"""Deployments: replacing one generation of pods by the next, through replica sets.
+"""The Deployment controller: rolls out new pod templates through ReplicaSets.
 
 Upstream counterpart: ``pkg/controller/deployment``.
 """

@@ -1,4 +1,4 @@
-"""The shell of the deployment controller: reads caches, asks the pure parts, writes."""
+"""The Deployment reconcile loop: reads the caches, calls the decision functions and writes."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -21,7 +21,7 @@ ReplicaSets = list[JSONObject]
 
 
 class NameTakenError(SextantError):
-    """The name of a new replica set belongs to an object of somebody else; the next attempt uses another."""
+    """A new ReplicaSet's name collides with another object. The next attempt uses a different hash."""
 
 
 @dataclass(slots=True)
@@ -45,7 +45,7 @@ class _Rollout:
 
 
 class DeploymentController:
-    """Rolls deployments out; see the package."""
+    """Reconciles Deployments: rolls out, scales and cleans up their ReplicaSets."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -84,14 +84,14 @@ class DeploymentController:
         return await self._recreate(rollout)
 
     async def _note_pause(self, rollout: _Rollout) -> None:
-        """Write at once that the rollout was paused or resumed: the deadline counts anew from there."""
+        """Record a pause or resume in the status at once, which restarts the progress deadline."""
         found = progress.paused_conditions(rollout.deployment, self._clock.now())
         if found is not None:
             status = {**(rollout.deployment.get("status") or {}), "conditions": found}
             rollout.deployment = await self._client.update_status(DEPLOYMENTS, {**rollout.deployment, "status": status})
 
     async def _resize(self, rollout: _Rollout) -> Result | None:
-        """Follow a change of size without starting a rollout."""
+        """Handle a scaling event without starting a rollout."""
         await self._sync_revision(rollout, create=False)
         deployment, old = rollout.deployment, rollout.old
         only = scaling.active_or_latest(rollout.new, old)
@@ -123,7 +123,7 @@ class DeploymentController:
         return await self._write_rollout_status(rollout)
 
     async def _recreate(self, rollout: _Rollout) -> Result | None:
-        """Start nothing new before everything old is gone."""
+        """The Recreate strategy: scale the new ReplicaSet up only after all old pods are gone."""
         await self._sync_revision(rollout, create=False)
         is_scaled = [
             await self._scale(rollout, replica_set, 0)
@@ -204,7 +204,7 @@ class DeploymentController:
         return created
 
     async def _existing_set(self, rollout: _Rollout, name: str) -> JSONObject:
-        """Take the set of our name if it is ours; else count a collision, which changes the next name."""
+        """Return the existing ReplicaSet of this name if it is ours; otherwise increment collisionCount."""
         deployment = rollout.deployment
         metadata = deployment["metadata"]
         found = await self._client.get(REPLICASETS, name, metadata["namespace"])
@@ -224,7 +224,7 @@ class DeploymentController:
             rollout.note = progress.condition(progress.PROGRESSING, "True", reason, message, self._clock.now())
 
     async def _scale(self, rollout: _Rollout, replica_set: JSONObject, size: int) -> bool:
-        """Set the size of one set and note what it was derived from; True if its size changed."""
+        """Scale a ReplicaSet and update its replica annotations. Returns whether its size changed."""
         deployment = rollout.deployment
         desired = scaling.replicas_of(deployment)
         noted = {

@@ -60,7 +60,7 @@ def next_status(deployment: JSONObject, sets: ReplicaSets, new: JSONObject | Non
 
 
 def with_condition(found: list[JSONObject], new: JSONObject) -> list[JSONObject]:
-    """Set a condition; one that says the same in status and reason is left alone, times included."""
+    """Set a condition, unless one with the same status and reason exists; that keeps its timestamps."""
     old = conditions.find(found, new["type"])
     if old is not None and (old["status"], old["reason"]) == (new["status"], new["reason"]):
         return found
@@ -68,7 +68,7 @@ def with_condition(found: list[JSONObject], new: JSONObject) -> list[JSONObject]
 
 
 def rollout_status(deployment: JSONObject, sets: ReplicaSets, new: JSONObject | None, now: float) -> JSONObject:
-    """Return the whole status during a rollout, with the verdict on its progress."""
+    """Return the full status during a rollout, including the Progressing condition."""
     status = next_status(deployment, sets, new, now)
     found = status["conditions"]
     if not has_deadline(deployment):
@@ -121,7 +121,7 @@ def is_complete(deployment: JSONObject, status: JSONObject) -> bool:
 
 
 def has_progressed(deployment: JSONObject, status: JSONObject) -> bool:
-    """Whether more is new, less is old, or more is ready or available than the last status says."""
+    """Whether there are more updated, fewer old, or more ready or available replicas than in the last status."""
     old = deployment.get("status") or {}
 
     def number(source: JSONObject, field: str) -> int:
@@ -150,7 +150,7 @@ def has_timed_out(deployment: JSONObject, status: JSONObject, found: list[JSONOb
 
 
 def seconds_to_deadline(deployment: JSONObject, status: JSONObject, now: float) -> float:
-    """Return when to look again though nothing happens: no event tells of time that passes. 0 for never."""
+    """Return the seconds until the progress deadline must be checked, or 0 if never."""
     current = conditions.find(status.get("conditions"), PROGRESSING)
     if (
         not has_deadline(deployment)

@@ -1,4 +1,4 @@
-"""Which replica set is which: template equality, hashes, revisions, history. Pure."""
+"""A Deployment's ReplicaSets: template equality, hashes, revisions and history."""
 
 import hashlib
 from copy import deepcopy
@@ -31,7 +31,7 @@ _SAFE_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def template_hash(template: JSONObject, collision_count: int) -> str:
-    """Return a short name for a template, free of vowels so that it spells nothing; other for each collision."""
+    """Return the pod-template-hash. It has no vowels, so it spells no words, and changes with the collision count."""
     canonical = orjson.dumps(template, option=orjson.OPT_SORT_KEYS) + str(collision_count or "").encode()
     number = int.from_bytes(hashlib.blake2s(canonical, digest_size=4).digest(), "big")
     return "".join(_SAFE_ALPHABET[ord(digit) % len(_SAFE_ALPHABET)] for digit in str(number))
@@ -43,7 +43,7 @@ def same_template(left: JSONObject, right: JSONObject) -> bool:
 
 
 def new_replica_set(deployment: JSONObject, sets: ReplicaSets) -> JSONObject | None:
-    """Find the set of the present template; the oldest if there are several, so that all agree."""
+    """Find the ReplicaSet of the current template. If several match, the oldest is chosen."""
     template = deployment["spec"]["template"]
     return next(
         (replica_set for replica_set in by_age(sets) if same_template(replica_set["spec"]["template"], template)), None

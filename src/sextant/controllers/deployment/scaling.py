@@ -36,7 +36,7 @@ def is_rolling(deployment: JSONObject) -> bool:
 
 
 def fenceposts(deployment: JSONObject) -> tuple[int, int]:
-    """Return (maxSurge, maxUnavailable) in pods: surge rounds up, unavailable down; both 0 would stand still."""
+    """Return (maxSurge, maxUnavailable) in pods. Surge rounds up, unavailable down, and they are never both 0."""
     rolling = (deployment["spec"].get("strategy") or {}).get("rollingUpdate") or {}
     desired = replicas_of(deployment)
     surge = resolve(rolling.get("maxSurge", "25%"), desired, round_up=True)
@@ -169,7 +169,7 @@ def proportional_sizes(deployment: JSONObject, sets: ReplicaSets) -> Sizes:
 
 
 def _share(deployment: JSONObject, one: JSONObject, allowed: int, total: int, change: int, added: int) -> int:
-    """Return this set's part of ``change``, never beyond what is left of it."""
+    """Return this ReplicaSet's proportional share of ``change``, capped at what remains of it."""
     size = replicas_of(one)
     if replicas_of(deployment) == 0:
         return -size

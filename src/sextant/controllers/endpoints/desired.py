@@ -16,7 +16,7 @@ ZONE_LABEL = "topology.kubernetes.io/zone"
 
 @dataclass(slots=True)
 class EndpointGroup:
-    """Endpoints that share their ports; pods that name their ports differently make several."""
+    """Endpoints with the same ports. A Service has several groups if its pods map named ports differently."""
 
     ports: Objects
     endpoints: dict[str, JSONObject] = field(default_factory=dict)
@@ -27,7 +27,7 @@ def is_headless(service: JSONObject) -> bool:
 
 
 def has_pods(service: JSONObject) -> bool:
-    """Whether the service's endpoints come from pods: it has a selector and is no mere name."""
+    """Whether the Service's endpoints come from pods: it has a selector and is not of type ExternalName."""
     spec = service["spec"]
     return bool(spec.get("selector")) and spec.get("type") != "ExternalName"
 
@@ -94,7 +94,7 @@ def endpoint(service: JSONObject, pod: JSONObject, address: str, zone_of: Callab
 
 
 def hostname(service: JSONObject, pod: JSONObject) -> str:
-    """Return the pod's name under the service, which it has if it names the service as its subdomain."""
+    """Return the pod's endpoint hostname, which is set only if its subdomain is the Service's name."""
     spec = pod["spec"]
     if spec.get("hostname") and spec.get("subdomain") == service["metadata"]["name"]:
         return str(spec["hostname"])
@@ -102,7 +102,7 @@ def hostname(service: JSONObject, pod: JSONObject) -> str:
 
 
 def service_ports(service: JSONObject, pod: JSONObject) -> Objects:
-    """Return the service's ports as numbers of this pod; a name the pod does not have is left out."""
+    """Resolve the Service's target ports for one pod, omitting named ports that the pod lacks."""
     ports: Objects = []
     for port in service["spec"].get("ports") or ():
         number = target_port(port, pod)

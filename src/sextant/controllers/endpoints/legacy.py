@@ -85,7 +85,7 @@ class EndpointsController:
 
 
 def make_endpoints(service: JSONObject, groups: list[EndpointGroup]) -> JSONObject:
-    """Make the object. Terminating pods are left out, and no more than a thousand addresses are told."""
+    """Build the Endpoints object. Terminating pods are omitted, and it is truncated to 1,000 addresses."""
     metadata = service["metadata"]
     subsets = [subset for group in groups if (subset := _subset(group))]
     total = sum(len(subset.get("addresses", ())) + len(subset.get("notReadyAddresses", ())) for subset in subsets)
@@ -133,7 +133,7 @@ def _ordered(values: Objects, name: str) -> Objects:
 
 
 def _truncate(subsets: Objects) -> None:
-    """Keep ready addresses before unready ones."""
+    """Truncate the subsets to the address limit, preferring ready addresses."""
     left = MAX_ADDRESSES
     for field in ("addresses", "notReadyAddresses"):
         for subset in subsets:

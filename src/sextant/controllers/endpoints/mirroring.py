@@ -101,7 +101,7 @@ class EndpointSliceMirroringController:
 
 
 def is_mirrored(endpoints: JSONObject, service: JSONObject) -> bool:
-    """Whether nobody else makes the service's slices. Pure."""
+    """Whether the Endpoints should be mirrored, because no other controller manages the Service's slices."""
     return (
         not service["spec"].get("selector")
         and not endpoints["metadata"].get("deletionTimestamp")
@@ -111,7 +111,7 @@ def is_mirrored(endpoints: JSONObject, service: JSONObject) -> bool:
 
 
 def make_slices(endpoints: JSONObject) -> tuple[dict[SliceKey, JSONObject], int]:
-    """The slices that say what Endpoints say, and how many addresses have no room in them. Pure."""
+    """Return the slices that mirror an Endpoints object, and the number of addresses that did not fit."""
     slices: dict[SliceKey, JSONObject] = {}
     seen: set[tuple[SliceKey, str]] = set()
     skipped = 0

@@ -1,4 +1,4 @@
-"""Endpoints into slices of at most a hundred, with few writes. Pure."""
+"""Distributes endpoints over EndpointSlices of at most 100, minimizing writes."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -27,7 +27,7 @@ class SlicePlan:
 
 
 def slice_labels(service: JSONObject) -> dict[str, str]:
-    """Return a slice's labels: the service's own and those that say whose it is."""
+    """Return a slice's labels: the Service's labels plus the service-name and managed-by labels."""
     inherited = {key: value for key, value in labels(service).items() if key not in _OWN_LABELS}
     own = {SERVICE_LABEL: service["metadata"]["name"], MANAGED_BY_LABEL: MANAGER}
     return {**inherited, **own, **({HEADLESS_LABEL: ""} if is_headless(service) else {})}
@@ -100,7 +100,7 @@ def _settle(plan: SlicePlan, drafts: list[_Draft], wanted_labels: dict[str, str]
 
 
 def _draft(one: JSONObject, missing: dict[str, JSONObject], wanted_labels: dict[str, str]) -> _Draft:
-    """Keep of a slice what is still wanted, as it is wanted now, and take that out of ``missing``."""
+    """Keep and update a slice's endpoints that are still desired, and remove them from ``missing``."""
     kept: Objects = []
     is_changed = labels(one) != wanted_labels
     for old in one.get("endpoints") or ():

@@ -1,4 +1,4 @@
-"""The garbage collector: objects whose owners are all gone go too, and owners wait for them if they are told to.
+"""The garbage collector: background, foreground and orphan deletion by owner references.
 
 Upstream counterpart: ``pkg/controller/garbagecollector``.
 """

@@ -1,4 +1,4 @@
-"""The shell of the garbage collector: monitors feed the graph, workers check with the server and delete."""
+"""The garbage collector's loop: monitors update the graph, and workers verify with the server and delete."""
 
 import asyncio
 import logging
@@ -29,7 +29,7 @@ class UnknownKindError(SextantError):
 
 
 class GarbageCollector:
-    """See the package. Nothing is deleted on the graph's word alone: the server is asked for the object and its owners."""
+    """Deletes objects whose owners are gone. It confirms the object and its owners with the server before deleting."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -84,7 +84,7 @@ class GarbageCollector:
         self._attend(self._graph.upsert(obj))
 
     def _note_kind(self, obj: JSONObject) -> None:
-        """A definition that comes, changes or goes means other kinds to observe."""
+        """Trigger rediscovery of the monitored resources when an API definition is added, changed or removed."""
         if obj["kind"] == CUSTOMRESOURCEDEFINITIONS.kind:
             self._kinds_changed.set()
 
@@ -108,7 +108,7 @@ class GarbageCollector:
         self._orphaning.enqueue_all(attention.orphan)
 
     async def attempt_to_delete(self, uid: str) -> Result | None:
-        """Judge one node; it is deleted if no owner of it is left."""
+        """Delete a graph node's object if none of its owners exists."""
         node = self._graph.get(uid)
         if node is None or (node.is_deleting and not node.is_deleting_dependents):
             return None
@@ -201,7 +201,7 @@ class GarbageCollector:
             raise
 
     async def attempt_to_orphan(self, uid: str) -> Result | None:
-        """Set the dependents of an owner free, then let the owner go."""
+        """Remove the owner's references from its dependents, then remove its orphan finalizer."""
         node = self._graph.get(uid)
         if node is None:
             return None
@@ -257,5 +257,5 @@ class GarbageCollector:
 
 
 def _identity(metadata: JSONObject) -> JSONObject:
-    """Return what makes a patch fail on any other object or state than the one that was judged."""
+    """Return the uid and resourceVersion preconditions for a patch."""
     return {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}

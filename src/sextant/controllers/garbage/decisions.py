@@ -1,4 +1,4 @@
-"""What is to become of an object, given what is known of its owners. Pure."""
+"""Pure decision functions of the garbage collector, based on the state of an object's owners."""
 
 from dataclasses import dataclass, field
 from enum import Enum
@@ -8,7 +8,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class OwnerState(Enum):
-    """How an owner stands to its dependents."""
+    """The state of an owner, as it affects its dependents."""
 
     SOLID = "solid"
     ABSENT = "absent"
@@ -18,7 +18,7 @@ class OwnerState(Enum):
 
 @dataclass(slots=True)
 class Verdict:
-    """``drop`` are owner references to take away; ``propagation`` is how to delete, "" for not at all."""
+    """The decision for one object: owner references to ``drop``, and the deletion ``propagation`` ("" keeps it)."""
 
     drop: list[str] = field(default_factory=list)
     propagation: str = ""
@@ -27,7 +27,7 @@ class Verdict:
 def judge(
     references: list[JSONObject], states: dict[str, OwnerState], finalizers: list[str], *, has_dependents: bool
 ) -> Verdict:
-    """Judge an object that has ``references``, whose owners' states are known by UID."""
+    """Decide what to do with an object, given its owner ``references`` and the owners' states by UID."""
     if not references:
         return Verdict()
     by_state: dict[OwnerState, list[str]] = {state: [] for state in OwnerState}

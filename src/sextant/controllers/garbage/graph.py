@@ -1,4 +1,4 @@
-"""Who owns whom, over all kinds of objects. Pure: observations in, what needs attention out."""
+"""The ownership graph of all objects. It takes events and returns the nodes to process, without I/O."""
 
 from dataclasses import dataclass, field
 
@@ -10,7 +10,7 @@ ORPHAN = "orphan"
 
 @dataclass(slots=True)
 class Node:
-    """An object as the graph knows it. A virtual node stands for an owner that was only ever heard of."""
+    """An object in the ownership graph. A virtual node is an owner that is referenced but has not been observed."""
 
     uid: str
     api_version: str
@@ -31,14 +31,14 @@ class Node:
 
 @dataclass(slots=True)
 class Attention:
-    """The UIDs of nodes to judge: whether to delete them, or to set their dependents free."""
+    """The UIDs to enqueue after a graph change, for an attempt to delete or to orphan."""
 
     delete: list[str] = field(default_factory=list)
     orphan: list[str] = field(default_factory=list)
 
 
 def is_foreign(owner: Node, dependent: Node) -> bool:
-    """Whether an owner is out of reach: references lead to the same namespace, or to what has none."""
+    """Whether an owner reference is invalid because the owner is namespaced and in another namespace."""
     return not owner.is_virtual and owner.namespace not in {"", dependent.namespace}
 
 
@@ -66,7 +66,7 @@ class Graph:
         ]
 
     def upsert(self, obj: JSONObject) -> Attention:
-        """Take in the present state of an object."""
+        """Add or update an object in the graph."""
         attention = Attention()
         metadata = obj["metadata"]
         uid = metadata["uid"]
@@ -81,7 +81,7 @@ class Graph:
         return attention
 
     def remove(self, uid: str) -> Attention:
-        """Take in that an object is gone: its dependents may be garbage, and owners may have waited for it."""
+        """Remove an object from the graph; return its dependents and the owners that may have been waiting for it."""
         attention = Attention()
         node = self._nodes.pop(uid, None)
         if node is None:

@@ -1,4 +1,4 @@
-"""Observing every deletable kind there is, including those that appear and go while the collector runs."""
+"""The garbage collector's monitors: informers for all deletable resources, including ones added at run time."""
 
 import logging
 from collections.abc import Callable, Iterable
@@ -50,7 +50,7 @@ class Monitors:
         return len(self._running)
 
     async def sync(self, wanted: set[ResourceType], *, may_stop: bool) -> None:
-        """Start what is missing and stop what is gone."""
+        """Start monitors for new resources and stop those of removed ones."""
         for resource in self._running.keys() - wanted if may_stop else ():
             await self._stop(resource)
         for resource in sorted(wanted - self._running.keys(), key=str):

@@ -1,6 +1,6 @@
-"""Jobs: pods that run to their end, counted exactly once each.
+"""The Job controller: runs pods to completion and counts each exactly once.
 
-A pod keeps a finalizer until it is counted. Counting has two steps, each one write of the status: the pods to count are
-noted by UID, then, when they have lost their finalizers, they become numbers. Killed in between, nothing is lost or double.
+A pod keeps a tracking finalizer until it is counted. Its UID is first recorded in the status as uncounted; once the
+finalizer is removed, a second write adds it to the counters. A crash in between neither loses nor double-counts a pod.
 Upstream counterpart: ``pkg/controller/job``.
 """

@@ -12,7 +12,7 @@ FINALIZER = "batch.kubernetes.io/job-tracking"
 
 @dataclass(slots=True)
 class Ledger:
-    """The counts of a job and the UIDs of pods on their way into them."""
+    """A Job's succeeded and failed counters, and its uncounted terminated pods."""
 
     succeeded: int = 0
     failed: int = 0
@@ -48,7 +48,7 @@ def has_finalizer(pod: JSONObject) -> bool:
 
 
 def replaces_only_ended(job: JSONObject) -> bool:
-    """Whether a pod that is being deleted keeps its place until it has ended."""
+    """Whether a terminating pod is replaced only after it has fully terminated."""
     return job["spec"].get("podReplacementPolicy") == "Failed" or "podFailurePolicy" in job["spec"]
 
 
@@ -60,10 +60,10 @@ def is_failed(job: JSONObject, pod: JSONObject) -> bool:
 
 
 def take_stock(job: JSONObject, owned: Pods, ignored: set[str]) -> Ledger:
-    """Return the ledger after this look at the pods.
+    """Return the Job's updated counters.
 
-    Noted pods that have lost their finalizers become numbers; ended pods that still have theirs are noted. Failures in
-    ``ignored`` are noted by nobody.
+    Uncounted pods whose finalizer is gone are added to the counters, and terminated pods that still have it are
+    recorded as uncounted. Failures in ``ignored`` are not recorded.
     """
     status = job.get("status") or {}
     uncounted = status.get("uncountedTerminatedPods") or {}

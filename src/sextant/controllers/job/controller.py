@@ -1,4 +1,4 @@
-"""The shell of the job controller."""
+"""The Job controller's reconcile loop."""
 
 import asyncio
 from dataclasses import dataclass, replace
@@ -48,7 +48,7 @@ class _Look:
 
 
 class JobController:
-    """See the package."""
+    """Reconciles Jobs: creates pods, counts their results and sets the final conditions."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -160,7 +160,7 @@ class JobController:
             self._recorder.warning(job, ending.reason, ending.message)
 
     async def _free_counted(self, job: JSONObject, look: _Look) -> None:
-        """Let go of the pods that the written status has noted, and of those that do not count."""
+        """Remove the tracking finalizer from pods recorded in the written status, and from ignored pods."""
         uncounted = (job.get("status") or {}).get("uncountedTerminatedPods") or {}
         noted = {*(uncounted.get("succeeded") or ()), *(uncounted.get("failed") or ()), *look.ignored}
         noted -= look.failures.held_uids
@@ -169,7 +169,7 @@ class JobController:
         )
 
     async def _free_orphans(self, key: str, job: JSONObject | None) -> None:
-        """Let go of pods that nobody will count any more: their job is gone, going, replaced or finished."""
+        """Remove the tracking finalizer from pods whose Job is deleted, terminating, replaced or finished."""
         namespace, name = split_key(key)
         alive = job["metadata"]["uid"] if job is not None and not _is_over(job) else ""
         for pod in self._pods.by_index(CONTROLLER_INDEX, f"{JOBS.kind}/{namespace}/{name}"):
@@ -178,7 +178,7 @@ class JobController:
                 await self._free(pod)
 
     async def _sync_orphan(self, key: str) -> None:
-        """Let go of a pod that outlived its job's deletion: no job names it any more, and it could never be deleted."""
+        """Remove the tracking finalizer from a pod whose Job is gone, so that the pod can be deleted."""
         pod = self._pods.get(key)
         if pod is not None and _is_tracked_orphan(pod):
             await self._free(pod)
@@ -206,6 +206,6 @@ def _is_managed_elsewhere(job: JSONObject) -> bool:
 
 
 def _earliest(wait: float, deadline: float | None) -> float:
-    """Return the sooner of two times to look again; 0 is never."""
+    """Return the shorter of two requeue delays, where 0 means never."""
     times = [time for time in (wait, deadline) if time]
     return min(times, default=0.0)

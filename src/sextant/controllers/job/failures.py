@@ -1,4 +1,4 @@
-"""Pod failure policy, back-off and limits: what failures mean for a job. Pure."""
+"""A Job's pod failure policy, backoff and limits, as pure functions."""
 
 from dataclasses import dataclass, field
 
@@ -15,7 +15,7 @@ BACKOFF_MAXIMUM = 600.0
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """Why a job ends, by default as failed."""
+    """The reason for which a Job finishes; a failure by default."""
 
     reason: str
     message: str
@@ -24,7 +24,7 @@ class Ending:
 
 @dataclass(frozen=True, slots=True)
 class MatchingRule:
-    """What the failure policy says of a failed pod, and why."""
+    """The failure policy rule that matches a failed pod, with a message."""
 
     action: str
     message: str
@@ -32,7 +32,7 @@ class MatchingRule:
 
 @dataclass(slots=True)
 class PolicyOutcome:
-    """What the failure policy says of failed pods: one may end the job, some are not counted."""
+    """The result of applying the pod failure policy: whether the Job fails, and which failures are ignored."""
 
     ending: Ending | None = None
     ignored: set[str] = field(default_factory=set)
@@ -124,7 +124,7 @@ def finished_at(pod: JSONObject) -> float:
 
 
 def _match(rule: JSONObject, pod: JSONObject, place: str) -> str:
-    """What of the pod a rule matches, "" for nothing."""
+    """Return a description of how a rule matches the pod, or "" if it does not."""
     status = pod.get("status") or {}
     if codes := rule.get("onExitCodes"):
         for container, code in _exit_codes(status):

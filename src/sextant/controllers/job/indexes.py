@@ -14,18 +14,18 @@ def index_of(pod: JSONObject) -> int | None:
 
 
 def parse(text: str) -> set[int]:
-    """Read ``0-2,5``."""
+    """Parse an index list such as ``0-2,5`` into a set."""
     return {index for first, last in intervals(text) for index in range(first, last + 1)}
 
 
 def intervals(text: str) -> list[tuple[int, int]]:
-    """Read ``0-2,5`` as its first and last indexes."""
+    """Parse an index list such as ``0-2,5`` into (first, last) intervals."""
     parts = (part.partition("-") for part in text.split(",") if part)
     return [(int(first), int(last or first)) for first, _, last in parts]
 
 
 def render(indexes: Iterable[int]) -> str:
-    """Write ``0-2,5``; two neighbours are written apart by a comma, as upstream does."""
+    """Format indexes as in ``0-2,5``. As upstream, a run of only two is written with a comma."""
     parts: list[str] = []
     run: list[int] = []
     for index in [*sorted(indexes), None]:

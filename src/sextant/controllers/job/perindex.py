@@ -1,7 +1,7 @@
-"""Jobs whose indexes fail by themselves: how often each has failed, which have failed for good, when one is tried again. Pure.
+"""Per-index backoff of Indexed Jobs (backoffLimitPerIndex): failure counts, failed indexes and retry times.
 
-An index's failures are counted in an annotation of its newest pod. So the last failed pod of an index is held, with its
-finalizer, until its replacement has taken the count over.
+An index's failure count is an annotation on its newest pod, so the last failed pod keeps its finalizer until its
+replacement carries the count.
 """
 
 from dataclasses import dataclass, field
@@ -22,7 +22,7 @@ _MAX_INT32 = (1 << 31) - 1
 
 @dataclass(frozen=True, slots=True)
 class IndexFailures:
-    """``failed``: the indexes given up; ``held``: by index, the failed pod that waits for its replacement."""
+    """Per-index failures: the permanently ``failed`` indexes, and the failed pods ``held`` until they are replaced."""
 
     failed: set[int] = field(default_factory=set)
     held: dict[int, JSONObject] = field(default_factory=dict)
@@ -37,7 +37,7 @@ def is_per_index(job: JSONObject) -> bool:
 
 
 def look_at(job: JSONObject, owned: Pods, done: set[int]) -> IndexFailures:
-    """What has failed by now, index by index; nothing for a job that counts its failures together."""
+    """Compute the per-index failures. The result is empty for a Job without backoffLimitPerIndex."""
     if not is_per_index(job):
         return IndexFailures()
     completions = job["spec"].get("completions") or 0
@@ -72,14 +72,14 @@ def ending_of(job: JSONObject, failures: IndexFailures, done: set[int]) -> Endin
 
 
 def ready_again(wanted: list[int], failures: IndexFailures, now: float) -> tuple[list[int], float]:
-    """Those of the wanted indexes that need not wait, or, where all must, the shortest wait."""
+    """Return the wanted indexes whose backoff has expired, or, if there is none, the shortest remaining wait."""
     waits = {index: _seconds_left(failures.held.get(index), now) for index in wanted}
     ready = [index for index in wanted if not waits[index]]
     return ready, 0.0 if ready else min(waits.values(), default=0.0)
 
 
 def counts_for(job: JSONObject, replaced: JSONObject | None) -> dict[str, str]:
-    """The annotations of an index's next pod, in place of ``replaced``."""
+    """Return the failure count annotations for the pod that replaces ``replaced``."""
     failures = ignored = 0
     if replaced is not None:
         failures, ignored = _count(replaced, FAILURES), _count(replaced, IGNORED_FAILURES)

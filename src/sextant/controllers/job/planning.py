@@ -1,4 +1,4 @@
-"""What a job needs now: its ending, its pods, its status. Pure."""
+"""Pure decision functions of the Job controller: completion, pods to create and delete, and the status."""
 
 from copy import deepcopy
 
@@ -28,7 +28,7 @@ def is_indexed(job: JSONObject) -> bool:
 
 
 def completed_indexes(job: JSONObject, newly_succeeded: Pods) -> set[int]:
-    """Return the indexes that have succeeded, those of this look included."""
+    """Return the succeeded indexes, including those that succeeded in this sync."""
     limit = job["spec"].get("completions") or 0
     known = indexes.parse((job.get("status") or {}).get("completedIndexes", ""))
     fresh = {index for pod in newly_succeeded if (index := indexes.index_of(pod)) is not None}
@@ -164,7 +164,7 @@ def with_suspension(job: JSONObject, status: JSONObject, now: float) -> JSONObje
 
 
 def with_ending(status: JSONObject, ending: Ending, *, is_over: bool, now: float) -> JSONObject:
-    """Note that the job will end, and when all pods are gone that it has."""
+    """Set the condition that the Job is finishing and, once all pods are gone, the terminal condition."""
     found = status.get("conditions")
     first, last = ("SuccessCriteriaMet", "Complete") if ending.is_success else ("FailureTarget", "Failed")
     reason, message = ending.reason, ending.message
@@ -177,12 +177,12 @@ def with_ending(status: JSONObject, ending: Ending, *, is_over: bool, now: float
 
 
 def has_succeeded(job: JSONObject) -> bool:
-    """Return whether success was decided at an earlier look; what fails after that changes nothing."""
+    """Whether an earlier sync already declared success. Later failures do not change it."""
     return conditions.is_true((job.get("status") or {}).get("conditions"), "SuccessCriteriaMet")
 
 
 def noted_ending(job: JSONObject) -> Ending | None:
-    """Return the ending that was decided at an earlier look and is being carried out; what happens after that changes nothing."""
+    """Return the outcome that an earlier sync already declared, if any. Later events do not change it."""
     found = (job.get("status") or {}).get("conditions")
     for kind in ("SuccessCriteriaMet", "FailureTarget"):
         condition = conditions.find(found, kind)

@@ -1,4 +1,4 @@
-"""When an indexed job has succeeded although not all its indexes have. Pure."""
+"""The success policy of Indexed Jobs, by which a Job succeeds before all its indexes have."""
 
 from sextant.controllers.job import indexes
 from sextant.controllers.job.failures import Ending

@@ -1,4 +1,4 @@
-"""Namespaces: emptying one that is being deleted, whatever kinds of objects it holds.
+"""Namespace deletion: removes all objects of every kind from a terminating namespace.
 
 Upstream counterpart: ``pkg/controller/namespace/deletion``.
 """

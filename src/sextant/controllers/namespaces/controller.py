@@ -1,4 +1,4 @@
-"""The namespace controller: deletes the content, pods first, then lets the namespace go."""
+"""The namespace controller: deletes the content, pods first, then removes the namespace's finalizer."""
 
 import asyncio
 
@@ -22,7 +22,7 @@ METADATA = Selection(metadata_only=True)
 
 
 class NamespaceController:
-    """Works only on namespaces that are being deleted."""
+    """Deletes the content of terminating namespaces and finalizes them."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client

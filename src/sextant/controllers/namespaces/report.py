@@ -1,4 +1,4 @@
-"""What is known of a namespace's deletion, and how its conditions say it. Pure."""
+"""Progress of a namespace deletion, and the status conditions that report it."""
 
 from collections import Counter
 from dataclasses import dataclass, field
@@ -9,7 +9,7 @@ from sextant.foundation.jsonio import JSONObject
 
 @dataclass(slots=True)
 class DeletionReport:
-    """What one round of deletion has met."""
+    """The remaining content and the errors found in one deletion pass."""
 
     discovery_errors: dict[str, str] = field(default_factory=dict)
     content_errors: list[str] = field(default_factory=list)
@@ -23,7 +23,7 @@ class DeletionReport:
         return not self.discovery_errors and not self.content_errors and not self.remaining
 
     def include(self, other: "DeletionReport") -> None:
-        """Count what another report has seen."""
+        """Merge another report into this one."""
         self.remaining += other.remaining
         self.finalizers += other.finalizers
         self.estimate_seconds = max(self.estimate_seconds, other.estimate_seconds)

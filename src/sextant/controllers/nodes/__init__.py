@@ -1,4 +1,4 @@
-"""Nodes that fall silent: their conditions and taints, and the pods that must leave them.
+"""Node lifecycle: the conditions and taints of unresponsive nodes, and the eviction of their pods.
 
 Upstream counterpart: ``pkg/controller/nodelifecycle`` and ``pkg/controller/tainteviction``.
 """

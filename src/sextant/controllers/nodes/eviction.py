@@ -19,7 +19,7 @@ FOREVER = float("inf")
 
 
 class TaintEvictionController:
-    """Each pod's time to go is computed anew at each look: a taint that goes takes its deadline with it."""
+    """Evicts pods for NoExecute taints. Deadlines are recomputed on every sync, so removing a taint cancels them."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -137,6 +137,6 @@ def _identity(taint: JSONObject) -> tuple[str, str]:
 
 
 def _placed_at(pod: JSONObject) -> float:
-    """When the pod came to its node: a taint that was there before counts from then."""
+    """Return when the pod was scheduled. Toleration of an older taint is counted from then."""
     scheduled = conditions.find((pod.get("status") or {}).get("conditions"), "PodScheduled") or {}
     return parse_rfc3339(scheduled.get("lastTransitionTime") or pod["metadata"]["creationTimestamp"])

@@ -1,4 +1,4 @@
-"""Judging nodes by when *we* last heard of them, and the taints that follow from their conditions. Pure."""
+"""Node health, judged by when heartbeats were observed locally, and the taints for node conditions."""
 
 from dataclasses import dataclass
 
@@ -26,7 +26,7 @@ _HEARTBEAT_CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure
 
 @dataclass(slots=True)
 class Heartbeat:
-    """The last sign of life of a node by the local clock; what the signs say of time is not believed."""
+    """A node's last heartbeat, timed by the local clock. Timestamps reported by the node are not trusted."""
 
     seen_at: float
     renew_time: str = ""
@@ -50,7 +50,7 @@ def ready_status(node: JSONObject) -> str:
 
 
 def silent_conditions(node: JSONObject, now: float) -> list[JSONObject]:
-    """Return the conditions of a node that has stopped speaking: nothing is known of it any more."""
+    """Return the conditions, all Unknown, of a node that has stopped posting status."""
     found = list((node.get("status") or {}).get("conditions") or ())
     for kind in _HEARTBEAT_CONDITIONS:
         old = conditions.find(found, kind)
@@ -68,9 +68,9 @@ def silent_conditions(node: JSONObject, now: float) -> list[JSONObject]:
 
 
 def wanted_taints(node: JSONObject, now: float, *, may_evict: bool) -> Taints:
-    """Return the node's taints as its conditions demand them; taints of others stay.
+    """Return the node's taints, updated to match its conditions. Other taints are preserved.
 
-    ``may_evict`` is False while every node is in trouble: then more likely the network is, and nobody is evicted.
+    ``may_evict`` is False while all nodes are unhealthy, which suggests a network fault, so no pods are evicted.
     """
     spec = node.get("spec") or {}
     old: Taints = spec.get("taints") or []

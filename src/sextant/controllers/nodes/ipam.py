@@ -1,7 +1,7 @@
-"""Pod ranges for the nodes that ``sextant join`` adds, and serving certificates for an address in them.
+"""Pod CIDR allocation for nodes added by ``sextant join``, and approval of their serving certificates.
 
-Promises: a node gets a certificate for nothing but its own gateway, so it cannot pose as a server elsewhere.
-Upstream counterpart: pkg/controller/nodeipam.
+A node gets a certificate only for its own gateway address, so it cannot impersonate another server. Upstream
+counterpart: pkg/controller/nodeipam.
 """
 
 from ipaddress import IPv4Network
@@ -26,7 +26,7 @@ _RETRY_SECONDS = 30.0
 
 
 class RangeAllocator:
-    """Gives a free range to each node that has a tunnel address and none yet."""
+    """Assigns a free pod CIDR to each node that has a tunnel address but no CIDR."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._recorder = context.client, context.recorder
@@ -64,7 +64,7 @@ class RangeAllocator:
 
 
 class GatewayApprover:
-    """Approves a node's request to serve at the first address of a range that it alone has."""
+    """Approves a node's serving CSR for the first address of a pod CIDR that belongs only to that node."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._clock = context.client, context.clock
@@ -81,7 +81,7 @@ class GatewayApprover:
         await self.runner.run()
 
     def _requests_of(self, node: JSONObject) -> list[str]:
-        """A request may reach the cache before its node's range does."""
+        """Return a node's pending CSRs, which may reach the cache before its pod CIDR does."""
         return [meta.name(request) for request in self._requests.store.by_index(_NODE_INDEX, meta.name(node))]
 
     async def sync(self, key: str) -> Result | None:

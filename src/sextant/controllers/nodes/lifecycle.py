@@ -1,4 +1,4 @@
-"""The node lifecycle controller: notices silence, taints nodes, marks their pods as not ready."""
+"""The node lifecycle controller: detects missed heartbeats, taints nodes and marks their pods not ready."""
 
 from sextant.apimachinery.meta import rfc3339
 from sextant.apimachinery.status import StatusError
@@ -23,7 +23,7 @@ def by_node(pod: JSONObject) -> tuple[str, ...]:
 
 
 class NodeLifecycleController:
-    """Looks at a node when it or its lease changes, and when its grace period would end."""
+    """Syncs a node when it or its Lease changes, and when its grace period expires."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -87,9 +87,9 @@ class NodeLifecycleController:
         return None if left < 0 else Result(after=max(left, self._config.node_check_seconds))
 
     async def _follow_readiness(self, name: str, node: JSONObject) -> None:
-        """Mark the pods of a silent node as not ready, and once those of a node that says it is not ready.
+        """Mark pods not ready: always on an unresponsive node, and once when a node reports NotReady.
 
-        A node that speaks reports its pods itself; what it says after its first complaint is not contradicted.
+        A responsive node reports its pods itself, so its later reports are not overridden.
         """
         condition = ready_condition(node)
         status = condition["status"] if condition else ""
@@ -118,7 +118,7 @@ class NodeLifecycleController:
         await self._client.patch(NODES, metadata["name"], patch)
 
     async def _mark_pods(self, node: JSONObject) -> None:
-        """Take the node's pods out of service: nobody else will say that they are not ready."""
+        """Mark the node's pods not ready, since the node cannot report that itself."""
         for pod in self._pods.by_index(NODE_INDEX, node["metadata"]["name"]):
             if not pods.is_ready(pod):
                 continue

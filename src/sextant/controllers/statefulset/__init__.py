@@ -1,4 +1,4 @@
-"""Stateful sets: pods with names, claims and an order.
+"""The StatefulSet controller: pods with stable names, their own claims and ordered rollout.
 
 Upstream counterpart: ``pkg/controller/statefulset``.
 """

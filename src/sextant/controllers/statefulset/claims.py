@@ -1,7 +1,7 @@
-"""Who owns the claims of a stateful set's pods, so that they go when the set's retention policy says so. Pure.
+"""Owner references of a StatefulSet's claims, which implement its PVC retention policy.
 
-A claim that the policy lets go belongs to the set while its pod is wanted, and to the pod once that is scaled away: then the
-garbage collector deletes it with its owner.
+A claim that the policy deletes is owned by the set while its pod is desired, and by the pod once that is scaled down.
+The garbage collector then deletes it with its owner.
 """
 
 from sextant.apimachinery.meta import owner_references
@@ -29,7 +29,7 @@ def owners(stateful_set: JSONObject, pod: JSONObject | None, *, is_wanted: bool)
 
 
 def corrected(claim: JSONObject, stateful_set: JSONObject, pod: JSONObject, *, is_wanted: bool) -> References | None:
-    """The claim's references as they should be; None where they are right, or others than this set look after the claim."""
+    """Return the claim's corrected owner references; None if they are correct or another controller manages it."""
     present = owner_references(claim)
     if is_stale(claim, stateful_set, STATEFULSETS) or is_stale(claim, pod, PODS):
         return None
@@ -52,7 +52,7 @@ def corrected(claim: JSONObject, stateful_set: JSONObject, pod: JSONObject, *, i
 
 
 def is_stale(claim: JSONObject, owner: JSONObject, resource: ResourceType) -> bool:
-    """Whether the claim belongs to an earlier object of the owner's name, and so will go."""
+    """Whether the claim is owned by an earlier object of the same name, and so will be garbage collected."""
     return any(
         _names(reference, owner, resource) and reference["uid"] != owner["metadata"].get("uid")
         for reference in owner_references(claim)

@@ -1,4 +1,4 @@
-"""The shell of the stateful set controller."""
+"""The StatefulSet controller's reconcile loop."""
 
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import key_of, labels
@@ -29,7 +29,7 @@ _STALE_CLAIM_SECONDS = 0.5
 
 
 class StatefulSetController:
-    """See the package. Names make it safe: the same pod is never made twice."""
+    """Reconciles StatefulSets. Deterministic pod names ensure that no pod is created twice."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -83,7 +83,7 @@ class StatefulSetController:
         return Result(after=step.wait)
 
     def _sets_of_pod(self, pod: JSONObject) -> list[str]:
-        """By name, not by owner: a pod that is not the set's yet may be adopted, or stand in the way."""
+        """Return the sets matching a pod's name rather than its owner, since it may be adopted or block a name."""
         key = key_of(pod).rpartition("-")[0]
         return [key] if key in self._sets else []
 
@@ -96,7 +96,7 @@ class StatefulSetController:
         return next((revision for revision in known if revision["metadata"]["name"] == name), update)
 
     async def _assign_claims(self, at: Situation) -> None:
-        """Let the claims of all pods belong to whom they are to go with."""
+        """Update the owner references of all pods' claims according to the retention policy."""
         for number, pod in at.by_ordinal().items():
             for claim in self._claims_of(at, number):
                 is_wanted = number in at.wanted
@@ -127,7 +127,7 @@ class StatefulSetController:
             await self._delete(key, at, pod)
 
     async def _restore_claims(self, at: Situation) -> None:
-        """A claim that was still going when its pod came back is made anew."""
+        """Recreate a claim that was still being deleted when its pod was recreated."""
         for number, pod in at.by_ordinal().items():
             if number in at.wanted and pods.phase(pod) == "Pending" and not pods.is_terminating(pod):
                 await self._create_claims(

@@ -1,4 +1,4 @@
-"""What a stateful set needs now. Pure: pods and revisions in, one step out."""
+"""Pure decision functions of the StatefulSet controller: the next step, given the pods and revisions."""
 
 from copy import deepcopy
 from dataclasses import dataclass, field
@@ -20,7 +20,7 @@ INDEX_LABEL = "apps.kubernetes.io/pod-index"
 
 @dataclass(slots=True)
 class Step:
-    """``create`` are ordinals; ``wait`` is when to look again without an event."""
+    """The actions of one sync. ``create`` holds ordinals; ``wait`` is the requeue delay."""
 
     create: list[int] = field(default_factory=list)
     delete: Pods = field(default_factory=list)
@@ -29,7 +29,7 @@ class Step:
 
 @dataclass(slots=True)
 class Situation:
-    """A set, its pods by ordinal, and its two revisions: the one it comes from and the one it goes to."""
+    """A StatefulSet, its pods by ordinal, and its current and update revisions."""
 
     stateful_set: JSONObject
     owned: Pods
@@ -73,7 +73,7 @@ class Situation:
         return pods.is_available(pod, self.spec.get("minReadySeconds") or 0, self.now)
 
     def revision_for(self, number: int) -> JSONObject:
-        """Return the revision a pod is made from: below the partition the set stays what it was."""
+        """Return the revision for an ordinal: the current one below the partition, otherwise the update revision."""
         return self.current if self.is_rolling and number < self.first_updated else self.update
 
 
@@ -89,9 +89,9 @@ def is_of(pod: JSONObject, revision: JSONObject) -> bool:
 
 
 def next_step(at: Situation) -> Step:
-    """Plan: what is missing comes, what is too much goes, then pods are replaced from the highest ordinal down.
+    """Plan one sync: create missing pods, delete excess ones, then update from the highest ordinal down.
 
-    With OrderedReady one thing happens at a time, and only while every pod before it is ready.
+    With OrderedReady, one pod changes at a time, and only while all its predecessors are ready.
     """
     found = at.by_ordinal()
     step = Step(wait=pods.seconds_to_available(found.values(), at.spec.get("minReadySeconds") or 0, at.now))
@@ -117,7 +117,7 @@ def next_step(at: Situation) -> Step:
 
 
 def _scale_down_ordered(at: Situation, condemned: Pods) -> Pods:
-    """The highest ordinal goes, unless both it and one before it are unhealthy."""
+    """Return the highest condemned pod to delete, unless both it and a predecessor are unhealthy."""
     last, *before = condemned
     if any(map(pods.is_terminating, condemned)):
         return []

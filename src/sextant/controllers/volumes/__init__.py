@@ -1,7 +1,5 @@
-"""Claims and the volumes they get.
+"""Persistent volume controllers: binding, attachment, protection and local provisioning.
 
-Promises: volumes made by hand, or by a provisioner that watches claims, are bound to claims that they fit; one claim, one volume;
-a claim in use stays.
-Does not: format, attach or delete volumes.
-Upstream counterpart: pkg/controller/volume.
+Static and provisioned volumes are bound one-to-one to matching claims, and a claim in use is not deleted. Formatting,
+attaching and deleting the storage is left to drivers and nodes. Upstream counterpart: pkg/controller/volume.
 """

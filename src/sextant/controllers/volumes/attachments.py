@@ -1,6 +1,6 @@
-"""Asks for CSI volumes to be attached to the nodes of their pods; the driver's external attacher does it.
+"""The attach/detach controller: creates VolumeAttachments, which a CSI driver's external attacher fulfils.
 
-A volume stays attached while a pod that names it exists. Upstream counterpart: pkg/controller/volume/attachdetach.
+A volume stays attached while a pod that uses it exists. Upstream counterpart: pkg/controller/volume/attachdetach.
 """
 
 import hashlib
@@ -17,7 +17,7 @@ _MANY_NODES = {"ReadWriteMany", "ReadOnlyMany"}
 
 
 class VolumeAttacher:
-    """Keeps the attachments that are named as Kubernetes names its own; those of others are left alone."""
+    """Manages the VolumeAttachments that follow Kubernetes' naming scheme, and ignores others."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -68,7 +68,7 @@ class VolumeAttacher:
         return None
 
     def _nodes_needing(self, volume: JSONObject) -> list[str]:
-        """The oldest pod's node first, so that looks in quick succession choose the same."""
+        """Return the nodes that need a volume, the oldest pod's first, so that repeated syncs choose the same one."""
         driver = self._drivers.get(volume["spec"]["csi"]["driver"])
         if driver is not None and not driver["spec"].get("attachRequired", True):
             return []

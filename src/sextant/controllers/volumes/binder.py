@@ -52,7 +52,7 @@ def _by_offer(volume: JSONObject) -> Iterable[str]:
 
 
 class VolumeBinder:
-    """One queue for claims and one for volumes, whose keys have no namespace."""
+    """Binds claims to volumes, with one work queue for claims and one for volumes."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._recorder = context.client, context.recorder
@@ -138,7 +138,7 @@ class VolumeBinder:
         return next((node for name in names if name and (node := self._nodes.get(name))), None)
 
     async def _ask_provisioner(self, claim: JSONObject) -> None:
-        """Provisioners act on claims that name them."""
+        """Annotate a claim with its provisioner's name, which makes that provisioner act on it."""
         wanted, found = claim["spec"].get("storageClassName"), self._class(claim)
         if found is None:
             text = f'storageclass.storage.k8s.io "{wanted}" not found'
@@ -201,7 +201,7 @@ class VolumeBinder:
             await self._set_phase(volume, "Released")
 
     async def _is_gone(self, reference: JSONObject) -> bool:
-        """Ask the server where the cache has no such claim: a new one may not have arrived yet."""
+        """Whether a claim is deleted. A cache miss is confirmed with the server, since the claim may be new."""
         claim = self._claims.get(f"{reference['namespace']}/{reference['name']}")
         if claim is None or claim["metadata"]["uid"] != reference["uid"]:
             claim = await self._live(PERSISTENTVOLUMECLAIMS, reference["name"], reference["namespace"])

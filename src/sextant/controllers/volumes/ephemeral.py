@@ -1,4 +1,4 @@
-"""Makes the claims of ``ephemeral`` volumes: each belongs to its pod and goes with it.
+"""Creates the claims of generic ephemeral volumes. Each is owned by its pod and deleted with it.
 
 Upstream counterpart: pkg/controller/volume/ephemeral.
 """
@@ -16,7 +16,7 @@ _KEPT = ("labels", "annotations")
 
 
 class EphemeralVolumes:
-    """Looks at pods that have such volumes."""
+    """Creates the claims of pods' ``ephemeral`` volumes."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._recorder = context.client, context.recorder

@@ -1,4 +1,4 @@
-"""Which volume a claim gets. Pure."""
+"""Matching of PersistentVolumes to claims, as pure functions."""
 
 from collections.abc import Iterable
 
@@ -10,7 +10,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 def is_reserved_for(volume: JSONObject, claim: JSONObject) -> bool:
-    """Whether the volume names the claim: bound to it, or set aside for whoever has its name."""
+    """Whether the volume's claimRef names the claim, so that it is bound or pre-bound to it."""
     reference = volume["spec"].get("claimRef") or {}
     metadata = claim["metadata"]
     return (reference.get("namespace"), reference.get("name")) == (metadata["namespace"], metadata["name"]) and (

@@ -1,4 +1,4 @@
-"""Lets go of deleted claims when no pod uses them any more, and of deleted volumes when no claim is bound to them.
+"""Removes the protection finalizer from deleted claims and volumes once they are unused.
 
 Upstream counterparts: pkg/controller/volume/pvcprotection and pvprotection.
 """
@@ -16,7 +16,7 @@ VOLUME_FINALIZER = "kubernetes.io/pv-protection"
 
 
 class ClaimProtection:
-    """A claim that is to go waits for its pods; the server, not the cache, says that there are none."""
+    """Keeps a deleted claim until no pod uses it, which is confirmed with the server rather than the cache."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client
@@ -46,7 +46,7 @@ class ClaimProtection:
         return None
 
     async def _find_unused(self, namespace: str) -> None:
-        """One list answers for all claims that were deleted before it. A pod that has ended uses nothing."""
+        """Find unused claims with one pod list for all claims deleted before it. Terminated pods do not count."""
         held = self._claims.by_index("held", namespace)
         pods = (await self._client.list(PODS, namespace))["items"]
         used = {key for pod in pods if not is_finished(pod) for key in claims_of_pod(pod)}
@@ -62,7 +62,7 @@ def _is_held(claim: JSONObject) -> bool:
 
 
 class VolumeProtection:
-    """A volume that is to go stays while it is bound. One that was stored without the finalizer gets it."""
+    """Keeps a deleted volume while it is bound, and adds the finalizer to volumes that lack it."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client

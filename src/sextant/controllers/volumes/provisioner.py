@@ -1,8 +1,8 @@
-"""Makes volumes on nodes' own disks for claims that ask ``sextant.dev/local`` for one.
+"""The ``sextant.dev/local`` provisioner, which creates PersistentVolumes on nodes' local disks.
 
-Here is only the object. The node offers a directory by an annotation, makes the volume's place in it when a pod mounts it,
-and deletes data and object when the volume is released. Claims are asked for as upstream asks external provisioners, so any
-binder will do.
+It creates only the API object. The node advertises a base directory in an annotation, creates the volume's directory
+when a pod mounts it, and deletes data and object when the volume is released. It follows upstream's external
+provisioner protocol, so it works with any binder.
 """
 
 from sextant.apimachinery.meta import annotations, labels
@@ -22,7 +22,7 @@ RETRY_SECONDS = 5.0
 
 
 class LocalProvisioner:
-    """One volume object per claim, named after the claim's UID: trying twice makes one."""
+    """Creates one PersistentVolume per claim, named after the claim's UID so that retries are idempotent."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._recorder = context.client, context.recorder
@@ -78,7 +78,7 @@ def problem_of(claim: JSONObject, node: JSONObject | None) -> str:
 
 
 def volume_for(claim: JSONObject, kind: JSONObject, node: JSONObject) -> JSONObject:
-    """Return the volume of class ``kind`` that only this claim can have, and only pods on this node. Pure."""
+    """Build a volume of class ``kind`` that is pre-bound to the claim and has affinity to the node."""
     metadata, wanted, node_name = claim["metadata"], claim["spec"], node["metadata"]["name"]
     name = f"pvc-{metadata['uid']}"
     here = {"key": HOSTNAME, "operator": "In", "values": [labels(node).get(HOSTNAME, node_name)]}

@@ -1,4 +1,4 @@
-"""The libraries of functions, one a file, with the names and meanings of the language's standard and of Kubernetes'."""
+"""The CEL standard library and the Kubernetes extension libraries, one per module."""
 
 from typing import Final
 
@@ -17,4 +17,4 @@ from sextant.apimachinery.cel.library.versions import VERSIONS
 KUBERNETES: Final = joined(
     (STANDARD, STRINGS, LISTS, OPTIONALS, QUANTITIES, NETWORKS, URLS, FORMATS, VERSIONS, AUTHORIZATION)
 )
-"""What Kubernetes 1.37 offers wherever it takes an expression."""
+"""The functions that Kubernetes 1.37 offers in every CEL expression."""

@@ -1,6 +1,7 @@
-"""Asking whether somebody may do something: ``authorizer.group('apps').resource('deployments').check('create').allowed()``.
+"""The CEL authorizer library.
 
-The variable ``authorizer`` is an ``Authorizer`` with the function that decides.
+Example: ``authorizer.group('apps').resource('deployments').check('create').allowed()``. The variable ``authorizer`` is
+an ``Authorizer`` that wraps the deciding function.
 """
 
 from collections.abc import Callable, Mapping
@@ -34,7 +35,7 @@ Decide = Callable[[Mapping[str, Any]], Verdict]
 
 @dataclass(frozen=True, slots=True)
 class Authorizer:
-    """Who may do what, for the sender of a request or for a service account."""
+    """The CEL ``authorizer`` value, for the requesting user or a service account."""
 
     decide: Decide
     attributes: Mapping[str, Any] = field(default_factory=dict)
@@ -43,7 +44,7 @@ class Authorizer:
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A check that is not asked yet."""
+    """An authorization check under construction, before ``check()`` is called."""
 
     authorizer: Authorizer
     attributes: Mapping[str, Any]
@@ -55,7 +56,7 @@ class Question:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """A check's answer."""
+    """The result of an authorization check."""
 
     verdict: Verdict
     cel_type: ClassVar[str] = DECISION
@@ -104,7 +105,7 @@ def name(one: Question, value: str) -> Question:
 
 @define(f"({RESOURCE}).fieldSelector(string) {RESOURCE}", f"({RESOURCE}).labelSelector(string) {RESOURCE}")
 def selector(one: Question, _value: str) -> Question:
-    """No authorizer here grants more for a selection than for the whole."""
+    """Ignore the selector: no authorizer here grants more for a selection than for the whole collection."""
     return one
 
 

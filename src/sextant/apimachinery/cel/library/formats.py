@@ -1,4 +1,4 @@
-"""Named forms of text: ``format.dns1123Label().validate(name)`` is empty where the name is right."""
+"""The CEL format library: ``format.dns1123Label().validate(name)`` is empty if the name is valid."""
 
 import base64
 import binascii
@@ -27,7 +27,7 @@ Check = Callable[[str], list[str]]
 
 
 class FormatValue:
-    """One form of text."""
+    """A named string format."""
 
     __slots__ = ("check", "name")
     cel_type = KIND
@@ -44,7 +44,7 @@ class FormatValue:
 
 
 def _prefix(check: Check) -> Check:
-    """Judge what comes before a suffix that is still to be made: a dash at the end is right."""
+    """Adapt a check to a generateName prefix, which may end in a dash."""
     return lambda text: check(f"{text[:-1]}a" if text.endswith("-") else text)
 
 

@@ -119,7 +119,7 @@ def is_link_local_unicast(one: IPValue) -> bool:
 
 @define(f"({IP_KIND}).isGlobalUnicast() bool")
 def is_global_unicast(one: IPValue) -> bool:
-    """Say yes for private addresses too, as Go does."""
+    """Whether the address is global unicast. As in Go, private addresses are."""
     address = one.address
     is_broadcast = address == ipaddress.IPv4Address("255.255.255.255")
     return not (

@@ -1,4 +1,4 @@
-"""Values that may be missing: ``optional.of``, ``orValue`` and the rest."""
+"""The CEL optional types library: ``optional.of``, ``orValue`` and others."""
 
 from typing import Any, Final
 

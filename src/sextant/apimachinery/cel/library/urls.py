@@ -1,4 +1,4 @@
-"""Addresses of the web: ``url('https://example.com/path')``; and keys of JSON patches."""
+"""The CEL URL library, ``url('https://example.com/path')``, and JSON patch key escaping."""
 
 import re
 from typing import Final

@@ -18,7 +18,7 @@ _VERSION: Final = re.compile(
 
 
 class VersionValue:
-    """A version; what stands behind ``+`` does not count when two are compared."""
+    """A semantic version. Build metadata after ``+`` is ignored in comparisons."""
 
     __slots__ = ("key", "numbers")
     cel_type = KIND
