@@ -80,7 +80,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.cli.describing": "sextant.cli.kubectl.describer",
     "sextant.cli.executing": "sextant.cli.kubectl.remote_command",
     "sextant.cli.getting": "sextant.cli.kubectl.get",
-    "sextant.cli.manifests": "sextant.cli.kubectl.manifests",
+    "sextant.cli.manifests": "sextant.cluster.manifests",
     "sextant.cli.podlogs": "sextant.cli.kubectl.podlogs",
     "sextant.cli.pods": "sextant.cli.kubectl.pods",
     "sextant.cli.server_warnings": "sextant.cli.kubectl.server_warnings",
@@ -456,6 +456,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.wire.http.handling": "sextant.wire.http.dispatch",
     "sextant.wire.http.repeats": "sextant.wire.http.head_cache",
     "sextant.wire.http.seam": "sextant.wire.http.stream_handlers",
+    "sextant.cli.kubectl.manifests": "sextant.cluster.manifests",
 }
 """Old module path to new path, or to several if the module was split or removed.
 

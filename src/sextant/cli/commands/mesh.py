@@ -14,9 +14,9 @@ import click
 import msgspec
 
 from sextant.cli.kubectl import session
-from sextant.cli.kubectl.manifests import read_manifests
 from sextant.cli.options import Connection, connection_options
 from sextant.cli.tables import format_table
+from sextant.cluster.manifests import read_manifests
 from sextant.foundation import exit_codes, yamlio
 from sextant.foundation.jsonio import JSONObject
 

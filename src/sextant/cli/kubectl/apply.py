@@ -11,7 +11,6 @@ import orjson
 
 from sextant.apimachinery.status import StatusError, bad_request
 from sextant.cli.errors import report
-from sextant.cli.kubectl.manifests import Manifest, fetch_manifests
 from sextant.cli.kubectl.printing.formats import printer_for
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import qualified
@@ -19,6 +18,7 @@ from sextant.client.discovery import UnknownResourceError
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import APPLY_PATCH
+from sextant.cluster.manifests import Manifest, fetch_manifests
 from sextant.foundation import exit_codes
 from sextant.foundation.jsonio import JSONObject
 

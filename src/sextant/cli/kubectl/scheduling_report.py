@@ -11,10 +11,10 @@ import orjson
 
 from sextant.apimachinery.meta import key_of
 from sextant.apimachinery.status import StatusError
-from sextant.cli.kubectl.manifests import fetch_manifests
 from sextant.cli.kubectl.session import Session
 from sextant.cli.tables import format_table
 from sextant.client.resources import PODS, SCHEDULERPROFILES
+from sextant.cluster.manifests import fetch_manifests
 from sextant.foundation import exit_codes
 from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler.config.file import read_configuration

@@ -50,7 +50,7 @@ async def fetch_manifests(names: Sequence[str], *, recursive: bool = False) -> l
         if name.startswith(("http://", "https://")):
             from sextant.images.locations import fetch_file
 
-            found += _parse(name, await fetch_file(name, MAX_DOWNLOAD_BYTES))
+            found += parse_manifests(name, await fetch_file(name, MAX_DOWNLOAD_BYTES))
         else:
             found += _read(name, recursive=recursive)
     return _some(found, names)
@@ -75,12 +75,13 @@ def _sources(name: str, *, recursive: bool) -> list[str]:
 def _read(name: str, *, recursive: bool) -> Iterator[Manifest]:
     for source in _sources(name, recursive=recursive):
         if source == "-":
-            yield from _parse("STDIN", sys.stdin.buffer.read())
+            yield from parse_manifests("STDIN", sys.stdin.buffer.read())
         else:
-            yield from _parse(source, Path(source).read_bytes())
+            yield from parse_manifests(source, Path(source).read_bytes())
 
 
-def _parse(label: str, data: bytes) -> Iterator[Manifest]:
+def parse_manifests(label: str, data: bytes) -> Iterator[Manifest]:
+    """Yield the objects of one YAML or JSON stream; ``label`` names it in errors."""
     try:
         documents = _json_values(data) or yamlio.load_all(data)
     except yamlio.YAMLError as error:
