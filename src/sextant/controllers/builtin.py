@@ -25,6 +25,7 @@ from sextant.controllers.quotas import ResourceQuotaController
 from sextant.controllers.replicaset import ReplicaSetController, ReplicationControllerController
 from sextant.controllers.rootca import RootCAPublisher
 from sextant.controllers.serviceaccounts import ServiceAccountController
+from sextant.controllers.servicelb import ServiceLoadBalancer
 from sextant.controllers.statefulset.controller import StatefulSetController
 from sextant.controllers.trustbundles import PodCertificateRequestCleaner, TrustBundlePublisher
 from sextant.controllers.ttl import TTLAfterFinishedController
@@ -44,6 +45,7 @@ CONTROLLERS: dict[str, Callable[[ControllerContext], Controller]] = {
     "endpointslice-controller": EndpointSliceController,
     "endpointslice-mirroring-controller": EndpointSliceMirroringController,
     "endpoints-controller": EndpointsController,
+    "service-lb-controller": ServiceLoadBalancer,
     "namespace-controller": NamespaceController,
     "garbage-collector-controller": GarbageCollector,
     "node-lifecycle-controller": NodeLifecycleController,
@@ -80,6 +82,7 @@ SERVICE_ACCOUNTS: dict[str, str] = {
     "serviceaccount-controller": "service-account-controller",
     "root-ca-certificate-publisher-controller": "root-ca-cert-publisher",
     "replicationcontroller-controller": "replication-controller",
+    "service-lb-controller": "service-controller",
     "endpoints-controller": "endpoint-controller",
     "endpointslice-mirroring-controller": "endpointslicemirroring-controller",
     "garbage-collector-controller": "generic-garbage-collector",

@@ -32,6 +32,7 @@ from sextant.node.lifecycle.userns import UserNamespaces
 from sextant.node.lifecycle.worker import PodWorker
 from sextant.node.machine.heartbeat import NodeHeartbeat
 from sextant.node.machine.registration import NodeFacts, NodeRegistration
+from sextant.node.net.localports import LocalPortPublisher
 from sextant.node.net.network import NodeNetwork
 from sextant.node.net.policies import PolicyEnforcer
 from sextant.node.net.tunnel import Tunnel
@@ -80,6 +81,7 @@ class NodeAgent:
         self._devices = DeviceManager(config.data_dir / "device-plugins", self._is_active, self._devices_changed)
         self._drivers = CSIDrivers(client, config.name)
         self._policies = PolicyEnforcer(client, config.name, config.network.bridge)
+        self._local_ports = LocalPortPublisher(client, config.name, config.reserved_ports)
         self._server: KubeletServer | None = None
         self._network: NodeNetwork | None = None
         self._host: Host | None = None
@@ -123,6 +125,8 @@ class NodeAgent:
         await handler.wait_synced()
         await self._network.start(host)
         await self._serve(host)
+        if self._config.publishes_local_ports:
+            await self._local_ports.start(host)
         self._guard(self._follow_runtime, "pleg")
         self._guard(self._heartbeat.run, "status")
         storage = LocalStorageWatch(self._cri, self._services.volumes, self._config.log_root, self._pods, self._evict)
@@ -134,6 +138,7 @@ class NodeAgent:
     async def stop(self) -> None:
         """Containers go on; the next agent finds them."""
         self._is_stopping = True
+        await self._local_ports.stop()
         if self._server is not None:
             await self._server.stop()
         if self._network is not None:

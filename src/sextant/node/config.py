@@ -39,6 +39,9 @@ class NodeConfig:
     tunnel_address: str = ""
     """Where the machines of other nodes reach this one, "" for a node that is alone."""
     allowed_unsafe_sysctls: tuple[str, ...] = ()
+    publishes_local_ports: bool = False
+    """Whether the ports of LoadBalancer Services are published on 127.0.0.1, except for ``reserved_ports``."""
+    reserved_ports: frozenset[int] = frozenset()
 
     @property
     def internal_ip(self) -> str:

@@ -5,7 +5,9 @@ from dataclasses import replace
 from sextant.addons.imagepolicy.mirror import MirrorConfig
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import POD_BRIDGE, ClusterSettings, load_settings
+from sextant.cluster.systems import SYSTEMS
 from sextant.foundation.cgroups import DEFAULT_ROOT
+from sextant.foundation.privileges import is_in_user_namespace
 from sextant.images.policy.pull import CLUSTER_FILE
 from sextant.node.config import KubeletTLS, NodeConfig, read_unsafe_sysctls
 from sextant.node.net.network import NodeNetworkConfig
@@ -31,6 +33,11 @@ def policy_mirror_config(layout: Layout) -> MirrorConfig:
     return MirrorConfig(str(layout.root / CLUSTER_FILE))
 
 
+def reserved_ports(settings: ClusterSettings) -> frozenset[int]:
+    """Return the loopback ports that no Service may take, since clients trust them to be the cluster's own systems."""
+    return frozenset({settings.port, settings.kubelet_port, *(port for system in SYSTEMS for port in system.ports)})
+
+
 def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:
     name = settings.effective_node_name
     tls = KubeletTLS(layout.pki / f"node-{name}.crt", layout.pki / f"node-{name}.key", layout.pki / "ca.crt")
@@ -50,4 +57,6 @@ def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:
         node_ip=settings.node_ip or settings.gateway,
         tunnel_address=settings.advertise_address,
         allowed_unsafe_sysctls=read_unsafe_sysctls(layout.root / "kubelet.yaml"),
+        publishes_local_ports=not is_in_user_namespace(),  # a rootless node's outer process does that
+        reserved_ports=reserved_ports(settings),
     )
