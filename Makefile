@@ -12,7 +12,7 @@ help:            ## this list
 
 up: .venv/.stamp ## set up the environment and start the cluster in the background
 	@$(BIN)/python -m compileall -q src
-	$(BIN)/sextant up --detach --install
+	$(BIN)/python scripts/run_compiled.py $(BIN)/sextant up --detach --install
 
 down: .venv/.stamp ## stop the cluster and all its containers
 	$(BIN)/sextant down
@@ -34,7 +34,7 @@ docs: .venv/.stamp ## regenerate the reference pages
 .venv/.stamp: pyproject.toml requirements.lock
 	@$(PY) -m venv $(shell $(PY) -c 'import ensurepip' 2>/dev/null || echo --without-pip) .venv
 	@echo "installing into .venv (about a minute on a fresh machine)"
-	$(PY) -m pip --python $(BIN)/python install -q -e '.[dev]' -c requirements.lock
+	SEXTANT_NATIVE=0 $(PY) -m pip --python $(BIN)/python install -q -e '.[dev]' -c requirements.lock
 	@# Python reads this file in the locale's encoding: a path with letters beyond ASCII becomes a relative one.
 	@for file in .venv/lib/*/site-packages/*sextant*.pth; do \
 	  if LC_ALL=C grep -q '[^ -~]' $$file; then echo ../../../../src >$$file; fi; done

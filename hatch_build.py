@@ -1,15 +1,19 @@
-"""The build hook of wheels: with SEXTANT_NATIVE=1 the hot modules are compiled, else the wheel is pure Python.
+"""Build hook that compiles the hot modules, listed in pyproject.toml, with mypyc.
 
-They are listed in pyproject.toml, under this hook. Both wheels have the same sources; where both forms of a module are there,
-Python takes the compiled one. What is built stays in ``build``, so the next time only what has changed is compiled.
+Without a C compiler, or if compilation fails, the wheel is pure Python and one line says so. SEXTANT_NATIVE=0 never
+compiles; SEXTANT_NATIVE=1 makes a failure an error. Both wheels contain the sources, and Python prefers the compiled
+form of a module. Object files stay in ``build``, so a rebuild compiles only what has changed.
 """
 
 import hashlib
 import io
 import os
+import shlex
+import shutil
 import sys
+import sysconfig
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import redirect_stdout
+from contextlib import redirect_stdout, suppress
 from pathlib import Path
 from typing import Any
 
@@ -31,17 +35,49 @@ class NativeBuildHook(BuildHookInterface[Any]):
         return [*REQUIREMENTS, *self.metadata.core.dependencies] if _is_wanted() else []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        if version == "editable" or not _is_wanted():
+        if version == "editable" or _setting() == "0":
+            return
+        if not _is_wanted():
+            _notify(f"{_missing_tool()} is missing")
             return
         os.chdir(self.root)
-        for name, path in _compile(self.config["modules"]).items():
+        try:
+            compiled = _compile(self.config["modules"])
+        except (Exception, SystemExit) as error:
+            if _setting():
+                raise
+            cause = str(error).strip().partition("\n")[0]
+            _notify(f"compilation failed ({cause}; SEXTANT_NATIVE=1 shows more)")
+            return
+        for name, path in compiled.items():
             build_data["force_include"][str(path.absolute())] = name
         build_data["pure_python"] = False
         build_data["infer_tag"] = True
 
 
+def _setting() -> str:
+    return os.environ.get("SEXTANT_NATIVE", "")
+
+
 def _is_wanted() -> bool:
-    return os.environ.get("SEXTANT_NATIVE", "") not in {"", "0"}
+    return _setting() != "0" if _setting() else not _missing_tool()
+
+
+def _missing_tool() -> str:
+    """Name what compilation needs and this machine lacks, or return an empty string."""
+    compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")[0]
+    if shutil.which(compiler) is None:
+        return f"the C compiler {compiler}"
+    return "" if Path(sysconfig.get_path("include"), "Python.h").exists() else "Python.h (python3-dev)"
+
+
+def _notify(cause: str) -> None:
+    """Tell of the fallback. Installers hide a successful build's output, so the terminal gets the line too."""
+    line = f"sextant: building the slower pure-Python form, because {cause}\n"
+    sys.stderr.write(line)
+    if not sys.stderr.isatty():
+        with suppress(OSError):  # there may be no terminal
+            Path("/dev/tty").write_text(line)
 
 
 def _compile(modules: list[str]) -> dict[str, Path]:

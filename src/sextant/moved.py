@@ -469,6 +469,14 @@ RENAMED: dict[str, str] = {
     "sextant.node.machine.heartbeat:NodeStatusKeeper": "NodeHeartbeat",
     "sextant.runtime.pods.sandboxes:Keeper": "SandboxContainers",
     "sextant.store.raft_log.records:crc32c": "sextant.foundation.crc32c:checksum",
+    "sextant.cli.commands.up:require_ports": "sextant.cluster.supervision.preflight:require_ports",
+    "sextant.cli.commands.up:can_run_node": "sextant.cluster.supervision.preflight:can_run_node",
+    "sextant.cli.commands.up:can_run_rootless": "sextant.cluster.supervision.preflight:can_run_rootless",
+    "sextant.cli.commands.up:install_programs": "sextant.cluster.supervision.preflight:install_programs",
+    "sextant.cli.commands.up:start_detached": "sextant.cluster.supervision.startup:start_detached",
+    "sextant.cli.commands.up:join_running": "sextant.cluster.supervision.startup:join_running",
+    "sextant.cli.commands.up:run_in_foreground": "sextant.cluster.supervision.startup:supervise",
+    "sextant.cli.commands.up:cluster_parts": "sextant.cluster.supervision.startup:parts_of",
 }
 """Old name to new name. The module is given by its current path, or by its old one if it was split or removed.
 

@@ -60,6 +60,14 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "completion": ("completion:completion", "Print the shell's completion script."),
     },
 }
+KUBECTL_VERBS = frozenset(
+    {
+        "annotate", "api-versions", "attach", "auth", "autoscale", "certificate", "cluster-info", "config", "cordon",
+        "cp", "create", "debug", "diff", "drain", "edit", "events", "expose", "kustomize", "label", "patch", "proxy",
+        "replace", "rollout", "scale", "set", "taint", "top", "uncordon",
+    }
+)  # fmt: skip
+"""Verbs that are passed to the real kubectl."""
 OWN_NAMES = frozenset({"sextant", "__main__.py"})
 COMMANDS = {name: entry for group in GROUPS.values() for name, entry in group.items()}
 
@@ -70,10 +78,20 @@ class RootGroup(LazyGroup):
     package = "sextant.cli.commands"
     sections = GROUPS
 
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args and args[0] in KUBECTL_VERBS and not ctx.resilient_parsing:
+            from sextant.cli.kubectl.passthrough import run_kubectl
+
+            run_kubectl(ctx.params, args)
+        return super().resolve_command(ctx, args)
+
 
 EPILOG = (
     "The options stand before or after the verb of a resource command. Without --kubeconfig, $KUBECONFIG is read (a "
-    "list of files, merged), else ~/.kube/config, else the kubeconfig of the cluster that 'sextant up' started."
+    "list of files, merged), else ~/.kube/config, else the kubeconfig of the cluster that 'sextant up' started. "
+    "kubectl's other verbs, such as scale, rollout and top, are passed to kubectl with that kubeconfig."
 )
 
 

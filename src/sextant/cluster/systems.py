@@ -215,3 +215,8 @@ def chosen(settings: ClusterSettings) -> list[System]:
     return [
         system for system in systems() if system.name not in left_out and (system.name == NODE or not settings.joined)
     ]
+
+
+def reserved_ports(settings: ClusterSettings) -> frozenset[int]:
+    """Return the loopback ports that no Service may take, since clients trust them to be the cluster's own systems."""
+    return frozenset({settings.port, settings.kubelet_port, *(port for system in SYSTEMS for port in system.ports)})

@@ -1,7 +1,6 @@
 """``sextant up``: the whole cluster on this machine."""
 
 from pathlib import Path
-from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -20,16 +19,6 @@ from sextant.cluster.settings import (
 )
 
 _PORT = click.IntRange(1, 65535)
-_MOVED = {
-    "require_ports": "requirements:require_ports",
-    "can_run_node": "requirements:can_run_node",
-    "can_run_rootless": "requirements:can_run_rootless",
-    "install_programs": "requirements:install_programs",
-    "start_detached": "starting:start_detached",
-    "join_running": "starting:join_running",
-    "run_in_foreground": "starting:supervise",
-    "cluster_parts": "starting:parts_of",
-}
 
 
 if TYPE_CHECKING:
@@ -51,6 +40,16 @@ class SystemNames(_ParamType):
         if strange := [name for name in names if name not in known]:
             self.fail(f"there is no system {strange[0]!r} (valid values: {', '.join(known)})", param, ctx)
         return names
+
+
+def _joined(
+    _context: click.Context, _option: click.Parameter, given: tuple[tuple[str, ...], ...]
+) -> tuple[str, ...] | None:
+    """Add up the values of a repeated option. None means that it was not given."""
+    return tuple(name for names in given for name in names) if given else None
+
+
+_SYSTEM_LIST: dict[str, Any] = {"type": SystemNames(), "metavar": "NAME,...", "multiple": True, "callback": _joined}
 
 
 @click.command()
@@ -79,9 +78,9 @@ class SystemNames(_ParamType):
     default=None,
     help="Run a node that can start containers.  [default: as the last time, else with one]",
 )
-@click.option("--only", type=SystemNames(), metavar="NAME,...", help="Start these systems and what they need.")
-@click.option("--with", "added", type=SystemNames(), metavar="NAME,...", help="Start these optional systems as well.")
-@click.option("--without", type=SystemNames(), metavar="NAME,...", help="Leave these systems out; '' leaves none out.")
+@click.option("--only", **_SYSTEM_LIST, help="Start these systems and what they need.")
+@click.option("--with", "added", **_SYSTEM_LIST, help="Start these optional systems as well.")
+@click.option("--without", **_SYSTEM_LIST, help="Leave these systems out; '' leaves none out.")
 @click.option("--detach", is_flag=True, help="Return when the cluster is ready and leave it running.")
 @click.option("--install", is_flag=True, help="Install missing system programs first (Debian-like systems, as root).")
 @click.option("--supervise", is_flag=True, hidden=True, help="Start what was prepared: for 'up --detach'.")
@@ -170,10 +169,3 @@ def settings_for(
         left_out = left_out - {NODE} if with_node else left_out | {NODE}
     is_node = NODE not in left_out and can_run_node()
     return msgspec.structs.replace(last, **changes, without=tuple(sorted(left_out)), displaced=(), node=is_node)
-
-
-def __getattr__(name: str) -> Any:
-    """Load on demand what an earlier release defined here."""
-    if name not in _MOVED:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return resolve_name(f"sextant.cluster.supervision.{_MOVED[name]}")

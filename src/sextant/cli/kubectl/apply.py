@@ -21,6 +21,7 @@ from sextant.client.rest import APPLY_PATCH
 from sextant.cluster.manifests import Manifest, fetch_manifests
 from sextant.foundation import exit_codes
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import ClientResponse
 
 ESTABLISHED_SECONDS = 10.0
 POLL_SECONDS = 0.1
@@ -87,10 +88,23 @@ async def _apply(
     if options.dry_run == "client":
         return obj, "configured" if before else "created"
     query = [("fieldManager", options.field_manager), ("fieldValidation", options.validate.capitalize())]
-    query += [("force", "true")] if options.force_conflicts else []
-    query += [("dryRun", "All")] if options.dry_run == "server" else []
-    path = resource.path(namespace, name)
-    response = await session.client.request("PATCH", path, query, orjson.dumps(obj), content_type=APPLY_PATCH)
+    path, body = resource.path(namespace, name), orjson.dumps(obj)
+
+    async def send(*, force: bool, dry_run: bool) -> ClientResponse:
+        flags = [("force", "true")] * force + [("dryRun", "All")] * dry_run
+        return await session.client.request("PATCH", path, query + flags, body, content_type=APPLY_PATCH)
+
+    try:
+        response = await send(force=options.force_conflicts, dry_run=options.dry_run == "server")
+    except StatusError as error:
+        # An atomic field conflicts if the manifest omits its defaults, though applying it would change nothing.
+        if (
+            before
+            and _is_field_conflict(error)
+            and _same(before, orjson.loads((await send(force=True, dry_run=True)).body))
+        ):
+            return before, "unchanged"
+        raise
     result: JSONObject = orjson.loads(response.body)
     if response.status == 201:
         if resource == CUSTOMRESOURCEDEFINITIONS and options.dry_run == "none":
@@ -138,9 +152,12 @@ def _unknown(manifest: Manifest, error: UnknownResourceError) -> str:
     )
 
 
+def _is_field_conflict(error: StatusError) -> bool:
+    return any(cause.get("reason") == "FieldManagerConflict" for cause in error.details.get("causes") or ())
+
+
 def _refused(error: StatusError, manifest: Manifest) -> None:
-    causes = [cause for cause in error.details.get("causes") or () if cause.get("reason") == "FieldManagerConflict"]
-    if causes:
+    if _is_field_conflict(error):
         click.echo(f"error: {error}\n{CONFLICT_HELP}", err=True)
         return
     if unknown := re.findall(r"\s\.(\S+): field not declared in schema", str(error)):

@@ -12,22 +12,31 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
 
 import click
 
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import load_file
 from sextant.cluster.layout import Layout
 from sextant.cluster.rootless.support import KEEPER, id_range
 from sextant.cluster.settings import LOOPBACK, ClusterSettings, lock_holder
+from sextant.cluster.systems import chosen, reserved_ports
+from sextant.cluster.wiring.identity import node_kubeconfig
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.component import Component
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.programs import search_path
 from sextant.node.net.forwarder import MAX_CONNECTIONS, PortForwarder, SocketMaker
+from sextant.node.net.localports import LocalPortPublisher
 from sextant.runtime.net.netns import open_socket
 
 _ENTER = Path(__file__).with_name("enter.py")
+_IP_FREEBIND = 15
+_PORTS_FOR_PODS = (("telemetry", 4317), ("telemetry", 4318), ("mesh", 15012))
+_REGISTRY_PORTS = (("registry", 5000), ("mesh", 15014))  # the mesh serves the image of its proxies
 _MAKING_SECONDS = 30.0
 # Containers get their own time to end; what is left then is killed.
 _STOPPING_SECONDS = 120.0
@@ -68,13 +77,13 @@ def run_node(layout: Layout, settings: ClusterSettings, arguments: Sequence[str]
     """Run ``sextant ARGUMENTS`` as the node until it ends or a signal says so; ends as it ended."""
     from sextant.cluster.serve import run_loop
 
-    code = run_loop(_run(ensure_keeper(layout), settings, arguments))
+    code = run_loop(_run(ensure_keeper(layout), layout, settings, arguments))
     if code < 0:
         os.kill(os.getpid(), -code)  # the supervisor tells how a part ended
     return code
 
 
-async def _run(keeper: int, settings: ClusterSettings, arguments: Sequence[str]) -> int:
+async def _run(keeper: int, layout: Layout, settings: ClusterSettings, arguments: Sequence[str]) -> int:
     inside = _sockets_inside(keeper)
     api, kubelet = (LOOPBACK, settings.port), (settings.node_address, settings.kubelet_port)
     # all come from one address, the other side's loopback
@@ -82,14 +91,36 @@ async def _run(keeper: int, settings: ClusterSettings, arguments: Sequence[str])
         PortForwarder(*api, *api, near=inside, per_peer=MAX_CONNECTIONS),
         PortForwarder(*kubelet, *kubelet, far=inside, per_peer=MAX_CONNECTIONS),
     )
-    async with StandaloneHost("rootless node", SystemClock()) as host, AsyncExitStack() as stack:
-        for forwarder in forwarders:
-            await forwarder.start(host)
-            stack.push_async_callback(forwarder.stop)
+    client = connect(load_file(node_kubeconfig(layout)).client_config())
+    load_balancers = LocalPortPublisher(client, settings.effective_node_name, reserved_ports(settings), far=inside)
+    components: list[Component] = [*forwarders, *_system_forwarders(settings, inside), load_balancers]
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(client.close)
+        host = await stack.enter_async_context(StandaloneHost("rootless node", SystemClock()))
+        for component in components:
+            await component.start(host)
+            stack.push_async_callback(component.stop)
         process = await asyncio.create_subprocess_exec(*entering(keeper, arguments), env=_environment())
         for number in (signal.SIGINT, signal.SIGTERM):
             asyncio.get_running_loop().add_signal_handler(number, process.terminate)
         return await process.wait()
+
+
+def _system_forwarders(settings: ClusterSettings, inside: SocketMaker) -> Iterator[PortForwarder]:
+    """Yield the forwarders by which the node and its pods reach the systems that run outside the namespaces."""
+
+    def before_the_bridge() -> socket.socket:
+        sock = inside()
+        sock.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
+        return sock
+
+    running = {system.name for system in chosen(settings)}
+    for system, port in _PORTS_FOR_PODS:
+        if system in running:
+            yield PortForwarder(settings.gateway, port, LOOPBACK, port, near=before_the_bridge)
+    for system, port in _REGISTRY_PORTS:
+        if system in running:
+            yield PortForwarder(LOOPBACK, port, LOOPBACK, port, near=inside)
 
 
 def _sockets_inside(keeper: int) -> SocketMaker:

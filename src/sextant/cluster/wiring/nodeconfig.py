@@ -5,7 +5,7 @@ from dataclasses import replace
 from sextant.addons.imagepolicy.mirror import MirrorConfig
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import POD_BRIDGE, ClusterSettings, load_settings
-from sextant.cluster.systems import SYSTEMS
+from sextant.cluster.systems import reserved_ports
 from sextant.foundation.cgroups import DEFAULT_ROOT
 from sextant.foundation.privileges import is_in_user_namespace
 from sextant.images.policy.pull import CLUSTER_FILE
@@ -31,11 +31,6 @@ def runtime_config(layout: Layout) -> RuntimeConfig:
 
 def policy_mirror_config(layout: Layout) -> MirrorConfig:
     return MirrorConfig(str(layout.root / CLUSTER_FILE))
-
-
-def reserved_ports(settings: ClusterSettings) -> frozenset[int]:
-    """Return the loopback ports that no Service may take, since clients trust them to be the cluster's own systems."""
-    return frozenset({settings.port, settings.kubelet_port, *(port for system in SYSTEMS for port in system.ports)})
 
 
 def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:

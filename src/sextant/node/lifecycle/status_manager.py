@@ -134,7 +134,11 @@ class StatusWriter:
 
 def status_patch(uid: str, status: Mapping[str, Any]) -> JSONObject:
     """A strategic merge patch that sets this node's part of a status: only its own conditions, all of the addresses."""
-    own = [condition for condition in status.get("conditions") or () if condition["type"] in OWN_CONDITIONS]
+    own = [
+        {"reason": None, "message": None, **condition}  # null removes the text of the condition's previous state
+        for condition in status.get("conditions") or ()
+        if condition["type"] in OWN_CONDITIONS
+    ]
     if status.get("observedGeneration", 0) > 1:
         own += [
             {"type": kind, "$patch": "delete"}

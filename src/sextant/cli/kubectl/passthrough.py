@@ -1,0 +1,40 @@
+"""Passes a kubectl verb that ``sextant`` lacks to the real kubectl, with the kubeconfig that our own verbs use."""
+
+import os
+import shutil
+from collections.abc import Mapping, Sequence
+from typing import Any, NoReturn
+
+import click
+
+from sextant.cli.kubectl.session import kubeconfig_paths
+from sextant.cli.options import Connection
+
+_FLAGS = {
+    "context": "--context",
+    "namespace": "--namespace",
+    "server": "--server",
+    "user": "--as",
+    "request_timeout": "--request-timeout",
+}
+
+
+def run_kubectl(options: Mapping[str, Any], arguments: Sequence[str]) -> NoReturn:
+    """Replace this process with kubectl. ``options`` are the global options that stood before the verb."""
+    program = _find_kubectl()
+    if program is None:
+        raise click.ClickException(
+            f"'{arguments[0]}' needs kubectl, which is not on the PATH: see https://kubernetes.io/docs/tasks/tools/, "
+            "or install Debian's package kubernetes-client"
+        )
+    flags = [f"{flag}={options[name]}" for name, flag in _FLAGS.items() if options.get(name)]
+    flags += [f"--as-group={group}" for group in options.get("groups") or ()]
+    paths = kubeconfig_paths(Connection(kubeconfig=options.get("kubeconfig")))
+    environment = {**os.environ, "KUBECONFIG": os.pathsep.join(map(str, paths))}
+    os.execve(program, ["kubectl", *flags, *arguments], environment)  # noqa: S606 - the user's own kubectl
+
+
+def _find_kubectl() -> str | None:
+    """Return the first kubectl on the PATH that is not a symbolic link to ``sextant``."""
+    found = (shutil.which("kubectl", path=folder) for folder in os.get_exec_path())
+    return next((path for path in found if path and not os.path.realpath(path).endswith("/sextant")), None)
