@@ -464,7 +464,17 @@ A package's row is a prefix rule for the modules below it. The longest matching 
 """
 
 RENAMED: dict[str, str] = {
+    "sextant.apimachinery.cel.library.standard:shortest": "sextant.foundation.go.floats:format_sample",
     "sextant.foundation.crc32c:checksums": "sextant.metrics.tsdb.prometheus.decoding:checksums",
+    "sextant.metrics.promql.syntax.text:MAX_DURATION": "sextant.prometheus.model.durations:MAX_DURATION",
+    "sextant.metrics.promql.syntax.text:format_duration": "sextant.prometheus.model.durations:format_duration",
+    "sextant.metrics.promql.syntax.text:format_float": "sextant.foundation.go.floats:format_float",
+    "sextant.metrics.promql.syntax.text:format_general": "sextant.foundation.go.floats:format_general",
+    "sextant.metrics.promql.syntax.text:format_sample": "sextant.foundation.go.floats:format_sample",
+    "sextant.metrics.promql.syntax.text:parse_duration": "sextant.prometheus.model.durations:parse_duration",
+    "sextant.metrics.promql.syntax.text:quote": "sextant.foundation.go.quoting:quote",
+    "sextant.metrics.promtool.tsdb_format:shown_float": "sextant.foundation.go.floats:format_general",
+    "sextant.metrics.remote.otlp.values:plain_number": "sextant.foundation.go.floats:format_float",
     "sextant.node.cleanup.sweep:Housekeeper": "Sweeper",
     "sextant.node.machine.heartbeat:NodeStatusKeeper": "NodeHeartbeat",
     "sextant.runtime.pods.sandboxes:Keeper": "SandboxContainers",

@@ -1,11 +1,13 @@
 """Field paths and field errors, with the texts of upstream's field.Error."""
 
+import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from decimal import Decimal
 from typing import Any
 
 import orjson
+
+from sextant.foundation.go.floats import format_general
 
 NOT_FOUND = "FieldValueNotFound"
 REQUIRED = "FieldValueRequired"
@@ -35,7 +37,6 @@ _TITLES = {
     INTERNAL: "Internal error",
 }
 _WITHOUT_VALUE = frozenset({REQUIRED, FORBIDDEN, TOO_LONG, TOO_SHORT, INTERNAL})
-_EXPONENT_FROM = 6
 IMMUTABLE_MESSAGE = "field is immutable"
 
 
@@ -141,19 +142,8 @@ def format_value(value: Any) -> str:
 
 
 def format_float(value: float) -> str:
-    """Go's ``%v`` of a float64: shortest digits, with an exponent below 1e-4 and from 1e6 on."""
-    if value == 0 or value != value or value in {float("inf"), float("-inf")}:  # noqa: PLR0124 - NaN
-        return "0" if value == 0 else repr(value)
-    sign, digits, exponent = Decimal(repr(value)).normalize().as_tuple()
-    assert isinstance(exponent, int)
-    mark, text = "-" if sign else "", "".join(map(str, digits))
-    point = len(text) + exponent
-    if point - 1 < -4 or point - 1 >= _EXPONENT_FROM:
-        fraction = f".{text[1:]}" if len(text) > 1 else ""
-        return f"{mark}{text[0]}{fraction}e{'-' if point < 1 else '+'}{abs(point - 1):02d}"
-    if point <= 0:
-        return f"{mark}0.{'0' * -point}{text}"
-    return f"{mark}{text[:point].ljust(point, '0')}" + (f".{text[point:]}" if len(text) > point else "")
+    """Format a finite number like Go's ``%v``; zero has no sign."""
+    return format_general(value or 0.0) if math.isfinite(value) else repr(value)
 
 
 def _of(path: Path | str) -> str:

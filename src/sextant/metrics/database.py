@@ -12,9 +12,9 @@ from numpy.typing import NDArray
 
 from sextant.metrics.functions import UserFunction
 from sextant.metrics.promql import Dialect, Engine, Limits, Result, parse_selector
-from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.metrics.tsdb.core.errors import Damage
 from sextant.metrics.tsdb.readonly import View
+from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.histogram import Histogram
 
 Time = datetime | float | str

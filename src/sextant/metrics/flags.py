@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from sextant.foundation.errors import SextantError
-from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.prometheus.config.scalars import Size
+from sextant.prometheus.model.durations import parse_duration
 
 _BOOLEANS: Final = {"true": True, "false": False, "1": True, "0": False, "t": True, "f": False}
 

@@ -16,13 +16,13 @@ from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import EVERYTHING, Engine, Limits, Options
 from sextant.metrics.promql.series_notation import Value, parse_series
-from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.metrics.rules.alerts import AlertState
 from sextant.metrics.rules.evaluation import Surroundings, Vector
 from sextant.metrics.rules.groups import Group, Outlet
 from sextant.metrics.rules.loader import Defaults, load_groups
 from sextant.metrics.rules.manager import querying
 from sextant.metrics.rules.unittest import ignore
+from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.labels import Labels
 
 

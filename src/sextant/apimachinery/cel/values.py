@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final, NoReturn
 
 from sextant.foundation.errors import SextantError
+from sextant.foundation.go.durations import parse_nanoseconds
 
 INT64_MIN: Final = -(1 << 63)
 INT64_MAX: Final = (1 << 63) - 1
@@ -99,32 +100,17 @@ EPOCH: Final = dt.datetime(1970, 1, 1)  # noqa: DTZ001 - all times here are UTC
 FIRST_TIMESTAMP: Final = -62135596800 * NANOS
 LAST_TIMESTAMP: Final = 253402300799 * NANOS + NANOS - 1
 
-_UNITS: Final = {
-    "ns": 1,
-    "us": 1_000,
-    "µs": 1_000,
-    "μs": 1_000,
-    "ms": 1_000_000,
-    "s": NANOS,
-    "m": 60 * NANOS,
-    "h": 3600 * NANOS,
-}
-_DURATION: Final = re.compile(r"[+-]?(?:0|(?:(?:\d+(?:\.\d*)?|\.\d+)(?:ns|us|µs|μs|ms|s|m|h))+)")
-_PART: Final = re.compile(r"(\d*)\.?(\d*)(ns|us|µs|μs|ms|s|m|h)")
 _TIMESTAMP: Final = re.compile(
     r"(\d{4})-(\d\d)-(\d\d)[Tt](\d\d):(\d\d):(\d\d)(?:\.(\d{1,9})\d*)?(?:[Zz]|([+-])(\d\d):(\d\d))"
 )
 
 
 def parse_duration(text: str) -> Duration:
-    """Read Go's form: ``1h30m``, ``-1.5s``."""
-    if len(text) > 100 or not _DURATION.fullmatch(text):
-        raise EvaluationError(f'time: invalid duration "{text}"')
-    total = 0
-    for whole, fraction, unit in _PART.findall(text):
-        scale = _UNITS[unit]
-        total += int(whole or 0) * scale + (int(fraction) * scale // 10 ** len(fraction) if fraction else 0)
-    return checked_duration(-total if text.startswith("-") else total)
+    """Parse a Go duration: ``1h30m``, ``-1.5s``."""
+    try:
+        return Duration(parse_nanoseconds(text))
+    except ValueError:
+        raise EvaluationError(f'time: invalid duration "{text}"') from None
 
 
 def checked_duration(nanos: int) -> Duration:

@@ -6,13 +6,16 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from sextant.foundation.go.floats import format_general
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.model.samples import STALE
 from sextant.metrics.promql.histograms.arithmetic import IncompatibleHistogramsError, added, subtracted
 from sextant.metrics.promql.histograms.buckets import is_custom, without_empty
 from sextant.metrics.promql.syntax.errors import ParseError
 from sextant.metrics.promql.syntax.lexer import IDENTIFIER, METRICS, STRING, Lexer
-from sextant.metrics.promql.syntax.text import format_general, parse_duration, quote, unquote
+from sextant.metrics.promql.syntax.text import unquote
 from sextant.metrics.promql.syntax.tokens import TokenReader
+from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.histogram import Histogram, ResetHint
 from sextant.prometheus.model.labels import NAME, Labels, labels_of
 

@@ -11,7 +11,6 @@ from sextant.foundation.frontend import Serve
 from sextant.foundation.registry import Deps, Factory, Registry
 from sextant.metrics.promql import Dialect, format_query, parse
 from sextant.metrics.promql.syntax.editing import with_matcher, without_matcher
-from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.metrics.promtool import tsdb
 from sextant.metrics.promtool.check import check_config, check_discovery, check_metrics, check_web_config
 from sextant.metrics.promtool.command_line import Command, Defaults, Line, LineError, read_line
@@ -28,6 +27,7 @@ from sextant.metrics.rules.check import CheckOptions, check_rules
 from sextant.metrics.rules.unittest_command import RunOptions, run_tests
 from sextant.metrics.web.status import PROMETHEUS_VERSION
 from sextant.prometheus.httpclient.errors import RequestError
+from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.labels import MatchOp
 
 _COMMON: Final[dict[str, str | bool]] = {"experimental": False, "enable-feature": "", "help": False, "version": False}

@@ -9,7 +9,8 @@ import orjson
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
-from sextant.metrics.promql.syntax.text import format_general, quote
+from sextant.foundation.go.floats import format_general
+from sextant.foundation.go.quoting import quote
 from sextant.prometheus.config.http_client import HttpClient
 from sextant.prometheus.httpclient.client import WebClient
 from sextant.prometheus.httpclient.errors import RequestError

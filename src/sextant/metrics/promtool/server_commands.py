@@ -10,7 +10,6 @@ import orjson
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
-from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.metrics.promtool.command_line import Command, Defaults, Line
 from sextant.metrics.promtool.push import FORMS, push
 from sextant.metrics.promtool.query import Server, braced, check_alive, result_text
@@ -19,6 +18,7 @@ from sextant.metrics.web.form import parse_time
 from sextant.prometheus.config.decode import load
 from sextant.prometheus.config.fields import place_files
 from sextant.prometheus.config.http_client import HttpClient
+from sextant.prometheus.model.durations import parse_duration
 
 AT_URL: Final[Defaults] = {"url": "http://localhost:9090", "http.config.file": ""}
 _PUSH: Final[Defaults] = {

@@ -9,12 +9,13 @@ from typing import Final, TextIO
 import orjson
 
 from sextant.foundation.errors import SextantError
+from sextant.foundation.go.floats import format_general
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.model.samples import STALE_BITS
 from sextant.metrics.promql import parse_selector
 from sextant.metrics.promql.evaluation.vector_matching import labels_text
 from sextant.metrics.promql.histograms.buckets import describe
-from sextant.metrics.promql.syntax.text import quote
-from sextant.metrics.promtool.tsdb_format import shown_bytes, shown_duration, shown_float, shown_time, table
+from sextant.metrics.promtool.tsdb_format import shown_bytes, shown_duration, shown_time, table
 from sextant.metrics.tsdb.core.errors import Damage
 from sextant.metrics.tsdb.core.merge import Found, in_order
 from sextant.metrics.tsdb.disk.meta import BlockMeta
@@ -111,7 +112,7 @@ def _write_samples(series: Series, out: TextIO) -> None:
     for labels, samples in series:
         text = labels_text(labels)
         for time, value in samples:
-            shown = describe(value) if isinstance(value, Histogram) else shown_float(value)
+            shown = describe(value) if isinstance(value, Histogram) else format_general(value)
             out.write(f"{text} {shown} {time}\n")
 
 
@@ -126,7 +127,7 @@ def _write_openmetrics(series: Series, out: TextIO) -> None:
         head = f"{dict(labels).get(NAME, '')}{{{pairs}}}"
         for time, value in samples:
             if isinstance(value, float) and not _is_stale(value):
-                out.write(f"{head} {shown_float(value)} {time / 1000:.3f}\n")
+                out.write(f"{head} {format_general(value)} {time / 1000:.3f}\n")
     out.write("# EOF\n")
 
 

@@ -11,9 +11,10 @@ from typing import Final, TextIO, TypeVar
 import numpy as np
 
 from sextant.foundation.clock import Clock, SystemClock
+from sextant.foundation.go.floats import format_general
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.metrics.promtool.tsdb import exit_code
-from sextant.metrics.promtool.tsdb_format import shown_duration, shown_float
+from sextant.metrics.promtool.tsdb_format import shown_duration
 from sextant.metrics.tsdb import Storage
 from sextant.prometheus.model.batch import Batch
 from sextant.prometheus.model.labels import Labels, labels_of
@@ -57,7 +58,9 @@ class _Bench:
         async with StandaloneHost("bench", self._clock) as host:
             await storage.start(host)
             total, seconds = self._measure("ingestScrapes", lambda: _ingest(storage, series, scrapes))
-            self._out.write(f" > total samples: {total}\n > samples/sec: {shown_float(total / max(seconds, 1e-9))}\n")
+            self._out.write(
+                f" > total samples: {total}\n > samples/sec: {format_general(total / max(seconds, 1e-9))}\n"
+            )
             await storage.stop()
 
 

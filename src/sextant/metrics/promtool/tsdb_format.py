@@ -1,9 +1,7 @@
 """Numbers, times and tables as promtool prints them."""
 
-import math
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from decimal import Decimal
 from typing import Final
 
 from sextant.foundation.go.durations import format_nanoseconds
@@ -46,18 +44,3 @@ def shown_bytes(count: int, *, is_readable: bool) -> str:
 def shown_duration(milliseconds: int) -> str:
     """Return a duration as Go does: ``1h59m45.5s``."""
     return format_nanoseconds(milliseconds * 10**6)
-
-
-def shown_float(value: float) -> str:
-    """Return a float as Go's ``%g`` does: in the fewest digits, with an exponent below 1e-4 and from 1e6 on."""
-    if math.isnan(value):
-        return "NaN"
-    if math.isinf(value):
-        return "+Inf" if value > 0 else "-Inf"
-    sign, digits, _ = Decimal(repr(value)).normalize().as_tuple()
-    exponent = Decimal(repr(value)).adjusted()
-    if value == 0 or -4 <= exponent < 6:
-        return repr(value).removesuffix(".0")
-    text = "".join(map(str, digits))
-    mantissa = text[0] + (f".{text[1:]}" if len(text) > 1 else "")
-    return f"{'-' if sign else ''}{mantissa}e{'-' if exponent < 0 else '+'}{abs(exponent):02}"

@@ -7,8 +7,8 @@ from typing import Any, ClassVar, Final
 
 import yaml
 
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql import Dialect, ParseError, parse
-from sextant.metrics.promql.syntax.text import quote
 from sextant.metrics.templates import TemplateError, check_alert
 from sextant.prometheus.config.decode import load
 from sextant.prometheus.config.fields import Settings, SettingsError

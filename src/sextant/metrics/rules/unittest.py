@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from sextant.foundation.go.durations import format_seconds
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import Dialect, Engine, Limits, Options, ParseError, QueryError
@@ -20,13 +21,13 @@ from sextant.metrics.promql.series_notation import (
     parse_series,
     parse_values,
 )
-from sextant.metrics.promql.syntax.text import format_duration, quote
 from sextant.metrics.rules.alerts import Alert, AlertState
 from sextant.metrics.rules.evaluation import Surroundings
 from sextant.metrics.rules.groups import Group, Outlet
 from sextant.metrics.rules.loader import Defaults, RulesError, load_groups
 from sextant.metrics.rules.manager import querying
 from sextant.metrics.rules.unittest_files import AlertTest, ExprTest, Scenario
+from sextant.prometheus.model.durations import format_duration
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, labels_of
 

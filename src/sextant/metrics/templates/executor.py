@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql.syntax.errors import ParseError, QueryError
-from sextant.metrics.promql.syntax.text import quote
 from sextant.metrics.templates.errors import CallError, TemplateError
 from sextant.metrics.templates.functions import BUILTIN, PROMETHEUS, SHORT_CIRCUIT, Function, is_true
 from sextant.metrics.templates.methods import method_of

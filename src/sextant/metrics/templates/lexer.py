@@ -5,7 +5,7 @@ from collections.abc import Generator, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from sextant.metrics.promql.syntax.text import quote
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.templates.errors import TemplateError
 
 KEYWORDS: Final = frozenset(

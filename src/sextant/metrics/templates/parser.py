@@ -4,7 +4,8 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Final, NoReturn
 
-from sextant.metrics.promql.syntax.text import quote, unquote
+from sextant.foundation.go.quoting import quote
+from sextant.metrics.promql.syntax.text import unquote
 from sextant.metrics.templates.errors import TemplateError
 from sextant.metrics.templates.lexer import Token, scan
 from sextant.metrics.templates.syntax import (

@@ -7,8 +7,9 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from sextant.foundation.go.durations import format_nanoseconds
+from sextant.foundation.go.floats import format_general
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql.histograms.buckets import describe
-from sextant.metrics.promql.syntax.text import format_general, quote
 from sextant.prometheus.model.histogram import Histogram
 
 _VERB: Final = re.compile(
@@ -115,9 +116,7 @@ def _verb_text(verb: str, precision: int | None, value: Any, flags: str) -> str 
 
 def go_float(value: float, verb: str, precision: int | None) -> str:
     """Return a float as ``%f``, ``%e`` and ``%g`` do."""
-    if math.isnan(value) or math.isinf(value):
-        return "NaN" if math.isnan(value) else "+Inf" if value > 0 else "-Inf"
-    if verb in "gG" and precision is None:
+    if not math.isfinite(value) or (verb in "gG" and precision is None):
         return format_general(value)
     return format(value, f".{6 if precision is None else precision}{verb}")
 

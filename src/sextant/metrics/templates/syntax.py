@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from sextant.metrics.promql.syntax.text import quote
+from sextant.foundation.go.quoting import quote
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,10 +10,10 @@ from typing import Any, Final
 import numpy as np
 
 from sextant.foundation.clock import Clock
+from sextant.foundation.go.floats import format_float
 from sextant.metrics.model.samples import is_absent, is_stale
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.promql.histograms.buckets import is_custom
-from sextant.metrics.promql.syntax.text import format_float
 from sextant.metrics.remote.histograms import fill_spans
 from sextant.metrics.web.form import Form
 from sextant.metrics.web.responses import ApiError

@@ -9,8 +9,8 @@ from typing import Final
 from urllib.parse import parse_qsl
 
 from sextant.metrics.promql import ParseError, parse_selector
-from sextant.metrics.promql.syntax.text import parse_duration
 from sextant.metrics.web.responses import ApiError, Kind, invalid
+from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.labels import Matcher
 from sextant.wire.http.messages import Request
 

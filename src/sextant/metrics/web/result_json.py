@@ -7,9 +7,9 @@ from typing import Any, Final
 import numpy as np
 import orjson
 
+from sextant.foundation.go.floats import format_float, format_sample
 from sextant.metrics.promql import Result, ValueType
 from sextant.metrics.promql.histograms.buckets import Bucket, is_custom, negative_buckets, positive_buckets
-from sextant.metrics.promql.syntax.text import format_float, format_sample
 from sextant.metrics.promql.values.frames import Floats
 from sextant.prometheus.model.histogram import Histogram
 

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 import orjson
 
+from sextant.foundation.go.floats import format_general
 from sextant.metrics.notifier.manager import Notifier
 from sextant.metrics.promql import ParseError, parse_selector
-from sextant.metrics.promql.syntax.text import format_general
 from sextant.metrics.rules.alerts import Alert
 from sextant.metrics.rules.evaluation import AlertingRule, Rule
 from sextant.metrics.rules.groups import Group

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
+from sextant.foundation.go.durations import format_seconds
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.pod.actions import LOST_EXIT_CODE, NO_PROBES, Plan, Probes, backoff_seconds, has_ended, is_done
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
@@ -219,6 +220,5 @@ def pod_has_ended(pod: Mapping[str, Any], view: View) -> bool:
 
 
 def go_duration(seconds: float) -> str:
-    """As Go prints a duration of whole seconds: ``40s``, ``2m40s``, ``5m0s``."""
-    minutes, rest = divmod(round(seconds), 60)
-    return f"{minutes}m{rest}s" if minutes else f"{rest}s"
+    """Format a duration as Go does, rounded to seconds: ``40s``, ``2m40s``, ``5m0s``."""
+    return format_seconds(round(seconds))

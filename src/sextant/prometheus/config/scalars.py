@@ -5,19 +5,8 @@ from pathlib import PurePath
 from typing import Final
 from urllib.parse import SplitResult, urlsplit, urlunsplit
 
-_UNITS: Final = {
-    "y": 365 * 24 * 3_600_000,
-    "w": 7 * 24 * 3_600_000,
-    "d": 24 * 3_600_000,
-    "h": 3_600_000,
-    "m": 60_000,
-    "s": 1000,
-    "ms": 1,
-}
-"""Milliseconds per unit, from largest to smallest, which is the order required in a duration."""
-_ONLY_WHOLE: Final = frozenset("yw")
-_PART: Final = re.compile(r"([0-9]+)([^0-9]+)")
-_LONGEST: Final = 2**63 // 10**6
+from sextant.prometheus.model.durations import format_duration, parse_duration
+
 HIDDEN: Final = "<secret>"
 
 
@@ -34,41 +23,14 @@ class Duration(float):
             ValueError: the text is invalid; the message is Prometheus'.
 
         """
-        if text == "0":
-            return cls(0)
-        if not text:
-            raise ValueError("empty duration string")
-        parts = _PART.findall(text)
-        if "".join(number + unit for number, unit in parts) != text:
-            raise ValueError(f'not a valid duration string: "{text}"')
-        order = list(_UNITS)
-        total, last = 0, -1
-        for number, unit in parts:
-            if unit not in _UNITS:
-                raise ValueError(f'unknown unit "{unit}" in duration "{text}"')
-            if order.index(unit) <= last:
-                raise ValueError(f'not a valid duration string: "{text}"')
-            last = order.index(unit)
-            total += int(number) * _UNITS[unit]
-        if total > _LONGEST:
-            raise ValueError("duration out of range")
-        return cls(total / 1000)
+        return cls(parse_duration(text) / 1000)
 
     @property
     def milliseconds(self) -> int:
         return round(self * 1000)
 
     def __str__(self) -> str:
-        rest = self.milliseconds
-        if not rest:
-            return "0s"
-        text = ""
-        for unit, size in _UNITS.items():
-            if unit in _ONLY_WHOLE and rest % size:
-                continue
-            count, rest = divmod(rest, size)
-            text += f"{count}{unit}" if count else ""
-        return text
+        return format_duration(self.milliseconds)
 
     __repr__ = __str__
 

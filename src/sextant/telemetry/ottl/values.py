@@ -10,11 +10,11 @@ import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
-from decimal import Decimal
 from typing import Any, Final, TypeAlias
 
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValue, KeyValueList
 
+from sextant.foundation.go.floats import format_json
 from sextant.telemetry.ottl.errors import EvalError
 
 Value: TypeAlias = Any
@@ -247,27 +247,10 @@ def type_name(value: Value) -> str:
 
 
 def float_text(number: float) -> str:
-    """Write a number as Go's JSON does: the shortest digits, an exponent only for very large and small ones."""
-    if math.isnan(number):
-        return "NaN"
+    """Format a number like Go's JSON encoder, and infinities as ``Infinity`` and ``-Infinity``."""
     if math.isinf(number):
         return "Infinity" if number > 0 else "-Infinity"
-    if number == 0:
-        return "-0" if math.copysign(1, number) < 0 else "0"
-    if 1e-6 <= abs(number) < 1e21:
-        return _plain_digits(number)
-    mantissa, _, exponent = repr(number).partition("e")
-    if not exponent:
-        mantissa, _, exponent = f"{number:e}".partition("e")
-        mantissa = mantissa.rstrip("0").rstrip(".")
-    return f"{mantissa.removesuffix('.0')}e{exponent[0]}{exponent[1:].lstrip('0')}"
-
-
-def _plain_digits(number: float) -> str:
-    text = repr(number)
-    if "e" not in text:
-        return text.removesuffix(".0")
-    return f"{Decimal(text):f}"
+    return format_json(number)
 
 
 def to_json(value: Value, *, escapes_html: bool = False) -> str:

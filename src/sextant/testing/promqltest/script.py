@@ -12,7 +12,8 @@ from sextant.metrics.promql.series_notation import (
     parse_series,
     parse_start_times,
 )
-from sextant.metrics.promql.syntax.text import parse_duration, unquote
+from sextant.metrics.promql.syntax.text import unquote
+from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.labels import Labels
 
 _LOAD: Final = re.compile(r"load(?P<nhcb>_with_nhcb)?\s+(?P<step>\S+)", re.IGNORECASE)

@@ -9,8 +9,9 @@ import numpy as np
 import pytest
 
 from sextant.foundation.clock import VirtualClock
+from sextant.foundation.go.floats import format_general
 from sextant.metrics.promtool import tsdb, tsdb_analyze, tsdb_bench, tsdb_blocks
-from sextant.metrics.promtool.tsdb_format import shown_bytes, shown_duration, shown_float
+from sextant.metrics.promtool.tsdb_format import shown_bytes, shown_duration
 from sextant.prometheus.model.labels import labels_of
 
 PROMTOOL = shutil.which("promtool")
@@ -144,7 +145,7 @@ def test_bench_write(tmp_path):
 def test_numbers_are_written_as_by_go():
     numbers = [0.0, -0.0, 100000.0, 1e6, 123456789.0, 0.0001, 0.00001, 1e21, 0.1, -2.5, float("inf"), float("nan")]
     expected = "0 -0 100000 1e+06 1.23456789e+08 0.0001 1e-05 1e+21 0.1 -2.5 +Inf NaN"
-    assert " ".join(map(shown_float, numbers)) == expected
+    assert " ".join(map(format_general, numbers)) == expected
     assert [shown_duration(time) for time in (0, 5, 61_000, 7_200_000)] == ["0s", "5ms", "1m1s", "2h0m0s"]
     assert [shown_bytes(size, is_readable=True) for size in (0, 1024, 3 << 20 | 5)] == ["0B", "1KiB", "3MiB5B"]
 

@@ -26,6 +26,7 @@ from sextant.apimachinery.cel.values import (
     parse_timestamp,
     type_name,
 )
+from sextant.foundation.go.floats import format_sample
 from sextant.foundation.regex import PatternError, Regex
 
 STANDARD: Final = Library()
@@ -342,29 +343,13 @@ def to_string(value: Any) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, float):
-        return shortest(value)
+        return format_sample(value)
     if isinstance(value, str | int | Timestamp | Duration):
         return str(value)
     own = getattr(value, "cel_text", None)
     if own is None:
         raise no_overload("string", value)
     return str(own())
-
-
-def shortest(value: float) -> str:
-    """Write a double as Go does: the shortest digits that read back, with an exponent from 1e+21 on and below 1e-6."""
-    if math.isnan(value):
-        return "NaN"
-    if math.isinf(value):
-        return "+Inf" if value > 0 else "-Inf"
-    if value and not 1e-6 <= abs(value) < 1e21:
-        digits, _, exponent = repr(value).partition("e")
-        if exponent:
-            return f"{digits.removesuffix('.0')}e{int(exponent):+03d}"
-    text = f"{value!r}"
-    if "e" in text:
-        text = f"{value:.17f}".rstrip("0") if abs(value) < 1 else f"{int(value)}"
-    return text.removesuffix(".0").removesuffix(".")
 
 
 @define("bytes(bytes) bytes", "bytes(string) bytes", cost=text_cost)

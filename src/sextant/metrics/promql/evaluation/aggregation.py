@@ -6,13 +6,14 @@ from typing import Final
 
 import numpy as np
 
+from sextant.foundation.go.floats import format_float, format_general
 from sextant.metrics.promql.columns.reductions import Groups, extremes, means, quantiles, sums, variances
 from sextant.metrics.promql.evaluation.vector_matching import metric_name
 from sextant.metrics.promql.histograms.arithmetic import HistogramSum, IncompatibleHistogramsError, mean
 from sextant.metrics.promql.histograms.buckets import describe
 from sextant.metrics.promql.syntax.ast import Aggregation, StringLiteral
 from sextant.metrics.promql.syntax.errors import QueryError
-from sextant.metrics.promql.syntax.text import format_float, format_general, is_label_name
+from sextant.metrics.promql.syntax.text import is_label_name
 from sextant.metrics.promql.values.annotations import (
     MIXED_KINDS,
     Annotations,

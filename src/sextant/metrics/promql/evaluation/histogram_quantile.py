@@ -7,10 +7,11 @@ from typing import Final
 
 import numpy as np
 
+from sextant.foundation.go.floats import format_general
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql.evaluation.vector_matching import metric_name
 from sextant.metrics.promql.histograms.quantiles import NanEffect, Quantile, histogram_fraction, histogram_quantile
 from sextant.metrics.promql.syntax.ast import Span
-from sextant.metrics.promql.syntax.text import format_general, quote
 from sextant.metrics.promql.values.annotations import Annotations, Monotonicity, invalid_quantile, with_metric
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, drops_of, merged, stacked, without_reserved
 from sextant.prometheus.model.histogram import Histogram

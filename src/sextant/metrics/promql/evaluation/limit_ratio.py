@@ -5,9 +5,9 @@ from typing import Final
 
 import numpy as np
 
+from sextant.foundation.go.floats import format_general
 from sextant.metrics.promql.syntax.ast import Aggregation
 from sextant.metrics.promql.syntax.errors import QueryError
-from sextant.metrics.promql.syntax.text import format_general
 from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import Floats, Frame, empty_frame
 from sextant.prometheus.model.labels import Labels

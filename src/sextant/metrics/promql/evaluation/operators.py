@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql.histograms.arithmetic import (
     IncompatibleHistogramsError,
     added,
@@ -19,7 +20,6 @@ from sextant.metrics.promql.histograms.buckets import without_empty
 from sextant.metrics.promql.histograms.trimming import trimmed
 from sextant.metrics.promql.syntax.ast import COMPARISONS
 from sextant.metrics.promql.syntax.errors import QueryError
-from sextant.metrics.promql.syntax.text import quote
 from sextant.metrics.promql.values.annotations import reconciled_bounds, reset_conflict
 from sextant.metrics.promql.values.frames import Bools, Floats, Objects
 from sextant.prometheus.model.histogram import Histogram, ResetHint

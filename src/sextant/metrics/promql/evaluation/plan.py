@@ -26,7 +26,7 @@ from sextant.metrics.promql.syntax.ast import (
 )
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.syntax.functions import ValueType
-from sextant.metrics.promql.syntax.text import MAX_DURATION
+from sextant.prometheus.model.durations import MAX_DURATION
 
 TIME_DEPENDENT: Final = frozenset(
     [

@@ -6,10 +6,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql.evaluation.operators import CHANGES_MEANING, Note, Operand, of_operands
 from sextant.metrics.promql.syntax.ast import Binary, Card, Matching, label_text
 from sextant.metrics.promql.syntax.errors import QueryError
-from sextant.metrics.promql.syntax.text import quote
 from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import (
     Bools,

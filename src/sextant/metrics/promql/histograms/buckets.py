@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final
 
-from sextant.metrics.promql.syntax.text import format_general
+from sextant.foundation.go.floats import format_general
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 
 _LARGEST_EXPONENT: Final = 1024

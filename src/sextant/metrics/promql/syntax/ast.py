@@ -5,8 +5,10 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, TypeAlias
 
+from sextant.foundation.go.floats import format_float, format_general
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql.syntax.functions import Function, ValueType
-from sextant.metrics.promql.syntax.text import format_duration, format_float, format_general, quote
+from sextant.prometheus.model.durations import format_duration
 from sextant.prometheus.model.labels import NAME, Matcher, MatchOp
 
 Span: TypeAlias = tuple[int, int]

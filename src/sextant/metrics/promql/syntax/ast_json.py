@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from sextant.foundation.go.floats import format_float
 from sextant.metrics.promql.syntax.ast import (
     Aggregation,
     Binary,
@@ -21,7 +22,6 @@ from sextant.metrics.promql.syntax.ast import (
     VectorSelector,
     left_chain,
 )
-from sextant.metrics.promql.syntax.text import format_float
 
 
 def parse_tree(expr: Expr) -> dict[str, Any]:

@@ -3,10 +3,11 @@
 import math
 from typing import Final
 
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql.syntax import lexer
 from sextant.metrics.promql.syntax.ast import Duration, DurationExpr, DurationOperand, NumberLiteral
-from sextant.metrics.promql.syntax.text import MAX_DURATION, parse_duration, quote
 from sextant.metrics.promql.syntax.tokens import TokenReader
+from sextant.prometheus.model.durations import MAX_DURATION, parse_duration
 
 MOST_PARTS: Final = 100
 _PRECEDENCE: Final = {"+": 1, "-": 1, "*": 2, "/": 2, "%": 2, "^": 3}

@@ -4,10 +4,10 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.syntax.functions import AGGREGATORS
 from sextant.metrics.promql.syntax.literals import Scanner
-from sextant.metrics.promql.syntax.text import quote
 
 IDENTIFIER, METRIC, NUMBER, DURATION, STRING = "identifier", "metric identifier", "number", "duration", "string"
 END, ERROR = "end of input", "error"

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql.syntax.ast import (
     COMPARISONS,
     SET_OPERATORS,
@@ -19,7 +20,6 @@ from sextant.metrics.promql.syntax.ast import (
 )
 from sextant.metrics.promql.syntax.errors import ParseError
 from sextant.metrics.promql.syntax.functions import ValueType
-from sextant.metrics.promql.syntax.text import quote
 from sextant.prometheus.model.labels import NAME
 
 _OPERANDS = (ValueType.SCALAR, ValueType.VECTOR)

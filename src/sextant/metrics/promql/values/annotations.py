@@ -4,9 +4,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
+from sextant.foundation.go.floats import format_general
+from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.syntax.errors import place
-from sextant.metrics.promql.syntax.text import format_general, quote
 
 _MONOTONICITY: Final = (
     "input to histogram_quantile needed to be fixed for monotonicity "

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
+from sextant.foundation.go.floats import format_general
 from sextant.metrics.promql.histograms.arithmetic import (
     HistogramSum,
     IncompatibleHistogramsError,
@@ -15,7 +16,6 @@ from sextant.metrics.promql.histograms.arithmetic import (
     mean,
 )
 from sextant.metrics.promql.syntax.errors import QueryError
-from sextant.metrics.promql.syntax.text import format_general
 from sextant.metrics.promql.values.annotations import (
     ignored_in_range,
     invalid_quantile,

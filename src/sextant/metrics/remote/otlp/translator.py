@@ -7,13 +7,13 @@ from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality
 
+from sextant.foundation.go.floats import format_float
 from sextant.metrics.config.sections import Otlp
 from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote.otlp.exemplars import NANOSECONDS, exemplars_of, in_order
 from sextant.metrics.remote.otlp.histograms import NO_VALUE, custom, exponential
 from sextant.metrics.remote.otlp.labels import LabelMaker, Resource
-from sextant.metrics.remote.otlp.values import plain_number
 from sextant.metrics.remote.write_handler import Received
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.histogram import Histogram
@@ -117,7 +117,7 @@ class _Request:
         self._add(f"{name}_sum", labels, point, point.sum, [])
         self._add(f"{name}_count", labels, point, float(point.count), [])
         for quantile in point.quantile_values:
-            self._add(name, {**labels, "quantile": plain_number(quantile.quantile)}, point, quantile.value, [])
+            self._add(name, {**labels, "quantile": format_float(quantile.quantile)}, point, quantile.value, [])
 
     def _add_histogram(self, name: str, labels: Mapping[str, str], point: Any) -> None:
         """Add a histogram as one series for each bucket; exemplars go with the bucket that they are in."""
@@ -131,7 +131,7 @@ class _Request:
             if bound == math.inf:
                 continue  # the last bucket is always made, from the count
             end = bisect_right(exemplars, bound, lo=told, key=lambda one: one.value)
-            self._add(f"{name}_bucket", {**labels, "le": plain_number(bound)}, point, float(total), exemplars[told:end])
+            self._add(f"{name}_bucket", {**labels, "le": format_float(bound)}, point, float(total), exemplars[told:end])
             told = end
         self._add(f"{name}_bucket", {**labels, "le": "+Inf"}, point, float(point.count), exemplars[told:])
 

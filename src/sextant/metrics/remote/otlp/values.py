@@ -2,13 +2,10 @@
 
 import base64
 import json
-import math
 from collections.abc import Iterable, Mapping
-from decimal import Decimal
-from typing import Any, Final
+from typing import Any
 
-_LARGEST_PLAIN: Final = 1e21
-_SMALLEST_PLAIN: Final = 1e-6
+from sextant.foundation.go.floats import format_json
 
 
 def text_of(value: Any) -> str:
@@ -25,14 +22,6 @@ def text_of(value: Any) -> str:
 def texts(attributes: Iterable[Any]) -> Mapping[str, str]:
     """Return attributes in the order of their names."""
     return {one.key: text_of(one.value) for one in sorted(attributes, key=lambda one: str(one.key))}
-
-
-def plain_number(value: float) -> str:
-    """Return a number without an exponent."""
-    if math.isinf(value) or math.isnan(value):
-        return "NaN" if math.isnan(value) else "+Inf" if value > 0 else "-Inf"
-    text = repr(float(value))
-    return format(Decimal(text), "f").removesuffix(".0")
 
 
 def _plain(value: Any) -> Any:
@@ -56,9 +45,4 @@ def _json(value: Any) -> str:
         return f"[{','.join(map(_json, value))}]"
     if isinstance(value, dict):
         return f"{{{','.join(f'{_json(key)}:{_json(item)}' for key, item in sorted(value.items()))}}}"
-    if not isinstance(value, float):
-        return json.dumps(value, ensure_ascii=False)
-    if value and math.isfinite(value) and not _SMALLEST_PLAIN <= abs(value) < _LARGEST_PLAIN:
-        mantissa, _, exponent = repr(value).partition("e")
-        return f"{mantissa.removesuffix('.0')}e{exponent[0]}{exponent[1:].lstrip('0')}"
-    return plain_number(value)
+    return format_json(value) if isinstance(value, float) else json.dumps(value, ensure_ascii=False)

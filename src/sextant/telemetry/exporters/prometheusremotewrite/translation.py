@@ -1,13 +1,12 @@
 """Metrics of OpenTelemetry as series of Prometheus. Pure."""
 
-import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from decimal import Decimal
 from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, DataPointFlags
 
+from sextant.foundation.go.floats import format_float
 from sextant.prometheus.otlptranslator.names import TranslationError, unit_name
 from sextant.telemetry.exporters.prometheus.naming import IDENTIFYING, Names, identifying_labels, texts
 from sextant.telemetry.exporters.prometheusremotewrite.config import PrometheusRemoteWriteConfig
@@ -133,7 +132,7 @@ class _Point:
         self._add("_sum", self._point.sum)
         self._add("_count", self._point.count)
         for quantile_value in self._point.quantile_values:
-            self._add("", quantile_value.value, quantile=_plain(quantile_value.quantile))
+            self._add("", quantile_value.value, quantile=format_float(quantile_value.quantile))
 
     def add_buckets(self) -> None:
         point = self._point
@@ -144,7 +143,7 @@ class _Point:
         buckets: list[tuple[float, Series]] = []
         for bound, count in zip(point.explicit_bounds, point.bucket_counts, strict=False):
             total += count
-            buckets.append((bound, self._add("_bucket", total, le=_plain(bound))))
+            buckets.append((bound, self._add("_bucket", total, le=format_float(bound))))
         buckets.append((float("inf"), self._add("_bucket", point.count, le="+Inf")))
         buckets.sort(key=lambda bucket: bucket[0])
         for exemplar in _exemplars(point):
@@ -172,14 +171,6 @@ class _Point:
 
 def _sorted(labels: Mapping[str, str]) -> Labels:
     return tuple(sorted((name, value) for name, value in labels.items() if value))
-
-
-def _plain(number: float) -> str:
-    """Return a number without an exponent."""
-    if not math.isfinite(number):
-        return "NaN" if math.isnan(number) else "+Inf" if number > 0 else "-Inf"
-    text = f"{Decimal(repr(number)):f}"
-    return text.removesuffix(".0")
 
 
 def _exemplars(point: Any) -> Iterator[Exemplar]:
