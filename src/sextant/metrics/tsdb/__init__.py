@@ -1,6 +1,6 @@
-"""The storage of samples: a log and a head in memory, columnar blocks on disk.
+"""The time series database: a WAL and an in-memory head, and columnar blocks on disk.
 
-Samples of one target stand in one matrix with one column of times, from the scrape to the block. Upstream counterpart:
+The samples of one target stay in one matrix with shared timestamps, from the scrape to the block. Upstream counterpart:
 Prometheus' ``tsdb``. The files are described in ``docs/format/metrics.md``.
 """
 

@@ -1,4 +1,4 @@
-"""Takes single samples of any series: from rules, remote write and OTLP."""
+"""The appender for individual samples, used by rules, remote write and OTLP."""
 
 from collections.abc import Sequence
 

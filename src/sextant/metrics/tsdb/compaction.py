@@ -1,4 +1,4 @@
-"""Keeps a storage's directory in order: heads become blocks, blocks are joined, logs and old blocks go."""
+"""TSDB maintenance: flushes heads to blocks, compacts blocks, truncates the WAL and applies retention."""
 
 import asyncio
 from collections.abc import Callable
@@ -29,19 +29,19 @@ from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.labels import Labels
 
 SPARE_PARTS: Final = 4
-"""A head is written to a block so many times in the span of a block."""
+"""How many times the head is flushed within one block duration."""
 
 CHURN_SERIES: Final = 100_000
-"""A head may get so many series more than twice those that it began with; then it is written, and forgets those that ended."""
+"""The head is flushed, dropping ended series, once it has this many more than twice its initial series."""
 SETTLED_SECONDS: Final = 120.0
-"""After so long all targets have been scraped into a new head."""
+"""Time after which every target is assumed to have been scraped into a new head."""
 MOST_WAITING: Final = 4
-"""So many times ``Options.head_bytes`` may wait in memory for room on the disk before no more samples are taken in."""
+"""Ingestion stops once this multiple of ``Options.head_bytes`` is waiting in memory for disk space."""
 
 
 @dataclass(frozen=True, slots=True)
 class OlderHead:
-    """A head that is not written to any more, and its log, which goes when it is in blocks."""
+    """A sealed head and its WAL file, which is deleted once the head is flushed to blocks."""
 
     head: Head
     log: Path
@@ -49,16 +49,16 @@ class OlderHead:
 
 
 class Upkeep:
-    """The work that is done beside taking in and answering, one thing at a time, in worker threads."""
+    """Runs flushing, compaction and retention in worker threads, one task at a time."""
 
     def __init__(self, directory: Path, options: Options, writer: Writer, report: Callable[[Damage], None]) -> None:
         self.older: tuple[OlderHead, ...] = ()
-        """Newest first. What leaves it is in ``blocks`` before."""
+        """Sealed heads, newest first. A head is removed only after its blocks are in ``blocks``."""
         self.blocks = Blocks(directory / "blocks", options, report)
         self.logs = directory / "log"
         self._keepsakes = directory / "keepsakes"
         self.problem = ""
-        """Why heads cannot be written to blocks; empty if they can."""
+        """The error that prevents flushing heads to blocks, or an empty string."""
         self._directory = directory
         self._options = options
         self._writer = writer
@@ -70,14 +70,14 @@ class Upkeep:
         self._begun = 0.0
         self._settled = 0
         self._turned_at = NEVER
-        """The newest time when the head began: samples that come late do not make it older."""
+        """The highest timestamp when the head was started. Late samples do not make the head older."""
 
     def configure(self, options: Options) -> None:
         self._options = options
         self.blocks.configure(options)
 
     async def open(self, clock: Clock) -> list[Path]:
-        """Open the blocks, begin a new log, and return those that are left from before, oldest first."""
+        """Open the blocks, start a new WAL file, and return the existing WAL files, oldest first."""
         self._clock = clock
         make_dir(self.logs)
         await asyncio.to_thread(self.blocks.open)
@@ -97,7 +97,7 @@ class Upkeep:
             return [], {}
 
     async def replay(self, path: Path) -> Replayed:
-        """Read a log that is left from before; its head answers queries from then on."""
+        """Replay an existing WAL file into a head, and make that head queryable."""
         found = await asyncio.to_thread(replay, path)
         for damage in found.damages:
             self._report(damage)
@@ -108,7 +108,7 @@ class Upkeep:
         return found
 
     async def take_over(self) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]]:
-        """Make blocks of what a Prometheus left in the directory, newest first, and put its files aside."""
+        """Import a Prometheus data directory as blocks, newest first, and move its files aside."""
         directory = self._directory
         exemplars: list[tuple[Labels, Exemplar]] = []
         metadata: dict[str, Metadata] = {}
@@ -130,7 +130,7 @@ class Upkeep:
         put_aside(self._directory, block.name)
 
     async def run_once(self, *, is_forced: bool = False) -> None:
-        """Do what is due; ``is_forced`` writes the head whatever its age."""
+        """Run the maintenance that is due. ``is_forced`` flushes the head regardless of its age."""
         async with self._busy:
             newest = min(self._writer.newest, self._now())
             # first what makes room
@@ -150,7 +150,7 @@ class Upkeep:
                 pass
 
     def turn(self) -> None:
-        """Write to a new head and log from now on."""
+        """Seal the head, and start a new head and WAL file."""
         log = self._writer.log
         if log is None:
             return
@@ -166,13 +166,13 @@ class Upkeep:
         self._turned_at = min(self._writer.newest, self._now())
 
     def _sync_closing(self) -> None:
-        """Make the ends of older logs durable: their blocks may take long, or find no room."""
+        """Sync the WAL files of sealed heads, since flushing those may be slow or fail for lack of space."""
         for log in self._closing:
             if not log.is_broken:
                 log.sync()
 
     async def delete(self, delete: Callable[[], None]) -> None:
-        """Call ``delete`` when all but the present head is in blocks, and nothing is being written."""
+        """Call ``delete`` once all sealed heads are flushed and no block is being written."""
         async with self._busy:
             await self._write_heads()
             delete()
@@ -186,7 +186,7 @@ class Upkeep:
             await asyncio.to_thread(self.blocks.link, target / "blocks")
 
     async def close(self) -> None:
-        """Stop what is being done, and make all samples durable."""
+        """Abort running maintenance and sync the WAL."""
         self.blocks.is_stopping = True
         async with self._busy:
             log = self._writer.log
@@ -196,10 +196,10 @@ class Upkeep:
             self._closing.clear()
 
     async def _write_heads(self) -> None:
-        """Write all older heads to blocks, the oldest first.
+        """Flush all sealed heads to blocks, oldest first.
 
         Raises:
-            OSError: there is no room; they stay in memory and in their logs.
+            OSError: writing failed; the heads stay in memory and in the WAL.
 
         """
         for older in reversed(self.older):
@@ -224,7 +224,7 @@ class Upkeep:
             older.log.unlink()
 
     def _has_churned(self) -> bool:
-        """Whether most series of the head came after it had begun."""
+        """Whether series churn is high: most of the head's series appeared after it was started."""
         head, now = self._writer.head, self._clock.monotonic()
         if head is not self._watched:
             self._watched, self._begun, self._settled = head, now, 0
@@ -244,7 +244,7 @@ class Upkeep:
         )
 
     def _hold_back(self) -> None:
-        """Let no more samples in when too many wait to be written to blocks."""
+        """Apply backpressure: stop ingestion while too much data is waiting to be flushed."""
         waiting = sum(older.head.size for older in self.older)
         self._writer.is_held = waiting > MOST_WAITING * self._options.head_bytes
 

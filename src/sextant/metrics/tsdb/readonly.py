@@ -1,4 +1,4 @@
-"""A storage's files, read without changing them: while its server runs, or without one."""
+"""Read-only access to a data directory, whether or not its server is running."""
 
 import contextlib
 from collections.abc import Callable
@@ -17,9 +17,9 @@ from sextant.metrics.tsdb.wal.replay import replay
 
 
 class View(Queries):
-    """What a data directory holds when it is opened: ours, a Prometheus', or a snapshot. Nothing is written.
+    """A read-only view of a Sextant or Prometheus data directory, or a snapshot, as of when it is opened.
 
-    Blocks of a Prometheus are read into memory when a query needs them.
+    Prometheus blocks are loaded into memory when a query needs them.
     """
 
     def __init__(self, directory: Path, report: Callable[[Damage], None] = lambda _: None) -> None:
@@ -32,7 +32,7 @@ class View(Queries):
 
     @property
     def metas(self) -> list[BlockMeta]:
-        """What is known of the blocks, in the order of time."""
+        """The metadata of all blocks, in time order."""
         found = [block.meta for block in self.blocks] + [block.meta for block in self._foreign.values()]
         return sorted(found, key=lambda meta: (meta.start, meta.end, meta.ulid))
 
@@ -44,7 +44,7 @@ class View(Queries):
         return sizes
 
     def of_block(self, ulid: str) -> list[Source]:
-        """Return what a block holds; nothing if there is none of this name."""
+        """Return the sources of the block with this ULID, or an empty list if there is none."""
         found: list[Source] = [block for block in self.blocks if block.meta.ulid == ulid]
         for foreign in self._foreign.values():
             found += foreign.heads() if foreign.meta.ulid == ulid else []
@@ -65,7 +65,7 @@ class View(Queries):
 
 
 class _Foreign:
-    """A block of a Prometheus, read when it is asked for."""
+    """A Prometheus block that is loaded on demand."""
 
     def __init__(self, path: Path, report: Callable[[Damage], None]) -> None:
         self.meta = read_meta(path)

@@ -1,4 +1,4 @@
-"""Takes scrapes: a row of a panel for each, as long as the target exposes the same series."""
+"""The scrape appender: each scrape becomes one row of the target's column block."""
 
 from collections.abc import Sequence
 
@@ -16,7 +16,7 @@ from sextant.prometheus.model.labels import Labels
 
 
 class TargetWriter:
-    """``scrape.batch.TargetSink`` of one target."""
+    """The ``TargetSink`` that appends one target's scrapes to the TSDB."""
 
     def __init__(self, writer: Writer, labels: Labels) -> None:
         self._writer = writer
@@ -26,13 +26,13 @@ class TargetWriter:
         self._series: Sequence[Labels] = ()
         self._refs: Refs = np.zeros(0, np.int32)
         self._columns: NDArray[np.intp] | None = None
-        """Where the series stand in the panel; None if they are its columns."""
+        """The column of each series in the column block, or None if they are in column order."""
         self._last_time = NEVER
         self._expected: tuple[Head, dict[int, int]] | None = None
-        """Numbers of series that were announced, by the identity of their labels."""
+        """References of pre-registered series, by the ``id`` of their labels."""
 
     def expect(self, series: Sequence[Labels]) -> None:
-        """Implement ``scrape.batch.ForewarnedSink``."""
+        """Register series that the next batch will contain."""
         if self._expected is None or self._expected[0] is not self._writer.head:
             self._expected = self._writer.head, {}
         refs = self._writer.register(series, keeps_objects=True)
@@ -78,7 +78,7 @@ class TargetWriter:
         self._last_time = batch.time
 
     def _write_singly(self, batch: Batch, places: Sequence[int], vanished: Sequence[Labels]) -> None:
-        """Write series that have times of their own, or a scrape that is older than the one before."""
+        """Append samples individually: those with explicit timestamps, or a whole out-of-order scrape."""
         ended = self._writer.register(vanished)
         refs = np.concatenate((self._refs[np.array(places, np.intp)], ended))
         times = [batch.times.get(place, batch.time) for place in places] + [batch.time] * len(ended)
@@ -87,7 +87,7 @@ class TargetWriter:
         self._writer.add_samples(refs, times, values, histograms)
 
     def _enter(self, series: Sequence[Labels]) -> int:
-        """Prepare for series that are not those of the last batch, or for a new head; return how many are new."""
+        """Handle a change of series or a new head. Return the number of new series."""
         limit = self._writer.options.max_target_series
         if len(series) > limit:
             raise LimitError(
@@ -113,7 +113,7 @@ class TargetWriter:
         return new
 
     def _resolve(self, series: Sequence[Labels], known: dict[int, int]) -> Refs:
-        """Return the numbers of ``series``; ``known`` has those of the batch before, most of which come again."""
+        """Return the references of ``series``, reusing those of the previous batch in ``known``."""
         if self._expected is not None and self._expected[0] is self._writer.head:
             known.update(self._expected[1])
         if not known:

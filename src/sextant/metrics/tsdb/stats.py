@@ -1,4 +1,4 @@
-"""What a storage says of itself in numbers, for its own metrics and status pages."""
+"""TSDB statistics, for self-metrics and status pages."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -8,23 +8,23 @@ from sextant.metrics.model.storage import Refusal
 
 @dataclass(frozen=True, slots=True)
 class Figures:
-    """Counters begin with the process; times are milliseconds, sizes bytes."""
+    """TSDB statistics. Counters start with the process; times are in milliseconds and sizes in bytes."""
 
     series: int
-    """Those in memory."""
+    """The number of series in memory."""
     pages: int
-    """Panels and runs of samples in memory, which take the place of Prometheus' head chunks."""
+    """Column blocks and sample runs in memory, the counterpart of Prometheus' head chunks."""
     first_time: int
-    """Of the samples in memory; 0 if there are none, as is the last."""
+    """The oldest timestamp in memory. Like the newest, it is 0 if there are no samples."""
     last_time: int
     oldest_time: int
-    """Of all samples, also of those in blocks; 0 if there are none."""
+    """The oldest timestamp including blocks, or 0 if there are no samples."""
     samples: int
-    """Taken in so far."""
+    """Samples appended so far."""
     refused: Mapping[Refusal, int]
     exemplars: int
     log_bytes: int
     blocks: int
     block_bytes: int
     is_replaying: bool
-    """Whether samples from before the start are still missing."""
+    """Whether WAL replay is still in progress."""

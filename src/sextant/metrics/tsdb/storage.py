@@ -1,4 +1,4 @@
-"""The storage of samples as a component: takes them in, answers queries, keeps its directory in order."""
+"""The TSDB component: ingestion, queries and background maintenance."""
 
 import asyncio
 import logging
@@ -29,17 +29,17 @@ from sextant.prometheus.model.batch import Exemplar, Metadata, TargetSink
 from sextant.prometheus.model.labels import Labels, Matcher
 
 SYNC_SECONDS: Final = 0.5
-"""How long a sample may be in the log and not yet on the disk."""
+"""The longest time between writing a sample to the WAL and syncing it to disk."""
 UPKEEP_SECONDS: Final = 5.0
 START_SECONDS: Final = 10.0
-"""A start waits so long for what is in the logs; what takes longer comes while queries are answered."""
+"""How long startup waits for WAL replay. After that, replay continues while queries are served."""
 
 MOST_DAMAGES: Final = 1000
-"""Places that are remembered; the others are only logged."""
+"""Maximum number of corruption reports kept. Further ones are only logged."""
 
 
 class Storage(Queries):
-    """Implements ``scrape.batch.Sink``, ``metrics.model.storage.Appendable`` and ``Queryable``.
+    """The TSDB. Implements ``prometheus.model.batch.Sink``, ``Appendable`` and ``Queryable``.
 
     Samples are written on the event loop's thread; queries may come from any thread.
     """
@@ -49,7 +49,7 @@ class Storage(Queries):
         self.options = options or Options()
         self.exemplars = Exemplars(self.options.max_exemplars)
         self.damages: list[Damage] = []
-        """What cannot be read of the files; all else is served."""
+        """Corrupt regions that were found. All other data is served."""
         earlier = Earlier(lambda since: self.sources(since, self._writer.newest))
         self._writer = Writer(self.options, self.exemplars, earlier)
         self._upkeep = Upkeep(directory, self.options, self._writer, self._report)
@@ -89,7 +89,7 @@ class Storage(Queries):
         self._lock.release()
 
     async def replayed(self) -> None:
-        """Return when all that was stored before the start can be queried."""
+        """Wait until WAL replay has finished."""
         await self._replayed.wait()
 
     async def _replay(self, logs: Sequence[Path]) -> None:
@@ -105,7 +105,7 @@ class Storage(Queries):
         self._replayed.set()
 
     async def _take_over(self) -> None:
-        """Take the place of a Prometheus that has written to the directory; what fails is tried again later."""
+        """Import Prometheus' data from the directory, if there is any. A failed import is retried later."""
         if not self._has_taken_over:
             self._remember(*await self._upkeep.take_over())
             self._has_taken_over = True
@@ -138,7 +138,10 @@ class Storage(Queries):
             await host.clock.sleep(UPKEEP_SECONDS)
 
     async def _do(self, work: Callable[[], Awaitable[None]]) -> None:
-        """Do what is done again later if it fails, for lack of room mostly. The same failure is told once."""
+        """Run a maintenance step that is retried later on failure, such as a full disk.
+
+        Repeated errors are logged once.
+        """
         try:
             await work()
         except StoppedError:
@@ -155,7 +158,7 @@ class Storage(Queries):
 
     @property
     def problem(self) -> str:
-        """Why samples cannot be taken in or written to blocks at the moment; empty if they can."""
+        """The error that currently prevents ingestion or flushing, or an empty string."""
         return self._writer.problem or self._upkeep.problem
 
     # writing
@@ -177,7 +180,7 @@ class Storage(Queries):
         return self.exemplars.select(matcher_sets, start, end)
 
     def metadata(self) -> dict[str, Metadata]:
-        """Return what is known of metrics, by name."""
+        """Return metric metadata by metric name."""
         return dict(self._writer.metadata)
 
     def sources(self, start: int, end: int) -> list[Source]:
@@ -187,16 +190,16 @@ class Storage(Queries):
     # what is there
 
     def blocks(self) -> list[BlockMeta]:
-        """Return what is known of the blocks, in the order of time."""
+        """Return the metadata of all blocks, in time order."""
         return sorted((block.meta for block in self._upkeep.blocks.all), key=lambda meta: (meta.start, meta.ulid))
 
     def complete_since(self) -> int:
-        """Return from when on remote read need not ask others: as in Prometheus, two blocks' time after the oldest sample."""
+        """Return the time from which remote read is not needed: two block durations after the oldest sample."""
         sources: list[Source] = [*self._heads(), *self._upkeep.blocks.all]
         return min(source.first_time for source in sources) + 2 * self.options.min_block_duration
 
     def cardinality(self, limit: int = 10) -> Cardinality:
-        """Return which labels make how many of the series in memory."""
+        """Return cardinality statistics for the series in memory."""
         largest = max(self._heads(), key=lambda head: head.index.count)
         return cardinality(largest.index.shapes(), largest.symbols, limit)
 
@@ -225,7 +228,7 @@ class Storage(Queries):
     # administration
 
     def configure(self, options: Options) -> None:
-        """Go on with other options; the lock file stays as it is."""
+        """Apply new options. The lock file is not affected."""
         self.options = self._writer.options = options
         self._upkeep.configure(options)
         self.exemplars.resize(options.max_exemplars)
@@ -252,7 +255,7 @@ class Storage(Queries):
         await self._upkeep.delete(delete)
 
     async def clean_tombstones(self) -> None:
-        """Free the room of what was deleted."""
+        """Rewrite blocks to free the space of deleted samples."""
         await self._upkeep.clean()
 
     async def snapshot(self, *, has_head: bool = True) -> str:

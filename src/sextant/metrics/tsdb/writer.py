@@ -1,4 +1,4 @@
-"""Where samples are logged, then put into the head. On the event loop's thread."""
+"""The write path: samples go to the WAL and then to the head, on the event loop's thread."""
 
 import errno
 from collections.abc import Collection, Mapping, Sequence
@@ -25,11 +25,11 @@ from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
 MOST_METADATA: Final = 100_000
-"""Metrics whose metadata is kept."""
+"""Maximum number of metrics whose metadata is kept."""
 
 
 class Writer:
-    """The one way into the head. What is in memory and not in the log yet, as definitions of series, waits for the next record."""
+    """The single write path into the head. New series are buffered and written to the WAL with the next record."""
 
     def __init__(self, options: Options, exemplars: Exemplars, earlier: Earlier) -> None:
         self.options = options
@@ -37,13 +37,13 @@ class Writer:
         self.metadata: dict[str, Metadata] = {}
         self.head = Head()
         self.newest = NEVER
-        """The newest time of all samples, also of those that are in blocks."""
+        """The highest timestamp of all samples, including those in blocks."""
         self.refused: dict[Refusal, int] = dict.fromkeys(Refusal, 0)
         self.accepted = 0
         self.problem = ""
-        """Why the last sample could not be logged; empty if it was."""
+        """The error of the last WAL write, or an empty string."""
         self.is_held = False
-        """Whether samples are refused for lack of room."""
+        """Whether samples are being rejected for lack of disk space."""
         self._earlier = earlier
         self._log: LogWriter | None = None
         self._waiting: list[bytes] = []
@@ -53,10 +53,10 @@ class Writer:
         return self._log
 
     def begin(self, path: Path) -> tuple[Head, LogWriter | None]:
-        """Write to a new head and a new log from now on, and return those before.
+        """Switch to a new head and WAL file, and return the previous ones.
 
         Raises:
-            OSError: there is no new log; the ones before stay.
+            OSError: the file cannot be created; the previous ones stay in use.
 
         """
         log = LogWriter(path)
@@ -68,10 +68,10 @@ class Writer:
     # series
 
     def register(self, series: Sequence[Labels], *, keeps_objects: bool = False) -> Refs:
-        """Return the number of each series in the head; none is given twice.
+        """Return the head references of distinct series, creating new ones as needed.
 
         Raises:
-            LimitError: there would be too many.
+            LimitError: the series limit would be exceeded.
 
         """
         index = self.head.index
@@ -82,7 +82,7 @@ class Writer:
         return self._defined(*index.resolve(series, keeps_objects=keeps_objects))
 
     def move(self, before: Head, refs: Refs, series: Sequence[Labels]) -> Refs:
-        """Return the numbers in the head of series that have ``refs`` in the one before."""
+        """Return the current head's references for series that have ``refs`` in the previous head."""
         return self._defined(*self.head.index.adopt(before.index, refs, series))
 
     def _defined(self, refs: Refs, addition: Addition | None) -> Refs:
@@ -102,10 +102,10 @@ class Writer:
     # samples
 
     def add_row(self, panel: Panel, time: int, values: Values, histograms: Mapping[int, Histogram]) -> None:
-        """Write one row of a panel, later than those before.
+        """Append a row to a column block. It must be later than all its other rows.
 
         Raises:
-            OSError: nothing was taken.
+            OSError: nothing was appended.
 
         """
         if histograms:
@@ -117,10 +117,10 @@ class Writer:
     def add_samples(
         self, refs: Refs, times: Sequence[int], values: Sequence[float], histograms: Mapping[int, Histogram]
     ) -> dict[int, Refusal]:
-        """Write single samples, and return why which were refused, by their place; ``histograms`` are by place too.
+        """Append individual samples, and return the rejections. These and ``histograms`` are keyed by sample index.
 
         Raises:
-            OSError: nothing was taken.
+            OSError: nothing was appended.
 
         """
         unique = np.unique(refs)
@@ -194,7 +194,7 @@ class Writer:
         return self.head.last_histograms.is_last(ref, histogram)
 
     def _least_time(self) -> int:
-        """Return the time that a sample which is its series' newest must have at least."""
+        """Return the minimum valid timestamp for an in-order sample."""
         return self.newest - self.options.min_block_duration // 2 if self.newest != NEVER else NEVER
 
     def _too_late(self, time: int) -> Refusal | None:
@@ -210,7 +210,7 @@ class Writer:
     # the rest
 
     def delete(self, refs: Refs, start: int, end: int) -> None:
-        """Delete what is there: samples that a series gets later stay, however far ``end`` lies ahead."""
+        """Delete existing samples. Samples appended later are kept, even if ``end`` is in the future."""
         ends = np.minimum(self.head.newest(refs)[0], end)
         for last in np.unique(ends[ends >= start]).tolist():
             chosen = refs[ends == last]

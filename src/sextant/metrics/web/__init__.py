@@ -1,1 +1,1 @@
-"""The HTTP side of the metrics system: Prometheus' API v1, federation, and the pages for people."""
+"""The metrics server's HTTP interface: Prometheus' API v1, federation and the web UI."""

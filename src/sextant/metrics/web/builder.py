@@ -1,4 +1,4 @@
-"""The site of one server put together."""
+"""Builds the metrics server's HTTP router."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
@@ -59,12 +59,12 @@ _NEED_STORAGE: Final = (
     "status/tsdb",
     "admin",
 )
-"""How the paths begin that an agent refuses."""
+"""Prefixes of the API paths that are unavailable in agent mode."""
 
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """What the site shows, and what it may ask for."""
+    """The components and callbacks that the HTTP handlers use."""
 
     flags: Flags
     runtime: Runtime
@@ -206,7 +206,7 @@ def _shown(config: Config | None) -> str:
 
 
 def _global_url(parts: Parts) -> Callable[[str], str]:
-    """Return what makes the URL of a target useful to others: this server's own gets the name by which it is known."""
+    """Return a function that rewrites the URL of this server's own target to its externally known name."""
     own = {address.rpartition(":")[2] for address in parts.flags.texts("web.listen-address")}
 
     def global_url(url: str) -> str:
@@ -222,7 +222,7 @@ def _global_url(parts: Parts) -> Callable[[str], str]:
 
 
 def _receivers(parts: Parts) -> dict[str, tuple[tuple[str, ...], Handler]]:
-    """Return what takes samples in and gives them to other servers."""
+    """Return the routes for remote write, OTLP ingestion and remote read."""
     flags, config = parts.flags, parts.config
 
     def otlp() -> Otlp:
@@ -260,7 +260,7 @@ def _disabled(text: str) -> Handler:
 
 
 def _service(parts: Parts) -> dict[str, tuple[tuple[str, ...], Handler]]:
-    """Return what those who run the server ask for."""
+    """Return the operational routes, such as health and readiness."""
 
     async def healthy(_request: Request) -> Reply:
         return plain(200, "Prometheus Server is Healthy.")

@@ -1,4 +1,4 @@
-"""``explain_query``, which Prometheus does not have: the tree of a query with what each part of it returns."""
+"""``explain_query``, a Sextant extension: a query's syntax tree with the result statistics of each node."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -10,11 +10,11 @@ from sextant.metrics.promql import Expr, QueryCanceledError, QueryError, QueryTi
 from sextant.metrics.promql.syntax.ast import MatrixSelector, children, unwrap
 
 MAX_NODES: Final = 100
-"""Every node is a query of its own."""
+"""Maximum number of nodes explained, as each is evaluated as its own query."""
 
 
 def explain(expr: Expr, evaluate: Callable[[Expr], Result], clock: Clock) -> JSONObject:
-    """Return a node and those below it. One that fails has the error in place of its figures."""
+    """Explain a node and its children. A node that fails has an error instead of statistics."""
     expr, began = unwrap(expr), clock.monotonic()
     node: JSONObject = {"expr": str(expr), "type": value_type(expr).documented}
     try:

@@ -1,4 +1,4 @@
-"""What this server can do, as clients may ask before they use it."""
+"""The ``features`` endpoint, which tells clients what this server supports."""
 
 from typing import Final
 

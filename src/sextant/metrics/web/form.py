@@ -1,4 +1,4 @@
-"""The parameters of a request, from its query and from its body."""
+"""Parsing of API request parameters, from the URL query and the form body."""
 
 import asyncio
 import math
@@ -19,7 +19,7 @@ FIRST: Final = -9223309901257974
 LAST: Final = 9223309901257974
 LARGEST_FORM: Final = 10 << 20
 _SHORT_FORM: Final = 16 << 10
-"""Longer ones are decoded beside the event loop."""
+"""Larger forms are decoded in a worker thread."""
 _LARGEST_FIELD: Final = 3 << 20
 """The longest query with every byte escaped."""
 _MOST_FIELDS: Final = 100_000
@@ -30,21 +30,21 @@ _NUMBER: Final = re.compile(r"[+-]?(\d[\d_]*+\.?\d*|\.\d+)([eE][+-]?\d+)?|[+-]?(
 
 
 class Form:
-    """Values by name; those of the body stand before those of the query."""
+    """Request parameters by name. Body values come before URL query values."""
 
     def __init__(self, pairs: Sequence[tuple[str, str]], **origin: str) -> None:
         self.origin = origin
-        """Who asked, as the query log names it."""
+        """The client's details, for the query log."""
         self._values: dict[str, list[str]] = {}
         for name, value in pairs:
             self._values.setdefault(name, []).append(value)
 
     @classmethod
     async def of(cls, request: Request) -> "Form":
-        """Read the parameters of a request.
+        """Parse the parameters of a request.
 
         Raises:
-            ApiError: they are none.
+            ApiError: they are malformed.
 
         """
         texts = [request.raw_query]
@@ -65,10 +65,10 @@ class Form:
         return self._values.get(name, [])
 
     def time(self, name: str, default: int | None = None) -> int:
-        """Return a time in milliseconds since 1970.
+        """Parse a time parameter into Unix milliseconds.
 
         Raises:
-            ApiError: it is none, or missing without a default.
+            ApiError: it is invalid, or missing without a default.
 
         """
         text = self.text(name)
@@ -81,10 +81,10 @@ class Form:
         return found
 
     def duration(self, name: str) -> int:
-        """Return a duration in milliseconds: seconds as a number, or a text as ``1m30s``.
+        """Parse a duration parameter, given as seconds or like ``1m30s``, into milliseconds.
 
         Raises:
-            ApiError: it is none.
+            ApiError: it is invalid.
 
         """
         text = self.text(name)
@@ -99,10 +99,10 @@ class Form:
             raise invalid(name, f"cannot parse {_quoted(text)} to a valid duration") from error
 
     def limit(self, name: str = "limit") -> int:
-        """Return how many results are wanted; 0 is all.
+        """Parse a result limit, where 0 means unlimited.
 
         Raises:
-            ApiError: it is no such number.
+            ApiError: it is invalid.
 
         """
         text = self.text(name)
@@ -115,10 +115,10 @@ class Form:
         return int(text)
 
     def matchers(self, *, must_have_any: bool = False, names_parameter: bool = False) -> list[tuple[Matcher, ...]]:
-        """Return the selectors of ``match[]``, each of which must name something.
+        """Parse the ``match[]`` selectors.
 
         Raises:
-            ApiError: one is none, or would select everything.
+            ApiError: a selector is invalid, or would match every series.
 
         """
         texts = self.texts("match[]")
@@ -142,7 +142,7 @@ def _pairs(text: str) -> list[tuple[str, str]]:
 
 
 def parse_time(text: str) -> int | None:
-    """Return milliseconds since 1970 of seconds or of a date as RFC 3339 has it."""
+    """Parse Unix seconds or an RFC 3339 time into Unix milliseconds."""
     seconds = _number(text)
     if seconds is not None and abs(seconds) * 1000 < 1 << 62:
         return round(seconds * 1000)

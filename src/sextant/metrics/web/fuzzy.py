@@ -4,7 +4,7 @@ from itertools import groupby, takewhile
 
 
 def subsequence(term: str, text: str, threshold: float) -> float | None:
-    """Long runs of the term's characters count for the text, gaps against it."""
+    """Score a subsequence match: long runs of matching characters raise the score, and gaps lower it."""
     if text.startswith(term):
         return 1.0
     best, start = 0.0, 0

@@ -1,4 +1,4 @@
-"""What people should know about the server itself: ``notifications`` and its stream of server-sent events."""
+"""Notifications about the server's own state: the ``notifications`` endpoint and its server-sent event stream."""
 
 from collections.abc import Collection
 

@@ -36,7 +36,7 @@ _PARAMETERS: Final = {
     "/admin/tsdb/delete_series": "match[]! start end",
     "/admin/tsdb/snapshot": "skip_head",
 }
-"""By path; ``!`` marks what is required."""
+"""The parameters of each path. ``!`` marks a required one."""
 
 
 async def openapi(site: Site, _request: Request) -> Reply:

@@ -1,4 +1,4 @@
-"""The pages for people: files that come with the package, and ask the API from the browser."""
+"""The web UI: static files from the package, which call the API from the browser."""
 
 import html
 from importlib.resources import files
@@ -36,7 +36,7 @@ _POLICY: Final = "default-src 'self'; img-src 'self' data:; frame-ancestors 'sel
 
 
 class Pages:
-    """``user_assets`` is a directory of files that are served below ``/user``; "" is none."""
+    """Serves the web UI. ``user_assets`` is an optional directory served under ``/user``."""
 
     def __init__(self, title: str, prefix: str, user_assets: str = "") -> None:
         self._assets = files("sextant.metrics") / "assets"

@@ -1,4 +1,4 @@
-"""PromQL over HTTP: ``query``, ``query_range``, ``query_exemplars``, and what looks at the text alone."""
+"""The PromQL endpoints: ``query``, ``query_range``, ``query_exemplars``, and query formatting and parsing."""
 
 import asyncio
 from collections.abc import Callable
@@ -40,12 +40,12 @@ from sextant.metrics.web.result_json import render, seconds, value_text
 
 MOST_POINTS: Final = 11_000
 _SHORT_QUERY: Final = 2000
-"""Longer queries are parsed beside the event loop."""
+"""Longer queries are parsed in a worker thread."""
 _T = TypeVar("_T")
 
 
 class Queries:
-    """Runs queries beside the event loop, so many at once; the others wait for their turn within their time."""
+    """Runs queries in worker threads with limited concurrency. Time spent queued counts towards the timeout."""
 
     def __init__(
         self,
@@ -208,7 +208,7 @@ class Queries:
 
 
 async def _beside(threads: ThreadPoolExecutor, work: Callable[[Event], _T]) -> _T:
-    """Run ``work`` in a thread; it is told when nobody waits any more."""
+    """Run ``work`` in a thread, passing it an event that is set when the caller stops waiting."""
     canceled = Event()
     try:
         return await asyncio.get_running_loop().run_in_executor(threads, work, canceled)
@@ -217,7 +217,7 @@ async def _beside(threads: ThreadPoolExecutor, work: Callable[[Event], _T]) -> _
 
 
 def _lowered(budget: Budget, form: Form) -> Budget:
-    """Return the budget with the ceilings of a request, which may tighten them only."""
+    """Apply a request's limit parameters to the budget. They can only lower it."""
 
     def lower(name: str, ceiling: int, read: Callable[[str], int] = form.limit, unit: str = "") -> int:
         wished = read(name) if form.text(name) else 0

@@ -1,4 +1,4 @@
-"""The envelope of API v1: what went well, and what did not."""
+"""The success and error envelopes of API v1."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -15,7 +15,7 @@ TRUNCATED: Final = "results truncated due to limit"
 
 
 class Kind(Enum):
-    """Kinds of errors: their names, and the HTTP status of each."""
+    """The API's ``errorType`` values, with the HTTP status of each."""
 
     BAD_DATA = ("bad_data", 400)
     EXECUTION = ("execution", 422)
@@ -28,7 +28,7 @@ class Kind(Enum):
 
 
 class ApiError(SextantError):
-    """A request that cannot be answered; ``str()`` is what the client reads."""
+    """An API error. Its message is returned to the client."""
 
     def __init__(self, kind: Kind, text: str) -> None:
         super().__init__(text)
@@ -41,7 +41,7 @@ def invalid(parameter: str, text: object) -> ApiError:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """``data`` is plain, or an ``orjson.Fragment`` where it was written already; None is an empty reply."""
+    """A successful API response. ``data`` is plain data, a pre-encoded ``orjson.Fragment``, or None for no content."""
 
     data: Any
     warnings: Sequence[str] = ()

@@ -1,4 +1,4 @@
-"""Results of queries as API v1 writes them: values are texts, times numbers of seconds."""
+"""JSON encoding of query results for API v1: values are strings, and timestamps are seconds."""
 
 from collections.abc import Iterable
 from itertools import compress
@@ -24,7 +24,7 @@ def seconds(milliseconds: int) -> str:
 
 
 def value_text(value: float) -> str:
-    """Return a value as it stands between quotes."""
+    """Format a sample value for the API, without the quotes."""
     text = repr(value)
     if text.endswith(".0"):
         return text[:-2]
@@ -32,7 +32,7 @@ def value_text(value: float) -> str:
 
 
 def histogram_document(histogram: Histogram) -> dict[str, Any]:
-    """Return a native histogram: its buckets that are not empty, each with which of its bounds belong to it."""
+    """Return a native histogram's JSON form: its non-empty buckets, each with its boundary rule."""
     buckets: list[list[Any]] = []
     for bucket in negative_buckets(histogram):
         _add(buckets, bucket, _OPEN_RIGHT)
@@ -73,7 +73,7 @@ def _metric(result: Result, row: int) -> str:
 
 
 def _valid(text: str) -> str:
-    """Replace the bytes that escapes of a query have put into a text, and that are no UTF-8."""
+    """Replace invalid UTF-8, which escape sequences in a query can produce."""
     return text.encode(errors="surrogateescape").decode(errors="replace")
 
 

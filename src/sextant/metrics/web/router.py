@@ -1,4 +1,4 @@
-"""Which request goes where: the table of paths, and what every reply has in common."""
+"""The HTTP router of the metrics server, and the handling common to all responses."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -33,9 +33,9 @@ _CORS: Final = (
 
 @dataclass(slots=True)
 class Site:
-    """``endpoints`` are of the API, ``handlers`` write their replies themselves; both by path, with their methods.
+    """The HTTP router. ``endpoints`` return API envelopes and ``handlers`` raw responses; both are keyed by path.
 
-    ``is_ready`` tells whether the storage can be asked; what works without it is in ``always``.
+    ``is_ready`` tells whether the storage can be queried. The paths in ``always`` work without it.
     """
 
     is_ready: Callable[[], bool]

@@ -32,7 +32,7 @@ _SUFFIXES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """Answers for one of ``SUBJECTS``; ``metadata`` is the endpoint of that name."""
+    """The search endpoint for one of ``SUBJECTS``. ``metadata`` is the metadata endpoint."""
 
     subject: str
     source: Queryable

@@ -1,4 +1,4 @@
-"""What the server exposes of itself, under the names that Prometheus' dashboards and alerts ask for."""
+"""The server's self-metrics, under the names that Prometheus dashboards and alerts expect."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -99,10 +99,10 @@ _LABEL: Final = re.compile(r'([^=,]+)="((?:[^"\\]|\\.)*)"')
 
 
 def as_documents(text: str, pattern: str) -> list[dict[str, Any]]:
-    """Return the families of an exposition of counters and gauges as JSON has them, those whose names fit.
+    """Convert an exposition of counters and gauges to JSON, keeping the families whose names match.
 
     Raises:
-        ApiError: the pattern is none.
+        ApiError: the pattern is invalid.
 
     """
     try:

@@ -1,4 +1,4 @@
-"""Which series, labels and values there are."""
+"""The endpoints that list series, label names and label values."""
 
 import asyncio
 import re
@@ -42,7 +42,7 @@ class Series:
 
 
 def unescaped(name: str) -> str:
-    """Return a name that a client wrote as ``U__``, where characters stand as their numbers: ``U__http_2e_status``."""
+    """Decode a name in the ``U__`` value encoding, such as ``U__http_2e_status``."""
     if not name.startswith("U__"):
         return name
     return _ESCAPED.sub(lambda match: chr(int(match[1], 16)) if match[1] else "_", name.removeprefix("U__"))

@@ -1,4 +1,4 @@
-"""What the server is doing: targets, rules, alerts, Alertmanagers, and what is known of metrics."""
+"""The endpoints for targets, rules, alerts, Alertmanagers and metric metadata."""
 
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
@@ -29,7 +29,7 @@ _FALSE: Final = frozenset({"0", "f", "false"})
 
 
 def moment(seconds: float) -> str:
-    """Return a time as Go writes it; 0 is never."""
+    """Format a Unix time as Go's JSON does. 0 gives the zero time."""
     if not seconds:
         return NEVER
     text = datetime.fromtimestamp(seconds, UTC).isoformat(timespec="microseconds").removesuffix("+00:00")
@@ -37,7 +37,7 @@ def moment(seconds: float) -> str:
 
 
 class Targets:
-    """``targets``, ``scrape_pools``, ``metadata`` and what belongs to them. ``global_url`` is how others reach a target."""
+    """The ``targets``, ``scrape_pools`` and ``metadata`` endpoints. ``global_url`` gives a target's external URL."""
 
     def __init__(self, scrapes: ScrapeManager, global_url: Callable[[str], str]) -> None:
         self._scrapes = scrapes
@@ -79,7 +79,7 @@ class Targets:
         return Answer({"yaml": dump(self._pool(form).job)})
 
     async def relabel_steps(self, form: Form) -> Answer:
-        """Tell what each rule of a job makes of labels."""
+        """Return the labels after each of a job's relabeling rules."""
         pool = self._pool(form)
         if not form.text("labels"):
             raise ApiError(Kind.BAD_DATA, "no labels parameter provided")
@@ -197,7 +197,7 @@ class Alerting:
 
 
 def _page(form: Form) -> tuple[int, str]:
-    """Return how many groups are wanted, 0 for all, and from where on."""
+    """Return the pagination parameters: the group limit (0 for all) and the next-page token."""
     limit, token = form.text("group_limit"), form.text("group_next_token")
     if token and not limit:
         raise invalid("group_next_token", "group_limit needs to be present in order to paginate over the groups")

@@ -1,4 +1,4 @@
-"""How the server is set up and what it holds, and the endpoints that change the storage."""
+"""The status endpoints and the TSDB admin endpoints."""
 
 import asyncio
 import os
@@ -21,13 +21,13 @@ from sextant.metrics.web.responses import Answer, ApiError, Kind, invalid
 from sextant.metrics.web.state import moment
 
 PROMETHEUS_VERSION: Final = "3.16.0"
-"""The release whose API this is: dashboards look at it to know what they may ask for."""
+"""The Prometheus version whose API is implemented. Dashboards use it for feature detection."""
 _MOST_ROWS: Final = 10_000
 
 
 @dataclass(slots=True)
 class Runtime:
-    """What changes while the server runs."""
+    """The runtime information that changes while the server runs."""
 
     started_at: float
     configured_at: float = 0.0
@@ -119,7 +119,7 @@ def _rows(counts: Counts) -> list[dict[str, Any]]:
 
 
 class Administration:
-    """The endpoints below ``admin/tsdb``, which must be switched on."""
+    """The ``admin/tsdb`` endpoints, which are disabled by default."""
 
     def __init__(self, storage: Storage, *, is_enabled: bool) -> None:
         self._storage = storage

@@ -1,1 +1,1 @@
-"""What heads and blocks share: series as numbers, their selection, and the joining of their samples."""
+"""Code shared by heads and blocks: series references, selection and merging."""

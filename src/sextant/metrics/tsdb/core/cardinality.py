@@ -1,4 +1,4 @@
-"""Where series come from: the counts that help to find a label with too many values."""
+"""Cardinality statistics, which help to find labels with too many values."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -11,22 +11,22 @@ from sextant.metrics.tsdb.core.symbols import SymbolTable
 from sextant.prometheus.model.labels import NAME
 
 Counts = Sequence[tuple[str, int]]
-"""The largest first."""
+"""Names with counts, in descending order."""
 
 
 @dataclass(frozen=True, slots=True)
 class Cardinality:
-    """As in the HTTP API's ``status/tsdb``."""
+    """The cardinality statistics of ``/api/v1/status/tsdb``."""
 
     series: int
     label_pairs: int
-    """Different names with values."""
+    """The number of distinct name-value pairs."""
     series_by_metric: Counts
     values_by_label: Counts
     bytes_by_label: Counts
-    """Of the values, counted with each series that has them."""
+    """Total bytes of each label's values, counted once per series."""
     series_by_pair: Counts
-    """Pairs are written ``name=value``."""
+    """Series counts by ``name=value`` pair."""
 
 
 def cardinality(shapes: Iterable[ShapeView], symbols: SymbolTable, limit: int) -> Cardinality:

@@ -1,4 +1,4 @@
-"""What a native histogram tells of the one before it."""
+"""Counter reset hints of stored native histograms."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
@@ -9,7 +9,7 @@ from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 
 def continues(before: Histogram, after: Histogram) -> bool:
-    """Whether two neighbours have buckets of the same form, and no counter of the later one is less."""
+    """Whether two consecutive histograms have the same bucket layout and no counter reset between them."""
     if _form(before) != _form(after) or after.reset_hint is ResetHint.RESET:
         return False
     return after.reset_hint is ResetHint.GAUGE or not (
@@ -21,9 +21,9 @@ def continues(before: Histogram, after: Histogram) -> bool:
 
 
 def rechecked(histograms: Mapping[int, Histogram]) -> dict[int, Histogram]:
-    """Return a series' histograms, keyed by time or place, with "no reset" only where it is true of these neighbours.
+    """Clear the "no reset" hints of a series' histograms that do not hold for their current predecessors.
 
-    A hint speaks of the histogram written before, which is another one after a late sample, a deletion or a merge.
+    A hint refers to the histogram written before, which changes after an out-of-order sample, a deletion or a merge.
     """
     checked = dict(sorted(histograms.items()))
     for (_, before), (at, after) in pairwise(list(checked.items())):
@@ -38,13 +38,13 @@ def _form(histogram: Histogram) -> tuple[object, ...]:
 
 
 class LastHistograms:
-    """The newest histogram of each series, so that each can say whether it goes on from the one before."""
+    """The latest histogram of each series, used to set the counter reset hint of the next one."""
 
     def __init__(self) -> None:
         self._last: dict[int, Histogram] = {}
 
     def is_last(self, ref: int, histogram: Histogram) -> bool:
-        """Whether a histogram is the newest of its series, whatever it says of the one before."""
+        """Whether a histogram equals the latest of its series, ignoring the reset hint."""
         last = self._last.get(ref)
         return last is not None and replace(histogram, reset_hint=last.reset_hint) == last
 
@@ -53,16 +53,16 @@ class LastHistograms:
         self._last[ref] = histogram
 
     def forget(self, refs: Refs) -> None:
-        """Series have ended, or go on with floats."""
+        """Forget series that have ended or switched to floats."""
         for ref in refs.tolist() if self._last else ():
             self._last.pop(ref, None)
 
     def with_hints(
         self, refs: Refs, histograms: Mapping[int, Histogram], late: Collection[int] = ()
     ) -> dict[int, Histogram]:
-        """Return the histograms, given by their places in ``refs``: "no reset" is sure, a reset is left to who reads both.
+        """Set the "no reset" hints of histograms, keyed by index into ``refs``. Actual resets are detected on read.
 
-        Of those at the places ``late`` the neighbours are not known.
+        The out-of-order histograms at the indexes in ``late`` are left unchanged.
         """
         settled = {}
         for place, histogram in histograms.items():

@@ -1,4 +1,4 @@
-"""What may go wrong with stored samples."""
+"""TSDB errors and corruption reports."""
 
 import errno
 from dataclasses import dataclass
@@ -7,15 +7,15 @@ from sextant.foundation.errors import SextantError
 
 
 class DamagedError(SextantError, ValueError):
-    """A file does not hold what was written to it, or is of another format; the text names it."""
+    """A file is corrupt or has an unknown format. The message names the file."""
 
 
 class StoppedError(SextantError):
-    """Work on blocks was given up, as the storage stops; nothing of it is left."""
+    """Writing a block was aborted because the storage is stopping. No partial files remain."""
 
 
 class LimitError(OSError):
-    """A limit on series was reached; nothing was taken."""
+    """A series limit was reached, and nothing was appended."""
 
     def __init__(self, text: str) -> None:
         super().__init__(errno.EDQUOT, text)
@@ -23,7 +23,7 @@ class LimitError(OSError):
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """A place in a file that cannot be read; what lies around it is served."""
+    """A corrupt region of a file. The data around it is still served."""
 
     path: str
     offset: int

@@ -1,4 +1,4 @@
-"""Which native histograms make sense."""
+"""Validation of native histograms."""
 
 import math
 from itertools import pairwise
@@ -11,7 +11,7 @@ _GREATEST_SCHEMA: Final = 52
 
 
 def is_valid(histogram: Histogram) -> bool:
-    """Whether the counts are none below 0, and the buckets are such as the schema has."""
+    """Whether no count is negative and the buckets are valid for the schema."""
     counts = (histogram.count, histogram.zero_count, *histogram.positive.values(), *histogram.negative.values())
     if any(count < 0 for count in counts):
         return False

@@ -1,4 +1,4 @@
-"""Joins what several sources have of the same series: for queries, and to make one block of many."""
+"""Merges the series of several heads and blocks, for queries and for compaction."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -15,14 +15,14 @@ from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, Matcher
 
 MOST_SAMPLES: Final = 4 << 20
-"""How many samples are read at a time, unless one series has more."""
+"""Maximum samples read at once, unless a single series has more."""
 
 MOST_LABELS: Final = 1 << 16
 
 
 @dataclass(frozen=True, slots=True)
 class Joined:
-    """Series with the times that they share. ``numbers`` are those of ``Found``."""
+    """Merged series that share their timestamps. ``numbers`` identifies them within the merged series set."""
 
     numbers: NDArray[np.intp]
     times: Times
@@ -31,7 +31,7 @@ class Joined:
 
 
 class Found:
-    """The series of several sources, newest first, that fulfil one set of conditions; the same series has one number."""
+    """The union of the series that match in several sources (newest first), with one number per distinct series."""
 
     def __init__(self, sources: Sequence[Source], matcher_sets: Sequence[Sequence[Matcher]] = ((),)) -> None:
         selected = [(source, _selected(source, matcher_sets)) for source in sources]
@@ -67,9 +67,9 @@ class Found:
         return labels
 
     def read(self, start: int, end: int, wanted: NDArray[np.intp] | None = None) -> Iterator[Joined]:
-        """Return the samples in the range, of all series or those ``wanted``.
+        """Read the samples in a time range, for all series or only those in ``wanted``.
 
-        Where two sources have a sample of the same time, the newer one counts.
+        For equal timestamps, the newer source wins.
         """
         parts: list[_Part] = []
         for source, refs, numbers in zip(self.sources, self.refs, self._numbers, strict=True) if self.count else ():
@@ -129,7 +129,7 @@ def _selected(source: Source, matcher_sets: Sequence[Sequence[Matcher]]) -> Refs
 
 
 def prints_of(source: Source, refs: Refs) -> NDArray[np.uint64]:
-    """Return 64 bits for each series, the same wherever it is stored."""
+    """Return a 64-bit fingerprint of each series' labels, which is the same in every source."""
     result = np.zeros(len(refs), np.uint64)
     hashes = source.symbols.hashes()
     for names, places, rows in source.rows(refs):
@@ -151,7 +151,7 @@ class _Part:
 
 
 def _alike(parts: Sequence[_Part], count: int) -> Iterator[tuple[list[_Part], NDArray[np.intp]]]:
-    """Put the series together that are in the same parts."""
+    """Group the series that occur in the same set of parts."""
     numbers = np.concatenate([part.numbers for part in parts])
     places = np.repeat(np.arange(len(parts)), [len(part.numbers) for part in parts])
     signs = np.zeros(count, np.uint64)
@@ -187,14 +187,14 @@ def _join(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> Joined:
 
 
 def _extend(histograms: dict[int, Histogram], later: dict[int, Histogram]) -> None:
-    """Append to the histograms of a series, which stay in order, and check the hint at the seam."""
+    """Append later histograms to a series, rechecking the reset hint at the boundary."""
     seam = (next(reversed(histograms)), min(later)) if histograms and later else ()
     histograms.update(sorted(later.items()))
     histograms.update(rechecked({at: histograms[at] for at in seam}))
 
 
 def _merge(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> Joined:
-    """Read parts that overlap: of two samples of one time the one of the later part counts."""
+    """Merge overlapping parts. For equal timestamps, the later part wins."""
     times = np.unique(np.concatenate([part.piece.times for part in parts]))
     values = np.full((len(numbers), len(times)), ABSENT)
     histograms: dict[int, dict[int, Histogram]] = {}

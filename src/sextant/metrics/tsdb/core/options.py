@@ -1,4 +1,4 @@
-"""How a storage behaves. Each field is what Prometheus' flag of that name means."""
+"""TSDB options. Each field means the same as the Prometheus flag of that name."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -10,14 +10,14 @@ DAY: Final = 24 * HOUR
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """Durations are milliseconds, sizes bytes; 0 is "no limit" or "off" unless said otherwise."""
+    """TSDB options. Durations are in milliseconds and sizes in bytes; 0 means unlimited or off unless stated."""
 
     retention_time: int = 15 * DAY
     """``--storage.tsdb.retention.time``; 0 keeps everything unless ``retention_size`` says otherwise."""
     retention_size: int = 0
-    """``--storage.tsdb.retention.size``: of blocks and log together."""
+    """``--storage.tsdb.retention.size``, which covers blocks and WAL together."""
     retention_percentage: float = 0.0
-    """``storage.tsdb.retention.percentage`` of the configuration file: of the disk that the data are on."""
+    """``storage.tsdb.retention.percentage`` in the configuration file: a share of the data disk."""
     out_of_order_window: int = 0
     """``storage.tsdb.out_of_order_time_window`` of the configuration file."""
     min_block_duration: int = 2 * HOUR
@@ -29,14 +29,14 @@ class Options:
     has_lock_file: bool = True
     """The opposite of ``--storage.tsdb.no-lockfile``."""
     max_series: int = 10_000_000
-    """How many series may get samples between two writings of the head."""
+    """Maximum number of series in one head."""
     max_target_series: int = 500_000
     """How many series one target may have."""
     head_bytes: int = 256 << 20
-    """Samples in memory that are written to a block, whatever their age."""
+    """The head size at which it is flushed to a block, regardless of its age."""
 
     def block_ranges(self) -> tuple[int, ...]:
-        """Return the time that blocks span, shortest first: what is in one span becomes one block."""
+        """Return the block durations used by compaction, shortest first."""
         longest = self.max_block_duration
         if longest <= 0:
             longest = min(self.retention_time // 10, 31 * DAY) if self.retention_time > 0 else 31 * DAY

@@ -1,4 +1,4 @@
-"""Which series fulfil conditions: the one way for the head and for blocks."""
+"""Selection of series by label matchers, shared by heads and blocks."""
 
 import threading
 from collections.abc import Callable, Iterable, Sequence
@@ -13,7 +13,7 @@ from sextant.metrics.tsdb.core.symbols import SymbolTable
 from sextant.prometheus.model.labels import NAME, Matcher, MatchOp
 
 MOST_VERDICTS: Final = 64
-"""Conditions whose verdicts on texts are remembered."""
+"""Maximum number of matchers whose regular expression results are cached."""
 
 _UNKNOWN: Final = 0
 _YES: Final = 1
@@ -21,7 +21,7 @@ _NO: Final = 2
 
 
 class ShapeView(Protocol):
-    """What selection needs to know of a shape."""
+    """The interface that selection needs of a shape (the series with the same label names)."""
 
     @property
     def names(self) -> tuple[str, ...]: ...
@@ -30,7 +30,7 @@ class ShapeView(Protocol):
 
 
 class Verdicts:
-    """Remembers which texts a regular expression matches, so that each is tried once. Safe in many threads."""
+    """A thread-safe cache of which symbols a regular expression matches."""
 
     def __init__(self, symbols: SymbolTable) -> None:
         self._symbols = symbols
@@ -38,7 +38,7 @@ class Verdicts:
         self._lock = threading.Lock()
 
     def column(self, matcher: Matcher, column: Ids) -> NDArray[np.bool_]:
-        """Return which of the texts whose numbers are in ``column`` fulfil ``matcher``."""
+        """Return a mask of the symbols in ``column`` that satisfy ``matcher``."""
         if matcher.op in (MatchOp.EQUAL, MatchOp.NOT_EQUAL):
             return _among(column, [matcher.value], self._symbols, is_wanted=matcher.op is MatchOp.EQUAL)
         texts = alternatives(matcher.value)
@@ -112,7 +112,7 @@ def label_names(shapes: Iterable[ShapeView], verdicts: Verdicts, matchers: Seque
 def label_values(
     shapes: Iterable[ShapeView], verdicts: Verdicts, name: str, matchers: Sequence[Matcher]
 ) -> NDArray[np.uint32]:
-    """Return the numbers of the values that label ``name`` has in the series that fulfil ``matchers``."""
+    """Return the symbol IDs of the values of label ``name`` in the matching series."""
     found = [np.zeros(0, np.uint32)]
     for shape in shapes:
         if name in shape.names:
@@ -145,7 +145,7 @@ def _places_in(shape: ShapeView, verdicts: Verdicts, matchers: Sequence[Matcher]
 
 
 def _cost(matcher: Matcher) -> int:
-    """Order by what leaves little: the metric's name, then other equalities."""
+    """Sort key that puts selective matchers first: the metric name, then other equality matchers."""
     if matcher.op is MatchOp.EQUAL:
         return 0 if matcher.name == NAME else 1
     return 2 if matcher.op is MatchOp.REGEX else 3

@@ -1,4 +1,4 @@
-"""The answers to queries, put together from heads and blocks."""
+"""The querier, which merges results from heads and blocks."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
@@ -12,17 +12,17 @@ from sextant.prometheus.model.labels import Labels, Matcher
 
 
 class Queries(ABC):
-    """Implements ``metrics.model.storage.Queryable`` on sources. Any thread may ask."""
+    """A thread-safe ``metrics.model.storage.Queryable`` over heads and blocks."""
 
     @abstractmethod
     def sources(self, start: int, end: int) -> list[Source]:
-        """Return what has samples in the range, newest first."""
+        """Return the heads and blocks that overlap the time range, newest first."""
 
     def select(self, matchers: Sequence[Matcher], start: int, end: int) -> Iterator[SeriesGroup]:
         return answer(self.sources(start, end), matchers, start, end)
 
     def series(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[Labels]:
-        """Return the series that fulfil one of the sets and have samples in the range, as far as is known without reading."""
+        """Return the series that match any matcher set and may have samples in the range, without reading samples."""
         found: set[Labels] = set()
         for source in self.sources(start, end):
             for matchers in matcher_sets or [()]:

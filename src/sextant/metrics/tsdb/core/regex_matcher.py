@@ -1,4 +1,4 @@
-"""What a regular expression of a matcher comes down to, where it is simple: a few texts, or a beginning."""
+"""Fast paths for regular expression matchers that amount to a set of literals or a prefix."""
 
 import re
 from functools import lru_cache
@@ -10,7 +10,7 @@ _ORDINARY: Final = re.compile(r"(?:[^\\.+*?()|\[\]{}^$]|\\[.+*?()|\[\]{}^$\\/-])
 
 @lru_cache(maxsize=1024)
 def alternatives(pattern: str) -> tuple[str, ...] | None:
-    """Return the texts that are all ``pattern`` matches, as in ``a|b`` or ``(a|b)``; None if it is not that simple."""
+    """Return the literals that a pattern such as ``a|b`` or ``(a|b)`` matches, or None for other patterns."""
     body = pattern[1:-1] if pattern.startswith("(") and pattern.endswith(")") and pattern.count("(") == 1 else pattern
     parts = body.split("|")
     if len(parts) > MOST_ALTERNATIVES or not all(_ORDINARY.fullmatch(part) for part in parts):
@@ -20,7 +20,7 @@ def alternatives(pattern: str) -> tuple[str, ...] | None:
 
 @lru_cache(maxsize=1024)
 def prefix(pattern: str) -> tuple[str, int] | None:
-    """Return what a text must begin with, and its least length, for ``text.*`` and ``text.+``; None for others."""
+    """Return the prefix and minimum length for patterns like ``text.*`` and ``text.+``, or None for others."""
     if not pattern.endswith((".*", ".+")) or not _ORDINARY.fullmatch(pattern[:-2]):
         return None
     beginning = _plain(pattern[:-2])

@@ -1,4 +1,4 @@
-"""Pieces of series that share their times: what a part of a storage gives when it is read."""
+"""The read interface of heads and blocks, which return pieces: series that share their timestamps."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Protocol
@@ -14,27 +14,27 @@ from sextant.prometheus.model.labels import Labels, Matcher
 Times = NDArray[np.int64]
 Values = NDArray[np.float64]
 Histograms = Mapping[int, Mapping[int, Histogram]]
-"""By the series' place, then by the time's."""
+"""Native histograms by series index, then by timestamp index."""
 
 
 class Piece(Protocol):
-    """Some series at the same times."""
+    """Series that share their timestamps, read lazily from one head or block."""
 
     @property
     def members(self) -> NDArray[np.intp]:
-        """Which of the series asked for they are."""
+        """The indexes of this piece's series among those requested."""
         ...
 
     @property
     def times(self) -> Times: ...
 
     def read(self, places: NDArray[np.intp]) -> tuple[Values, Histograms]:
-        """Return the samples of those ``members`` that stand at ``places``: a row for each."""
+        """Read the samples of the ``members`` at these indexes, one row per series."""
         ...
 
 
 class Source(Protocol):
-    """A part of a storage: a head, or a block. Series are told by numbers of its own."""
+    """A head or a block. Series references are local to each source."""
 
     @property
     def first_time(self) -> int: ...
@@ -56,9 +56,9 @@ class Source(Protocol):
     def labels(self, refs: Refs) -> list[Labels]: ...
 
     def rows(self, refs: Refs) -> Iterator[tuple[tuple[int, ...], NDArray[np.intp], Ids]]:
-        """Return the series by the names of their labels: the names, which of ``refs`` have them, and the values."""
+        """Yield the series grouped by label names: name symbols, indexes into ``refs``, and value symbols."""
         ...
 
     def pieces(self, refs: Refs, start: int, end: int) -> Iterator[Piece]:
-        """Return what there is of the series between ``start`` and ``end``, both included."""
+        """Yield the pieces that hold the series' samples between ``start`` and ``end``, inclusive."""
         ...

@@ -1,6 +1,6 @@
-"""Series by the names of their labels: those with the same names, a *shape*, are rows of numbers in one table.
+"""The series index by *shape*: series with the same label names are rows of symbol IDs in one table.
 
-No series is an object: it takes 4 bytes for each label and some 20 more, and a condition on a label is a comparison of a column.
+There is no object per series: each takes 4 bytes per label plus about 20, and a matcher is a comparison on a column.
 """
 
 from collections.abc import Sequence
@@ -17,7 +17,7 @@ _EMPTY: Final = -1
 
 
 def mix(numbers: NDArray[np.uint64]) -> NDArray[np.uint64]:
-    """Spread what is in a number over all of its bits."""
+    """Scramble 64-bit integers, as a hash finalizer."""
     mixed = (numbers ^ (numbers >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
     mixed = (mixed ^ (mixed >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)
     result: NDArray[np.uint64] = mixed ^ (mixed >> np.uint64(31))
@@ -25,7 +25,7 @@ def mix(numbers: NDArray[np.uint64]) -> NDArray[np.uint64]:
 
 
 def fingerprints(names: Sequence[int], rows: Ids, hashes: NDArray[np.uint64]) -> NDArray[np.uint64]:
-    """Return 64 bits for each row of numbers, the same wherever the same labels are stored."""
+    """Return a 64-bit fingerprint for each row of symbols, which depends only on the labels."""
     total = np.zeros(len(rows), np.uint64)
     for place, name in enumerate(names):
         total += mix(hashes[rows[:, place]] ^ mix(hashes[name : name + 1] + np.uint64(place)))
@@ -33,9 +33,9 @@ def fingerprints(names: Sequence[int], rows: Ids, hashes: NDArray[np.uint64]) ->
 
 
 class Shape:
-    """The series that have the same names; the n-th row holds the numbers of the n-th series' values.
+    """The table of series that have the same label names. Row n holds the value symbols of series n.
 
-    One thread adds; others may read ``rows`` and ``refs`` at any time.
+    One thread adds rows; others may read at any time.
     """
 
     __slots__ = ("_factors", "_refs", "_rows", "_slots", "count", "name_ids", "names")
@@ -50,7 +50,7 @@ class Shape:
         self._factors = np.random.default_rng().integers(1, 1 << 63, len(names), np.uint64) | np.uint64(1)
 
     def view(self) -> tuple[Ids, Refs]:
-        """Return the rows, and which series they are."""
+        """Return the rows and their series references."""
         count = self.count
         return self._rows[:count], self._refs[:count]
 
@@ -106,7 +106,7 @@ class Shape:
 
 
 def grown(array: NDArray[T], size: int) -> NDArray[T]:
-    """Return a longer copy; what is new in it is 0."""
+    """Return a longer copy of an array, padded with zeros."""
     longer = np.zeros((size, *array.shape[1:]), array.dtype)
     longer[: len(array)] = array
     return longer

@@ -1,4 +1,4 @@
-"""Texts as numbers: the names and values of labels, each stored once."""
+"""The symbol table, which interns label names and values as integer IDs."""
 
 from collections.abc import Sequence
 from hashlib import blake2b
@@ -9,28 +9,28 @@ from numpy.typing import NDArray
 
 
 def hash_text(text: str) -> int:
-    """Return 64 bits that are the same in every process."""
+    """Return a 64-bit hash that is stable across processes."""
     return int.from_bytes(blake2b(text.encode("utf-8", "surrogatepass"), digest_size=8).digest(), "little")
 
 
 class SymbolTable(Protocol):
-    """What selection needs to know of texts."""
+    """The interface that selection needs of a symbol table."""
 
     def __len__(self) -> int: ...
 
     def find(self, text: str) -> int | None:
-        """Return the text's number, None if no label has it."""
+        """Return a string's symbol ID, or None if it is not in the table."""
         ...
 
     def text(self, number: int) -> str: ...
 
     def hashes(self) -> NDArray[np.uint64]:
-        """Return the texts' hashes by number; there may be more than texts."""
+        """Return the symbols' hashes by ID. The array may be longer than the table."""
         ...
 
 
 class Symbols:
-    """A growing table. What a reader has seen of it stays; one thread writes."""
+    """An append-only symbol table. One thread writes; others may read."""
 
     __slots__ = ("_hashes", "_ids", "_texts")
 
@@ -49,14 +49,14 @@ class Symbols:
         return self._texts[number]
 
     def since(self, number: int) -> list[str]:
-        """Return the texts from ``number`` on."""
+        """Return the symbols from ID ``number`` on."""
         return self._texts[number:]
 
     def hashes(self) -> NDArray[np.uint64]:
         return self._hashes
 
     def add(self, texts: Sequence[str]) -> list[int]:
-        """Return the number of each text; new ones get the next numbers."""
+        """Return the ID of each string, adding new ones."""
         ids = self._ids
         for text in dict.fromkeys(texts):
             if text not in ids:
@@ -64,7 +64,7 @@ class Symbols:
         return list(map(ids.__getitem__, texts))
 
     def skip(self, count: int) -> None:
-        """Take ``count`` numbers for texts that are lost; they read as ``""``, which no label has as its value."""
+        """Reserve ``count`` IDs for lost symbols. They read as ``""``, which is never a label value."""
         for _ in range(count):
             self._append("")
 

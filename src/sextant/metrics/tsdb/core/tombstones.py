@@ -1,4 +1,4 @@
-"""What was deleted and is still there: tombstones, applied to whatever is read."""
+"""Tombstones: deleted ranges that are still stored, and are masked on every read."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -14,7 +14,7 @@ from sextant.metrics.tsdb.core.shapes import Refs
 
 @dataclass(frozen=True, slots=True)
 class Deletion:
-    """Samples of ``refs``, which ascends, from ``start`` to ``end``, both included, are gone."""
+    """A tombstone for the sorted series ``refs``, from ``start`` to ``end`` inclusive."""
 
     refs: Refs
     start: int
@@ -23,11 +23,11 @@ class Deletion:
 
 @dataclass(frozen=True, slots=True)
 class MaskedPiece:
-    """A piece without what was deleted."""
+    """A piece with its tombstoned samples masked."""
 
     piece: Piece
     refs: Refs
-    """Of the members."""
+    """The series references of the members."""
     deletions: Sequence[Deletion]
 
     @property
@@ -53,7 +53,7 @@ class MaskedPiece:
 
 
 def masked(piece: Piece, refs: Refs, deletions: Sequence[Deletion]) -> Piece:
-    """Return ``piece``, whose members are places in ``refs``, without what was deleted."""
+    """Apply tombstones to ``piece``, whose members are indexes into ``refs``."""
     if not deletions:
         return piece
     mine = refs[piece.members]

@@ -1,4 +1,4 @@
-"""Reads a block. Its files are mapped: opening one takes no memory that grows with it."""
+"""The block reader. Files are memory-mapped, so opening a block takes constant memory."""
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -31,7 +31,7 @@ from sextant.prometheus.model.labels import Labels, Matcher
 
 TOMBSTONES: Final = "tombstones"
 MOST_TIMES: Final = 4096
-"""Panels of a block whose times are remembered."""
+"""Maximum number of column blocks per block whose timestamps are cached."""
 
 _FIRST_TIME, _LAST_TIME, _ROWS, _SIZE, _OFFSET = map(
     list(PANEL.fields or ()).index, ("first_time", "last_time", "rows", "size", "offset")
@@ -39,7 +39,7 @@ _FIRST_TIME, _LAST_TIME, _ROWS, _SIZE, _OFFSET = map(
 
 
 class BlockSymbols:
-    """The texts of a block, in the order of their hashes."""
+    """The symbol table of a block, sorted by hash."""
 
     def __init__(self, series: Sections) -> None:
         self._hashes: NDArray[np.uint64] = series.array("hashes", np.dtype("<u8"))
@@ -63,7 +63,7 @@ class BlockSymbols:
 
 @dataclass(frozen=True, slots=True)
 class BlockShape:
-    """The series whose labels have the same names."""
+    """The series of a block that have the same label names."""
 
     names: tuple[str, ...]
     name_ids: tuple[int, ...]
@@ -76,13 +76,13 @@ class BlockShape:
 
 @dataclass(frozen=True, slots=True)
 class BlockPiece:
-    """Some columns of a panel."""
+    """Selected series of one column block on disk."""
 
     members: NDArray[np.intp]
     times: Times
     block: "Block"
     rows: int
-    """How many times the panel has."""
+    """The number of timestamps in the column block."""
     columns: NDArray[np.intp]
     first: int
 
@@ -91,7 +91,7 @@ class BlockPiece:
 
 
 class Block:
-    """A part of a storage that does not change, but for what is deleted of it. Any thread may read."""
+    """An on-disk block, immutable except for its tombstones. Reads are thread-safe."""
 
     def __init__(self, directory: Path, report: Callable[[Damage], None]) -> None:
         self.directory = directory
@@ -134,7 +134,7 @@ class Block:
 
     @cached_property
     def _places(self) -> tuple[Refs, Refs]:
-        """Of each series the number of its shape, and its row there."""
+        """The shape number and row of each series."""
         shape_of, row_of = np.zeros(self.count, np.int32), np.zeros(self.count, np.int32)
         for number, shape in enumerate(self._shapes):
             shape_of[shape.members] = number
@@ -204,7 +204,7 @@ class Block:
                 yield masked(piece, refs, self.deletions)
 
     def _times(self, number: int, panel: tuple[int, ...]) -> Times:
-        """Return the times of a panel, none if they are damaged."""
+        """Return the timestamps of a column block, or an empty array if they are corrupt."""
         times = self._known_times.get(number)
         if times is None:
             page = self._page(panel[_OFFSET], panel[_SIZE])
@@ -215,9 +215,9 @@ class Block:
         return times
 
     def read(self, rows: int, columns: NDArray[np.intp], first: int, last: int) -> tuple[Values, Histograms]:
-        """Return the samples of ``columns`` of a panel in the rows from ``first`` to before ``last``.
+        """Read ``columns`` of a column block, from row ``first`` up to but excluding ``last``.
 
-        What is damaged is absent.
+        Corrupt samples read as absent.
         """
         # mostly the series that are asked for stand side by side, as do their samples then
         if len(columns) > 1 and (columns[1:] < columns[:-1]).any():
@@ -272,7 +272,7 @@ class Block:
     # deletion
 
     def delete(self, refs: Refs, start: int, end: int) -> None:
-        """Leave out samples from now on, durably."""
+        """Add a tombstone and persist it."""
         deletions = [*self.deletions, Deletion(refs, start, end)]
         write_tombstones(self.directory / TOMBSTONES, deletions)
         self.deletions = deletions
@@ -285,10 +285,10 @@ def write_tombstones(path: Path, deletions: Sequence[Deletion]) -> None:
 
 
 def read_tombstones(path: Path) -> list[Deletion]:
-    """Read what was deleted of a block.
+    """Read a block's tombstones.
 
     Raises:
-        DamagedError: the file is damaged. It is not passed over: what was deleted would be there again.
+        DamagedError: the file is corrupt. Skipping it would bring deleted samples back.
 
     """
     if not path.exists():

@@ -1,4 +1,4 @@
-"""The blocks of a storage: opened, written from heads, joined, and deleted when their time has come. For worker threads."""
+"""The block directory: loading, flushing, compaction and retention. Runs in worker threads."""
 
 import logging
 import os
@@ -17,20 +17,20 @@ from sextant.metrics.tsdb.disk.ulids import ULID, new_ulid
 from sextant.metrics.tsdb.head.head import Head
 
 MOST_LATE_BLOCKS: Final = 8
-"""So many small blocks may lie in the time of a large one before they are joined with it."""
+"""Number of small blocks that may overlap a large one before they are compacted with it."""
 
 _logger: Final = logging.getLogger(__name__)
 
 
 class Blocks:
-    """The directory of the blocks. One thread at a time changes it; ``all`` may be read by any."""
+    """The blocks of a TSDB. One thread at a time may change them; any thread may read ``all``."""
 
     def __init__(self, directory: Path, options: Options, report: Callable[[Damage], None]) -> None:
         self.directory = directory
         self.all: tuple[Block, ...] = ()
         """Newest first."""
         self.is_stopping = False
-        """Whether to give up what is being written: it is begun anew at the next start."""
+        """Set to abort the block being written. It is written again after the next start."""
         self._options = options
         self._report = report
 
@@ -38,7 +38,7 @@ class Blocks:
         self._options = options
 
     def open(self) -> None:
-        """Open what is there. A damaged block is reported and left where it is."""
+        """Load the existing blocks. A corrupt block is reported and left in place."""
         make_dir(self.directory)
         found = []
         for path in sorted(self.directory.iterdir(), reverse=True):
@@ -64,9 +64,9 @@ class Blocks:
         return max((block.last_time for block in self.all), default=None)
 
     def write_head(self, head: Head, now: int, duration: int = 0) -> None:
-        """Write a head that is not written to any more, as a block for each span of time.
+        """Flush a sealed head, as one block per time range.
 
-        The spans are the shortest that blocks have, or such that hold ``duration``.
+        The ranges have the shortest block duration that is at least ``duration``.
         """
         if head.is_empty:
             return
@@ -86,7 +86,7 @@ class Blocks:
         self.all = (*written, *self.all)
 
     def compact(self, now: int, newest: int) -> bool:
-        """Join the blocks of one span of time that is over; return whether there were any to join."""
+        """Compact the blocks of one completed time range. Return whether there was anything to compact."""
         for span in reversed(self._options.block_ranges()):
             groups: dict[int, list[Block]] = {}
             for block in self.all:
@@ -100,7 +100,7 @@ class Blocks:
         return False
 
     def replace(self, group: Sequence[Block], start: int, end: int, now: int) -> None:
-        """Put one block in the place of ``group``, newest first, without what was deleted."""
+        """Replace the blocks in ``group`` (newest first) by one block, applying their tombstones."""
         directory = self.directory / new_ulid(now)
         sources = {source for block in group for source in (*block.meta.compaction.sources,)}
         level = max(block.meta.compaction.level for block in group) + 1
@@ -117,13 +117,13 @@ class Blocks:
             raise StoppedError("the storage stops")
 
     def clean(self, now: int) -> None:
-        """Write the blocks anew of which something was deleted."""
+        """Rewrite the blocks that have tombstones."""
         for block in self.all:
             if block.deletions:
                 self.replace([block], block.first_time, block.last_time + 1, now)
 
     def retire(self, newest: int, other_bytes: int) -> None:
-        """Delete blocks that are older than the retention time, then the oldest ones that exceed the retention size."""
+        """Apply retention: delete blocks past the retention time, then the oldest ones over the retention size."""
         options = self._options
         gone = []
         if options.retention_time > 0:
@@ -141,13 +141,13 @@ class Blocks:
             remove_block(block.directory)
 
     def _most_bytes(self) -> int:
-        """Return how many bytes may be kept, 0 for any number. A percentage takes the place of the size."""
+        """Return the retention size in bytes, or 0 for unlimited. A percentage overrides the size."""
         if self._options.retention_percentage > 0:
             return int(shutil.disk_usage(self.directory).total * self._options.retention_percentage / 100)
         return self._options.retention_size
 
     def link(self, target: Path) -> None:
-        """Put all blocks into the directory ``target`` too, without copying where the file system allows."""
+        """Hard-link all blocks into ``target``, or copy them if the file system does not allow it."""
         make_dir(target)
         for block in self.all:
             make_dir(target / block.meta.ulid)
@@ -162,7 +162,7 @@ class Blocks:
 
 
 def _is_worth_joining(group: Sequence[Block]) -> bool:
-    """Whether joining costs less than it saves: a large block is not written anew for every late sample."""
+    """Whether compaction is worth its cost. A large block is not rewritten for every late sample."""
     if len(group) < 2:
         return False
     largest = max(block.size for block in group)

@@ -1,4 +1,4 @@
-"""Writes a block: what sources have in a span of time, each series once."""
+"""The block writer: merges a time range of heads or blocks into a new block."""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -22,7 +22,7 @@ SAMPLES_MAGIC: Final = b"sxtmsmpl"
 SERIES_MAGIC: Final = b"sxtmseri"
 VERSION: Final = 1
 UNFINISHED: Final = ".tmp"
-"""How the names of directories end that are being written."""
+"""The suffix of block directories that are still being written."""
 
 PANEL: Final = np.dtype(
     [
@@ -35,7 +35,7 @@ PANEL: Final = np.dtype(
         ("offset", "<u8"),
     ]
 )
-"""Series with the same times; ``offset`` and ``size`` are of the page with the times."""
+"""A column block's directory entry. ``offset`` and ``size`` locate its page of timestamps."""
 PAGE: Final = np.dtype(
     [
         ("offset", "<u8"),
@@ -47,14 +47,14 @@ PAGE: Final = np.dtype(
         ("most", "<f8"),
     ]
 )
-"""Samples of neighbouring columns of one panel, with the least and the greatest of them."""
+"""A page's directory entry: adjacent series of one column block, with their minimum and maximum value."""
 HISTOGRAMS: Final = np.dtype([("offset", "<u8"), ("size", "<u4"), ("column", "<u4")])
-"""The native histograms of a column."""
+"""The directory entry for the native histograms of one series."""
 
 
 @dataclass
 class _Samples:
-    """The file of the samples while it is written, and what is to be known of it."""
+    """The samples file being written, and its directory entries."""
 
     file: BinaryIO
     level: int
@@ -67,7 +67,7 @@ class _Samples:
     histogram_count: int = 0
 
     def add(self, joined: Joined) -> None:
-        """Write series that share their times as a panel."""
+        """Write series that share their timestamps as one column block."""
         first = self.column_count
         times = joined.times
         offset, size = self._put(encode_times(times, self.level))
@@ -104,10 +104,10 @@ def write_block(
     compaction: Compaction,
     go_on: Callable[[], None] = lambda: None,
 ) -> BlockMeta | None:
-    """Write the block ``directory`` with the samples of ``sources``, newest first, from ``start`` to before ``end``.
+    """Write the samples of ``sources`` (newest first) in [``start``, ``end``) as the block ``directory``.
 
-    Returns None, and writes nothing, if there are none. ``go_on`` is called now and then and may raise. After a crash the
-    directory is there as a whole or not at all.
+    If there are no samples, write nothing and return None. ``go_on`` is called regularly and may raise to abort. The
+    block appears atomically, even after a crash.
     """
     unfinished = directory.with_name(f"{directory.name}{UNFINISHED}")
     make_dir(unfinished)
@@ -124,7 +124,7 @@ def write_block(
 
 
 def remove_block(directory: Path) -> None:
-    """Delete a block's directory; one that is half deleted is not taken for a block."""
+    """Delete a block's directory, renaming it first so that a partly deleted block is never loaded."""
     if not directory.name.endswith(UNFINISHED):
         directory = directory.rename(directory.with_name(directory.name + UNFINISHED))
     for path in directory.iterdir():
@@ -160,7 +160,7 @@ def _write_files(
 
 
 def _series(found: Found, samples: _Samples) -> tuple[dict[str, bytes], dict[str, Any]]:
-    """Return the sections of the file that says which series there are, numbered as they stand in the panels."""
+    """Return the sections of the series index, with the series numbered in column order."""
     columns = np.concatenate(samples.columns)
     numbers, first = np.unique(columns, return_index=True)
     numbers = numbers[np.argsort(first)]
@@ -202,7 +202,7 @@ def _series(found: Found, samples: _Samples) -> tuple[dict[str, bytes], dict[str
 def _tables(
     found: Found, numbers: NDArray[np.intp]
 ) -> Iterator[tuple[NDArray[np.uint64], NDArray[np.intp], NDArray[np.uint64]]]:
-    """Return the series by the names of their labels, with texts as their hashes."""
+    """Yield the series grouped by label names, with symbols given as hashes."""
     for source, places, refs in found.origins(numbers):
         hashes = source.symbols.hashes()
         for names, members, rows in source.rows(refs):
@@ -210,7 +210,7 @@ def _tables(
 
 
 def _texts(found: Found, hashes: NDArray[np.uint64]) -> list[bytes]:
-    """Return the texts with these hashes, which ascend."""
+    """Return the symbols that have these sorted hashes."""
     texts = [b""] * len(hashes)
     is_missing = np.ones(len(hashes), np.bool_)
     for source in found.sources:

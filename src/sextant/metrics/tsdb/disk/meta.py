@@ -12,30 +12,30 @@ from sextant.metrics.tsdb.core.errors import DamagedError
 
 @dataclass(frozen=True, slots=True)
 class Stats:
-    """What is in a block; ``chunks`` are pages."""
+    """Block statistics. ``chunks`` counts pages."""
 
     samples: int = 0
     series: int = 0
     chunks: int = 0
     histograms: int = 0
-    """Of the samples those that are native histograms."""
+    """How many of the samples are native histograms."""
     tombstones: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Compaction:
-    """How a block came to be: 0 from the head, else how often it was joined with others."""
+    """A block's compaction history. ``level`` is 0 for a flushed head, and grows with each compaction."""
 
     level: int = 0
     sources: Sequence[str] = ()
     """The blocks that the samples were first written to."""
     parents: Sequence[str] = field(default_factory=tuple)
-    """The blocks that it replaces: what a crash leaves of them is deleted."""
+    """The blocks that this one replaces. Any that survive a crash are deleted."""
 
 
 @dataclass(frozen=True, slots=True)
 class BlockMeta:
-    """Times are milliseconds; ``end`` is not included."""
+    """Block metadata. Times are in milliseconds, and ``end`` is exclusive."""
 
     ulid: str
     start: int
@@ -68,10 +68,10 @@ def encode_meta(meta: BlockMeta) -> bytes:
 
 
 def read_meta(directory: Path) -> BlockMeta:
-    """Read the ``meta.json`` of a block, of ours or of Prometheus.
+    """Read the ``meta.json`` of a Sextant or Prometheus block.
 
     Raises:
-        DamagedError: it is not there, or not such a file.
+        DamagedError: the file is missing or invalid.
 
     """
     path = directory / "meta.json"

@@ -1,6 +1,6 @@
-"""Samples as compressed bytes. No I/O.
+"""Page encoding: the compressed form of samples in a block.
 
-A page holds the samples of some series at the same times, one series after the other.
+A page holds the samples of several series with the same timestamps, one series after another.
 """
 
 import struct
@@ -19,14 +19,14 @@ from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 PAGE_VALUES: Final = 4096
-"""About how many samples a page has: fewer compress badly, of more too many are read in vain."""
+"""Target samples per page. Smaller pages compress badly, and larger ones waste reads."""
 
 _HEAD: Final = struct.Struct("<BII")
-"""How the values are stored, bytes of the places that are absent, and of those that are stale."""
+"""Page header: the value encoding, and the byte sizes of the absent and stale masks."""
 
 
 class Coding(IntEnum):
-    """How values are stored."""
+    """The value encoding of a page."""
 
     EMPTY = 0
     CONSTANT = 1
@@ -39,10 +39,10 @@ def pack(numbers: NDArray[Any], level: int) -> bytes:
 
 
 def unpack(data: bytes | memoryview, count: int, dtype: type[np.generic]) -> NDArray[Any]:
-    """Return ``count`` numbers.
+    """Decompress ``count`` numbers.
 
     Raises:
-        ValueError: there are not as many in ``data``.
+        ValueError: ``data`` holds a different number.
 
     """
     numbers = np.empty(count, dtype)
@@ -54,7 +54,7 @@ def unpack(data: bytes | memoryview, count: int, dtype: type[np.generic]) -> NDA
 
 
 def encode_values(values: Values, level: int) -> bytes:
-    """Return the samples of a matrix with one row for each series."""
+    """Encode a matrix with one row per series as a page."""
     flat = np.ascontiguousarray(values).reshape(-1)
     bits = flat.view(np.uint64)
     is_absent, is_stale = bits == np.uint64(ABSENT_BITS), bits == np.uint64(STALE_BITS)
@@ -84,7 +84,7 @@ def _assemble(
 
 
 def _encode_places(is_there: NDArray[np.bool_], level: int) -> bytes:
-    """Return where runs of true and false end, beginning with false."""
+    """Run-length encode a mask, as the end positions of alternating runs starting with false."""
     edges = np.flatnonzero(np.diff(is_there, prepend=False, append=False)).astype(np.uint32)
     return struct.pack("<I", len(edges)) + pack(edges, level)
 
@@ -98,10 +98,10 @@ def _decode_places(data: memoryview, count: int) -> NDArray[np.bool_]:
 
 
 def decode_values(data: memoryview, series: int, times: int) -> Values:
-    """Return the matrix that ``encode_values`` was given.
+    """Decode a page written by ``encode_values``.
 
     Raises:
-        ValueError: ``data`` does not hold it.
+        ValueError: the page is malformed.
 
     """
     coding, absent_size, stale_size = _HEAD.unpack_from(data)
@@ -132,9 +132,10 @@ def decode_times(data: memoryview, count: int) -> Times:
 
 
 def encode_histograms(histograms: Mapping[int, Histogram], level: int) -> bytes:
-    """Return the native histograms of one series, given by the places of their times.
+    """Encode the native histograms of one series, keyed by timestamp index.
 
-    Those in a row that have the same buckets' bounds are a matrix: a row for the counts, one for the sums, and so on.
+    Consecutive histograms with the same bucket layout are stored as a matrix: a row of counts, a row of sums, and so
+    on.
     """
     runs = []
     for form, members in groupby(sorted(histograms.items()), key=lambda item: _form(item[1])):
@@ -151,7 +152,7 @@ def encode_histograms(histograms: Mapping[int, Histogram], level: int) -> bytes:
 
 
 def decode_histograms(data: memoryview) -> dict[int, Histogram]:
-    """Return the histograms of one series by the places of their times."""
+    """Decode the native histograms of one series, keyed by timestamp index."""
     result: dict[int, Histogram] = {}
     for form, positive, negative, count, places, hints, values in msgspec.msgpack.decode(data):
         matrix = decode_values(memoryview(values), 3 + len(positive) + len(negative), count)

@@ -1,6 +1,6 @@
-"""A file of named arrays that is mapped, not read.
+"""A memory-mapped file of named arrays.
 
-A head, the sections at multiples of 8, then a directory in MessagePack, and at the end where that is.
+Layout: a header, the sections aligned to 8 bytes, a MessagePack directory, and a trailer that locates the directory.
 """
 
 import mmap
@@ -20,7 +20,7 @@ from sextant.metrics.tsdb.core.errors import DamagedError
 HEAD: Final = struct.Struct("<8sII")
 """Magic, version, 0."""
 TAIL: Final = struct.Struct("<QII")
-"""Where the directory begins, its bytes, its CRC-32."""
+"""The trailer: the directory's offset, size and CRC-32."""
 
 
 def write_sections(
@@ -41,7 +41,7 @@ def write_sections(
 
 
 def create_file(path: Path) -> BinaryIO:
-    """Open a new file for this user alone."""
+    """Create a new file that only its owner can access."""
     return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600), "wb")
 
 
@@ -58,7 +58,7 @@ def map_file(path: Path) -> memoryview:
 
 
 class Sections:
-    """A mapped file. Everything is checked when it is opened."""
+    """A memory-mapped sections file, fully verified when it is opened."""
 
     def __init__(self, path: Path, magic: bytes, version: int) -> None:
         data = map_file(path)

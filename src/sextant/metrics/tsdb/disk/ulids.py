@@ -1,4 +1,4 @@
-"""Names of blocks that sort by the time of their making: 48 bits of milliseconds, 80 random ones."""
+"""ULIDs, the block names that sort by creation time: 48 bits of milliseconds and 80 random bits."""
 
 import re
 import secrets

@@ -1,1 +1,1 @@
-"""The newest samples, in memory."""
+"""The head: the newest samples, in memory."""

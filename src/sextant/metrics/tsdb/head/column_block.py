@@ -1,4 +1,4 @@
-"""Samples of the head that share their times: one row for each scrape."""
+"""Column blocks (*panels* in the file format): head samples with shared timestamps, one row per scrape."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -12,15 +12,16 @@ from sextant.metrics.tsdb.core.shapes import Refs, grown
 from sextant.prometheus.model.histogram import Histogram
 
 KEY_ROWS: Final = 16
-"""Every so many rows of a panel one is logged in full; the others as their difference to it."""
+"""Every n-th row is written to the WAL in full, and the others XORed with it."""
 
 _FIRST_ROWS: Final = 16
 
 
 class Panel:
-    """The samples of one target; one thread writes, others may read what is there.
+    """One target's samples in the head, with a row per scrape and a column per series.
 
-    Rows are never changed once ``count`` includes them.
+    The file format calls this a *panel*. One thread writes and others may read: rows never change once ``count``
+    includes them.
     """
 
     __slots__ = ("_histograms", "_times", "_values", "count", "number", "refs")
@@ -28,7 +29,7 @@ class Panel:
     def __init__(self, number: int, refs: Refs) -> None:
         self.number = number
         self.refs = refs
-        """Which series the columns are."""
+        """The series reference of each column."""
         self.count = 0
         self._times: Times = np.zeros(_FIRST_ROWS, np.int64)
         self._values: Values = np.empty((_FIRST_ROWS, len(refs)))
@@ -48,7 +49,7 @@ class Panel:
         return self.count * len(self.refs) * 8
 
     def add_columns(self, refs: Refs) -> None:
-        """Take in more series, which have no samples before the next row."""
+        """Add columns for new series. They have no samples in the existing rows."""
         width = len(self.refs) + len(refs)
         if width > self._values.shape[1]:
             values = np.empty((len(self._values), width + width // 4))
@@ -73,7 +74,7 @@ class Panel:
         self.count = row + 1
 
     def newest(self, columns: NDArray[np.integer]) -> tuple[NDArray[np.intp], Values]:
-        """Return in which row each column has its newest sample, -1 for none, and its value, ``ABSENT`` for a histogram."""
+        """Return the row of each column's newest sample (-1 if none), and its value (``ABSENT`` for a histogram)."""
         rows = np.full(len(columns), -1, np.intp)
         values = np.full(len(columns), ABSENT)
         if self._histograms:
@@ -90,7 +91,7 @@ class Panel:
         return rows, values
 
     def key_row(self) -> Values | None:
-        """Return the row that the next one is compared with in the log; None if it is to be such a row."""
+        """Return the key row that the next row is XORed with in the WAL, or None if the next is itself a key row."""
         key = self.count - self.count % KEY_ROWS
         return None if key == self.count else self._values[key, : len(self.refs)]
 

@@ -1,4 +1,4 @@
-"""The newest exemplars, in memory."""
+"""The in-memory exemplar storage."""
 
 from collections import deque
 from collections.abc import Sequence
@@ -8,7 +8,7 @@ from sextant.prometheus.model.labels import Labels, Matcher, matches_all
 
 
 class Exemplars:
-    """A bounded number of exemplars, the oldest of which goes first. One thread writes, any may read."""
+    """A circular buffer of exemplars. One thread writes; others may read."""
 
     def __init__(self, limit: int) -> None:
         self._kept: deque[tuple[Labels, Exemplar]] = deque(maxlen=limit)
@@ -18,7 +18,7 @@ class Exemplars:
         return len(self._kept)
 
     def new_ones(self, series: Labels, exemplars: Sequence[Exemplar]) -> list[tuple[Labels, Exemplar]]:
-        """Return those that are to be kept: a target repeats an exemplar until it has a newer one."""
+        """Filter out exemplars that are already stored, as targets repeat an exemplar until they have a newer one."""
         if not self._kept.maxlen:
             return []
         newest = self._newest.get(series)
@@ -34,7 +34,7 @@ class Exemplars:
             self._newest[series] = exemplar
 
     def resize(self, limit: int) -> None:
-        """Keep another number from now on."""
+        """Change the buffer's capacity."""
         self._kept = deque(self._kept, limit)
         self._newest = dict(self._kept)
 

@@ -1,4 +1,4 @@
-"""The newest samples, in memory, until they are written to a block."""
+"""The head: the newest samples, in memory until they are flushed to a block."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -24,7 +24,7 @@ _NO_PANEL: Final = -1
 
 @dataclass(frozen=True, slots=True)
 class PanelPiece:
-    """Some columns of a panel."""
+    """Selected series of one column block in the head."""
 
     members: NDArray[np.intp]
     times: Times
@@ -37,7 +37,7 @@ class PanelPiece:
 
 
 class Head:
-    """One thread writes, any may read. What it is given has been checked and logged."""
+    """The in-memory head. One thread writes and others may read. Input is already validated and in the WAL."""
 
     def __init__(self) -> None:
         self.index = HeadIndex()
@@ -51,7 +51,7 @@ class Head:
         self._panel_of: Refs = np.zeros(0, np.int32)
         self._column_of: Refs = np.zeros(0, np.int32)
         self._others: dict[int, list[tuple[int, int]]] = {}
-        """Further panels and columns of series that are in several."""
+        """Additional (column block, column) positions of series that are in more than one column block."""
         self._loose_times: Times = np.zeros(0, np.int64)
         self._loose_values: Values = np.zeros(0)
 
@@ -115,7 +115,7 @@ class Head:
             self._loose_times = np.append(self._loose_times, np.full(more, NEVER, np.int64))
 
     def spans(self, length: int) -> list[int]:
-        """Return where the spans of time of this length begin that have samples."""
+        """Return the start times of the ranges of this length that contain samples."""
         times = [panel.times for panel in self.panels] + self.loose.times()
         found = [np.unique(part // length) for part in times]
         return [int(number) * length for number in np.unique(np.concatenate(found))] if found else []
@@ -128,7 +128,7 @@ class Head:
     # what is newest
 
     def newest(self, refs: Refs) -> tuple[Times, Values]:
-        """Return time and value of the newest sample of each series, ``NEVER`` where there is none."""
+        """Return the timestamp and value of each series' newest sample. The timestamp is ``NEVER`` if there is none."""
         self._reserve()
         times, values = self._loose_times[refs], self._loose_values[refs]
         found: list[tuple[int, NDArray[np.intp], NDArray[np.int32]]] = []

@@ -1,4 +1,4 @@
-"""The series of the head: their labels, numbered in the order of their coming."""
+"""The head's series index, which maps labels to references assigned in order of arrival."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -17,17 +17,17 @@ UNKNOWN: Final = -1
 
 @dataclass(frozen=True, slots=True)
 class Addition:
-    """Series that were added at once, as another index can take them in."""
+    """A batch of newly added series, in a form that another index can replay."""
 
     first_text: int
     texts: Sequence[str]
-    """Those that no series before had, numbered from ``first_text`` on."""
+    """The new symbols, with IDs from ``first_text`` on."""
     tables: Sequence[tuple[tuple[int, ...], Ids, Refs]]
-    """Numbers of the names, then of the values, a row for each series; then the series' own numbers."""
+    """Per shape: the name symbols, the value symbols (a row per series), and the series references."""
 
 
 class HeadIndex:
-    """A growing set of series. One thread adds; any may ask."""
+    """An append-only series index. One thread writes; others may read."""
 
     def __init__(self) -> None:
         self.symbols = Symbols()
@@ -41,7 +41,7 @@ class HeadIndex:
         self._verdicts = Verdicts(self.symbols)
 
     def find(self, series: Sequence[Labels]) -> Refs:
-        """Return the number of each series, ``UNKNOWN`` for those that are not here."""
+        """Return the reference of each series, or ``UNKNOWN`` if it is not in the index."""
         found: Refs = np.full(len(series), UNKNOWN, np.int32)
         for names, (places, values) in _by_names(series).items():
             number = self._by_names.get(names)
@@ -58,9 +58,10 @@ class HeadIndex:
         return found
 
     def resolve(self, series: Sequence[Labels], *, keeps_objects: bool = False) -> tuple[Refs, Addition | None]:
-        """Return the number of each series, none of which is given twice, and what was added; new ones get the next numbers.
+        """Return the references of distinct series, creating new ones as needed, and a record of those added.
 
-        ``keeps_objects`` spares queries the making of labels, for the price of memory unless somebody else holds them too.
+        ``keeps_objects`` keeps the label objects, so that queries need not rebuild them. That costs memory unless the
+        caller holds them anyway.
         """
         known_texts = len(self.symbols)
         tables = []
@@ -70,7 +71,7 @@ class HeadIndex:
         return self._settle(tables, series if keeps_objects else [None] * len(series), known_texts)
 
     def adopt(self, other: "HeadIndex", refs: Refs, series: Sequence[Labels]) -> tuple[Refs, Addition | None]:
-        """Do the same for series that have the numbers ``refs`` in another index, many times as fast."""
+        """Like ``resolve``, but much faster, for series that have the references ``refs`` in another index."""
         known_texts = len(self.symbols)
         tables = []
         for names, places, rows in other.rows(refs):
@@ -113,7 +114,7 @@ class HeadIndex:
         return found, Addition(known_texts, self.symbols.since(known_texts), added)
 
     def repeat(self, addition: Addition) -> None:
-        """Add what another index was given. Of what it was given before and this one was not, the series are left out."""
+        """Replay an addition made to another index. Series of earlier additions that were lost stay missing."""
         self.symbols.skip(addition.first_text - len(self.symbols))
         for text in addition.texts:
             self.symbols.add([text])
@@ -125,7 +126,7 @@ class HeadIndex:
                 self._add_rows(tuple(map(self.symbols.text, name_ids)), rows[is_known], refs[is_known])
 
     def skip_to(self, count: int) -> None:
-        """Take the numbers up to ``count`` for series whose labels are lost, unless they are taken."""
+        """Reserve the references below ``count`` for series whose labels were lost."""
         self._reserve(count)
         self._labels.extend([None] * (count - self.count))
         self.count = max(self.count, count)
@@ -183,7 +184,7 @@ class HeadIndex:
         return tuple(zip(shape.names, map(text, values), strict=True))
 
     def rows(self, refs: Refs) -> Iterator[tuple[tuple[int, ...], NDArray[np.intp], Ids]]:
-        """Return the series by the names of their labels: the names, which of ``refs`` have them, and the values."""
+        """Yield the series grouped by label names: name symbols, indexes into ``refs``, and value symbols."""
         numbers = self._shape_of[refs]
         for number in np.unique(numbers).tolist():
             places = np.flatnonzero(numbers == number)
@@ -192,7 +193,7 @@ class HeadIndex:
 
 
 def _by_names(series: Sequence[Labels]) -> dict[tuple[str, ...], tuple[list[int], list[str]]]:
-    """Put series with the same names together: their places, and their values one series after the other."""
+    """Group series by label names, giving their indexes and their concatenated values."""
     groups: dict[tuple[str, ...], tuple[list[int], list[str]]] = {}
     for place, labels in enumerate(series):
         names, values = zip(*labels, strict=True) if labels else ((), ())

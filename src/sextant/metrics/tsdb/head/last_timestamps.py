@@ -1,4 +1,4 @@
-"""Where the series of a head left off in earlier heads and blocks, so that the order of samples holds across them."""
+"""Looks up series' last samples in older heads and blocks, so that sample order is enforced across them."""
 
 from collections.abc import Callable, Iterator, Sequence
 from weakref import WeakKeyDictionary
@@ -17,7 +17,10 @@ Last = tuple[int, float, Histogram | None]
 
 
 class Earlier:
-    """``sources`` gives the parts of the storage that have samples at or after a time. Mostly that is the head alone."""
+    """Finds the last samples of series outside the current head.
+
+    ``sources`` returns the heads and blocks with samples at or after a time, which is usually just the current head.
+    """
 
     def __init__(self, sources: Callable[[int], Sequence[Source]]) -> None:
         self._sources = sources
@@ -25,11 +28,11 @@ class Earlier:
         """The series of each source in the order of their fingerprints."""
 
     def forget(self) -> None:
-        """Free what was kept to find series quickly."""
+        """Drop the cached lookup tables."""
         self._tables.clear()
 
     def last_samples(self, head: Source, refs: Refs, since: int) -> dict[int, Last]:
-        """Return, by the place in ``refs``, the last sample outside ``head`` of series with one at or after ``since``."""
+        """Return each series' last sample outside ``head``, if it is at or after ``since``, by index into ``refs``."""
         found: dict[int, Last] = {}
         for source in self._sources(since):
             if source is head:
@@ -43,7 +46,7 @@ class Earlier:
         return found
 
     def _find(self, source: Source, wanted: NDArray[np.uint64]) -> tuple[NDArray[np.intp], Refs]:
-        """Return which of the fingerprints a source has, and its numbers of them, ascending."""
+        """Return which of the fingerprints a source contains, and their references there in ascending order."""
         if source not in self._tables:
             refs = source.select(())
             prints = prints_of(source, refs)

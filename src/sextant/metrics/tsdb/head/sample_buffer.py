@@ -1,4 +1,4 @@
-"""Samples that came one by one, each with a time of its own: from rules, remote write and OTLP, or out of order."""
+"""The head's buffer for individually appended samples: from rules, remote write and OTLP, or out of order."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -14,14 +14,14 @@ from sextant.prometheus.model.histogram import Histogram
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """Samples in the order of series, then of time, none of them twice."""
+    """A run of unique samples, sorted by series and then by time."""
 
     refs: Refs
     times: Times
     values: Values
 
     def of(self, wanted: Refs, start: int, end: int) -> "Run":
-        """Return the samples of ``wanted``, which ascends, in the range."""
+        """Return the samples of the sorted series ``wanted`` within the time range."""
         if len(wanted) * 8 < len(self.refs):
             firsts = np.searchsorted(self.refs, wanted)
             at = ranges(firsts, np.searchsorted(self.refs, wanted, side="right") - firsts)
@@ -32,7 +32,7 @@ class Run:
 
 
 def ranges(firsts: NDArray[np.intp], counts: NDArray[np.intp]) -> NDArray[np.intp]:
-    """Return ``firsts[0], firsts[0]+1, ...``, ``counts[0]`` numbers, and so on for each."""
+    """Return the concatenation of ``range(first, first + count)`` for each pair."""
     ends = np.cumsum(counts)
     total = int(ends[-1]) if len(ends) else 0
     numbers: NDArray[np.intp] = np.arange(total) + np.repeat(firsts - (ends - counts), counts)
@@ -40,7 +40,7 @@ def ranges(firsts: NDArray[np.intp], counts: NDArray[np.intp]) -> NDArray[np.int
 
 
 def merged(runs: Sequence[Run]) -> Run:
-    """Join runs, oldest first: of two samples of a series at one time the later one counts."""
+    """Merge runs, given oldest first. For the same series and timestamp, the later run wins."""
     refs = np.concatenate([run.refs for run in runs])
     times = np.concatenate([run.times for run in runs])
     values = np.concatenate([run.values for run in runs])
@@ -53,7 +53,7 @@ def merged(runs: Sequence[Run]) -> Run:
 
 @dataclass(frozen=True, slots=True)
 class LoosePiece:
-    """Series of a run that have exactly the same times."""
+    """Series of a run that have identical timestamps."""
 
     members: NDArray[np.intp]
     times: Times
@@ -92,16 +92,16 @@ def pieces_of(run: Run, wanted: Refs, histograms: Mapping[tuple[int, int], Histo
 
 
 class Loose:
-    """The head's single samples. One thread adds; any may read."""
+    """The head's individually appended samples, as sorted runs. One thread writes; others may read."""
 
     def __init__(self) -> None:
         self.count = 0
         self._runs: tuple[Run, ...] = ()
-        """Oldest first, each at least twice as long as the next: so each sample is sorted few times."""
+        """Oldest first. Each run is at least twice as long as the next, so a sample is re-sorted only a few times."""
         self._histograms: dict[tuple[int, int], Histogram] = {}
 
     def add(self, refs: Refs, times: Times, values: Values, histograms: Mapping[int, Histogram]) -> None:
-        """Add samples; ``histograms`` are by their place."""
+        """Add samples. ``histograms`` is keyed by sample index."""
         for place, histogram in histograms.items():
             self._histograms[int(refs[place]), int(times[place])] = histogram
         self.count += len(refs)
@@ -114,7 +114,7 @@ class Loose:
         return [run.times for run in self._runs]
 
     def of(self, wanted: Refs, start: int, end: int) -> Run:
-        """Return the samples of ``wanted``, which ascends, in the range."""
+        """Return the samples of the sorted series ``wanted`` within the time range."""
         empty = Run(np.zeros(0, np.int32), np.zeros(0, np.int64), np.zeros(0))
         return merged([empty, *(run.of(wanted, start, end) for run in self._runs)])
 

@@ -1,4 +1,4 @@
-"""The files of a Prometheus: blocks, write-ahead log and head chunks, read to take its place, and blocks written back.
+"""Prometheus' on-disk formats: reads blocks, WAL and head chunks for migration, and writes blocks for export.
 
-Its chunks are streams of bits. Many of them are read side by side, sample by sample, so that numpy does the work.
+Chunks are bit streams. Many are decoded in lockstep, one sample at a time, so that numpy does the work.
 """

@@ -1,17 +1,17 @@
-"""One stream of bits, read or written number by number: for native histograms, whose chunks are few."""
+"""A scalar bit stream reader and writer, used for native histogram chunks, of which there are few."""
 
 import struct
 from collections.abc import Sequence
 from typing import Final
 
 SIZES: Final = (3, 6, 9, 12, 18, 25, 56, 64)
-"""How many bits a number takes, by the ones before it; 0 is a single bit."""
+"""Bit widths of the varbit encoding, by the number of leading one bits. The value 0 is a single zero bit."""
 
 
 class BitReader:
-    """Reads from the beginning of ``data``.
+    """Reads bits from ``data``.
 
-    Every call may raise ValueError: the data ends too early.
+    Every call raises ValueError if the data is truncated.
     """
 
     def __init__(self, data: bytes | memoryview) -> None:
@@ -39,7 +39,7 @@ class BitReader:
         return number - (1 << size) if number > middle or (size == 64 and number == middle) else number
 
     def _size(self) -> int:
-        """Read the ones that tell how many bits a number has."""
+        """Read the unary prefix that gives a number's bit width."""
         ones = 0
         while ones < len(SIZES) and self.take(1):
             ones += 1

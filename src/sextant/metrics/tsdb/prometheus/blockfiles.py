@@ -1,4 +1,4 @@
-"""The files of a Prometheus block: read as heads, a part of the series at a time."""
+"""Reads a Prometheus block into heads, a subset of the series at a time."""
 
 import struct
 from collections.abc import Callable, Iterator, Sequence
@@ -22,7 +22,7 @@ PART_CHUNKS: Final = 50_000
 
 Report = Callable[[Damage], None]
 Chunk = tuple[int, int, memoryview]
-"""A series' number in a head, the encoding, the data."""
+"""A chunk as series reference, encoding and data."""
 
 
 def is_prometheus_block(directory: Path) -> bool:
@@ -77,7 +77,7 @@ def _head(
 
 
 def _whole(chunks: Sequence[Chunk], path: str, report: Report) -> list[Chunk]:
-    """Return the chunks, given with encoding and checksum around them, whose checksum is right."""
+    """Verify the chunks' checksums, and return the intact ones."""
     if not chunks:
         return []
     sizes = np.array([len(data) for _, _, data in chunks], np.int64)
@@ -100,7 +100,7 @@ def add_samples(head: Head, samples: Samples) -> None:
 
 
 def read_tombstones(path: Path) -> dict[int, list[tuple[int, int]]]:
-    """Return what is deleted, by the number of the series: first and last time."""
+    """Return the deleted time ranges by series reference."""
     if not path.exists():
         return {}
     data = path.read_bytes()

@@ -1,4 +1,4 @@
-"""Writes samples as a block that Prometheus reads."""
+"""Writes blocks in Prometheus' format."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -27,13 +27,13 @@ FILE_BYTES: Final = 512 << 20
 PART_SERIES: Final = 4096
 
 Chunk = tuple[int, int, int, Encoding, bytes]
-"""The series' place, first and last time, the encoding, the data."""
+"""A chunk as series index, first and last timestamp, encoding and data."""
 
 
 def write_prometheus_block(directory: Path, sources: Sequence[Source], start: int, end: int) -> BlockMeta | None:
-    """Write the samples of ``sources``, newest first, from ``start`` to before ``end``; None if there are none.
+    """Write the samples of ``sources`` (newest first) in [``start``, ``end``). Return None if there are none.
 
-    ``directory`` has the block's ULID as its name. It gets this name when it is whole.
+    ``directory`` is named after the block's ULID, and appears only once it is complete.
     """
     unfinished = directory.with_name(f"{directory.name}.tmp-for-creation")
     make_dir(unfinished / "chunks")
@@ -142,7 +142,7 @@ class _ChunkFiles:
         self._file: BinaryIO | None = None
 
     def write(self, chunks: Sequence[Chunk]) -> Iterator[tuple[int, ChunkPlace]]:
-        """Write chunks and return where each is, with its series' place."""
+        """Write chunks, and yield each one's series index and location."""
         if not chunks:
             return
         bodies = [bytes((encoding,)) + data for _, _, _, encoding, data in chunks]

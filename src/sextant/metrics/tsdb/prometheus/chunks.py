@@ -1,4 +1,4 @@
-"""Chunks of any kind become samples, many at once."""
+"""Bulk decoding of Prometheus chunks of any encoding."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -16,11 +16,11 @@ from sextant.metrics.tsdb.prometheus.xor_reader import decode_xor, decode_xor2
 from sextant.prometheus.model.histogram import Histogram
 
 OUT_OF_ORDER: Final = 0x80
-"""Set in the encoding of chunks of the head that came out of order."""
+"""The flag in a head chunk's encoding byte that marks it as out of order."""
 
 
 class Encoding(IntEnum):
-    """The kinds of chunks."""
+    """Prometheus' chunk encodings."""
 
     XOR = 1
     HISTOGRAM = 2
@@ -32,7 +32,7 @@ class Encoding(IntEnum):
 
 @dataclass
 class Samples:
-    """Samples of any series, as columns; ``histograms`` are by place."""
+    """Samples of any series, as columns. ``histograms`` is keyed by sample index."""
 
     refs: Refs = field(default_factory=lambda: np.zeros(0, np.int32))
     times: Times = field(default_factory=lambda: np.zeros(0, np.int64))
@@ -41,10 +41,10 @@ class Samples:
 
 
 def decode_chunks(chunks: Sequence[tuple[int, int, memoryview]]) -> Samples:
-    """Return the samples of chunks, each given with its series and its encoding.
+    """Decode chunks, each given with its series and encoding.
 
     Raises:
-        ValueError: a chunk does not hold its samples, or has an encoding that is not known.
+        ValueError: a chunk is malformed, or its encoding is unknown.
 
     """
     parts: list[tuple[Refs, Times, Values]] = []

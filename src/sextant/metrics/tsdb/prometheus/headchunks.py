@@ -1,4 +1,4 @@
-"""Prometheus' head chunks: what its head has already put aside, each with the number of its series."""
+"""Reads Prometheus' memory-mapped head chunks (``chunks_head``)."""
 
 import struct
 from collections.abc import Callable, Iterator
@@ -14,7 +14,7 @@ _HEADER_BYTES: Final = 8
 
 
 def read_head_chunks(directory: Path, report: Callable[[Damage], None]) -> Iterator[tuple[int, int, memoryview]]:
-    """Return the chunks: the log's number of the series, the encoding, the data. What cannot be read is reported."""
+    """Yield each chunk as WAL series reference, encoding and data. Corruption is reported."""
     if not directory.is_dir():
         return
     for path in sorted(path for path in directory.iterdir() if path.name.isdecimal()):

@@ -1,4 +1,4 @@
-"""Chunks of native histograms: the form of the buckets once, then how each number changes."""
+"""Prometheus' native histogram chunks: the bucket layout once, then the changes of each value."""
 
 import math
 from collections.abc import Iterator, Sequence
@@ -19,10 +19,10 @@ _MOST_BUCKETS: Final = 1 << 16
 
 
 def decode_histograms(data: memoryview, *, has_start_times: bool, is_float: bool) -> list[Sample]:
-    """Return the samples of a chunk.
+    """Decode a histogram chunk.
 
     Raises:
-        ValueError: it does not hold them.
+        ValueError: the chunk is malformed.
 
     """
     if has_start_times:
@@ -36,7 +36,7 @@ def decode_histograms(data: memoryview, *, has_start_times: bool, is_float: bool
 
 @dataclass
 class _Xored:
-    """A float that is told by what differs from the one before."""
+    """Decoder state for an XOR-encoded float."""
 
     value: int = 0
     leading: int = 0
@@ -52,7 +52,7 @@ class _Xored:
 
 @dataclass
 class _Counted:
-    """A whole number that is told by how its change changes."""
+    """Decoder state for a delta-of-delta encoded integer."""
 
     value: int = 0
     delta: int = 0
@@ -137,7 +137,7 @@ class _Reader:
         return math.ldexp(0.5, coded - 243) if coded else 0.0
 
     def _buckets(self) -> list[int]:
-        """Read spans: how many buckets, and how far from the ones before."""
+        """Read bucket spans (length and offset), and return the bucket indexes."""
         buckets: list[int] = []
         bucket = 0
         for _ in range(self.bits.unsigned()):
@@ -167,9 +167,9 @@ def _float(bits: int) -> float:
 
 
 def encode_histograms(samples: Sequence[tuple[int, Histogram]]) -> Iterator[tuple[int, int, bytes]]:
-    """Return chunks, each with its first and last time, of histograms in the order of time.
+    """Encode time-ordered histograms as chunks, each with its first and last timestamp.
 
-    A chunk ends where a bucket has less than before, or the buckets have another form.
+    A new chunk starts at a counter reset or a change of the bucket layout.
     """
     first = 0
     for place in range(1, len(samples) + 1):
@@ -180,7 +180,7 @@ def encode_histograms(samples: Sequence[tuple[int, Histogram]]) -> Iterator[tupl
 
 
 def _encode(samples: Sequence[tuple[int, Histogram]]) -> bytes:
-    """Return a chunk of float histograms, which hold all others too."""
+    """Encode a float histogram chunk, which can also represent integer histograms."""
     one = samples[0][1]
     positive = sorted({bucket for _, histogram in samples for bucket in histogram.positive})
     negative = sorted({bucket for _, histogram in samples for bucket in histogram.negative})
@@ -242,7 +242,7 @@ def _put_form(bits: BitWriter, one: Histogram, positive: Sequence[int], negative
 
 
 class _Window:
-    """Writes a float by what differs from the one before."""
+    """Encoder state for an XOR-encoded float."""
 
     def __init__(self, value: float) -> None:
         self._value = _bits(value)

@@ -1,4 +1,4 @@
-"""The index of a Prometheus block: its series, and where their chunks are."""
+"""Reads the index of a Prometheus block: its series and the locations of their chunks."""
 
 import struct
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ TOC_BYTES: Final = 52
 
 
 class ChunkPlace(NamedTuple):
-    """A chunk of a series: the times of its first and last sample, its file from 0, and where it begins there."""
+    """A chunk's first and last timestamp, its segment file (counted from 0) and its offset there."""
 
     first_time: int
     last_time: int
@@ -24,7 +24,7 @@ class ChunkPlace(NamedTuple):
 
 
 class IndexedSeries(NamedTuple):
-    """A series with its number, which tombstones refer to."""
+    """A series in the index, with the reference that tombstones use."""
 
     ref: int
     labels: Labels
@@ -32,10 +32,10 @@ class IndexedSeries(NamedTuple):
 
 
 def read_index(path: Path) -> Iterator[IndexedSeries]:
-    """Return the series of an index, versions 1 and 2, in its order.
+    """Yield the series of a version 1 or 2 index, in order.
 
     Raises:
-        DamagedError: it is none, or is damaged.
+        DamagedError: the file is not an index, or is corrupt.
 
     """
     data = map_file(path)
@@ -74,7 +74,7 @@ def _series(data: memoryview, version: int) -> Iterator[IndexedSeries]:
 
 
 def _symbols(data: memoryview, at: int, version: int) -> dict[int, str]:
-    """Return the texts by what refers to them: their number, in version 1 their place."""
+    """Return the symbols by reference: by sequence number, or by file offset in version 1."""
     decoder = Decoder(data, at + 4)
     symbols = {}
     for number in range(decoder.number(4)):

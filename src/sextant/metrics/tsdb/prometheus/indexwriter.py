@@ -19,7 +19,7 @@ Series = tuple[Labels, Sequence[ChunkPlace]]
 
 
 def write_index(path: Path, series: Sequence[Series]) -> None:
-    """Write the index of ``series``, which ascend by their labels, as do their chunks."""
+    """Write the index of ``series``, which must be sorted by labels, as must their chunks."""
     texts = sorted({text for labels, _ in series for pair in labels for text in pair}, key=str.encode)
     numbers = {text: number for number, text in enumerate(texts)}
     with create_file(path) as file:
@@ -54,7 +54,7 @@ def _write_section(file: BinaryIO, count: int, body: bytes) -> None:
 
 
 def _write_series(file: BinaryIO, series: Sequence[Series], numbers: dict[str, int]) -> NDArray[np.uint32]:
-    """Write the series and return their numbers: where they begin, in units of the alignment."""
+    """Write the series and return their references: their offsets divided by the alignment."""
     bodies = [_series_body(labels, chunks, numbers) for labels, chunks in series]
     sizes = np.array([len(body) for body in bodies], np.int64)
     joined = np.frombuffer(b"".join(bodies), np.uint8)
@@ -86,7 +86,7 @@ def _series_body(labels: Labels, chunks: Sequence[ChunkPlace], numbers: dict[str
 
 
 def _write_postings(file: BinaryIO, series: Sequence[Series], refs: NDArray[np.uint32]) -> tuple[int, int]:
-    """Write which series have which label, and return where that begins and where the table of it is."""
+    """Write the postings, and return their offset and that of the postings offset table."""
     members: dict[tuple[str, str], list[int]] = {("", ""): list(range(len(series)))}
     for place, (labels, _) in enumerate(series):
         for pair in labels:

@@ -1,4 +1,4 @@
-"""Takes the place of a Prometheus whose data directory is given: its samples become ours, its files are put aside."""
+"""Migration from a Prometheus data directory: imports its samples and moves its files aside."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -14,7 +14,7 @@ from sextant.metrics.tsdb.prometheus.walfiles import read_records
 from sextant.metrics.tsdb.prometheus.walrecords import LogContent
 
 ASIDE: Final = "prometheus.old"
-"""Where the files go when their samples are ours. It may be deleted."""
+"""The directory that Prometheus' files are moved to after the import. It may be deleted."""
 
 _LOGS: Final = ("wal", "wbl", "chunks_head", "queries.active")
 
@@ -32,7 +32,7 @@ def has_prometheus_log(directory: Path) -> bool:
 
 
 def read_log(directory: Path, report: Callable[[Damage], None]) -> LogContent:
-    """Return what a Prometheus had in memory: its logs, and the chunks of its head."""
+    """Read Prometheus' head data: its write-ahead logs and head chunks."""
 
     def report_record(text: str) -> None:
         report(Damage(str(directory / "wal"), 0, 0, text))
@@ -70,7 +70,7 @@ def put_log_aside(directory: Path) -> None:
 
 
 def _free(path: Path) -> Path:
-    """Return ``path``, or the same with a number behind it that is not there yet."""
+    """Return ``path``, with a numeric suffix if it already exists."""
     free, number = path, 1
     while free.exists():
         number += 1

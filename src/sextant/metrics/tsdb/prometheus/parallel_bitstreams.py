@@ -1,4 +1,4 @@
-"""Many streams of bits that are read, or written, in step."""
+"""Vectorized reading and writing of many bit streams in lockstep."""
 
 from typing import Final
 
@@ -13,12 +13,12 @@ PADDING: Final = 16
 
 
 def padded(data: bytes | memoryview) -> NDArray[np.uint8]:
-    """Return a copy with what reading beyond the end needs."""
+    """Return a copy with padding, so that reads may run past the end."""
     return np.frombuffer(b"".join((data, bytes(PADDING))), np.uint8)
 
 
 class Lanes:
-    """Reads streams that begin at the bits ``at`` of ``data``. ``who`` says which of them take part."""
+    """Reads many bit streams that start at the bit offsets ``at``. ``who`` selects the streams of each call."""
 
     def __init__(self, data: NDArray[np.uint8], at: Places) -> None:
         self._data = data
@@ -42,18 +42,18 @@ class Lanes:
         return words
 
     def take(self, who: Places, count: NDArray[np.int64] | int) -> Numbers:
-        """Return the next ``count`` bits of each, at most 64, and go on behind them."""
+        """Consume and return the next ``count`` bits of each stream, at most 64."""
         words = self.peek(who)
         self.at[who] += count
         return shifted(words, 64 - np.asarray(count, np.int64))
 
     def signed(self, who: Places, count: int) -> Places:
-        """Read a number as the original's ``varbit`` codes have it: the greatest is positive."""
+        """Read a signed number in Prometheus' ``varbit`` convention, where the largest magnitude is positive."""
         number = self.take(who, count).astype(np.int64)
         return number if count == 64 else np.where(number > 1 << (count - 1), number - (1 << count), number)
 
     def uvarint(self, who: Places) -> Numbers:
-        """Read numbers in groups of 7 bits, the lowest first; streams must be at whole bytes."""
+        """Read an unsigned varint from each stream. The streams must be byte-aligned."""
         result = np.zeros(len(who), np.uint64)
         left = np.arange(len(who))
         for shift in range(0, 70, 7):
@@ -76,7 +76,7 @@ def shifted(words: Numbers, count: NDArray[np.int64]) -> Numbers:
 
 
 class Fields:
-    """Collects fields of bits for many streams, then packs them. Fields are added in their order within each stream."""
+    """Collects bit fields for many streams and packs them. Each stream's fields must be added in order."""
 
     def __init__(self, streams: int) -> None:
         self._streams = streams
@@ -87,7 +87,7 @@ class Fields:
         self._parts.append((who, values.astype(np.uint64), np.broadcast_to(np.asarray(bits, np.int64), len(who))))
 
     def pack(self) -> tuple[bytes, Places]:
-        """Return all streams, each at whole bytes, and where they end."""
+        """Return the concatenated byte-aligned streams and their end offsets."""
         who = np.concatenate([part for part, _, _ in self._parts])
         order = np.argsort(who, kind="stable")
         values = np.concatenate([part for _, part, _ in self._parts])[order]
@@ -109,6 +109,6 @@ class Fields:
 
 
 def _combine(words: Numbers, at: Places, parts: Numbers) -> None:
-    """Put ``parts`` into the words at ``at``, which ascend."""
+    """OR ``parts`` into the words at the sorted indexes ``at``."""
     first = np.flatnonzero(np.append(True, at[1:] != at[:-1]))
     words[at[first]] |= np.bitwise_or.reduceat(parts, first)

@@ -1,4 +1,4 @@
-"""The float samples of log records, many records at once."""
+"""Bulk decoding of the float sample records in Prometheus' WAL."""
 
 from collections.abc import Sequence
 
@@ -10,11 +10,11 @@ from sextant.metrics.tsdb.prometheus.decoding import Decoder
 from sextant.metrics.tsdb.prometheus.parallel_bitstreams import PADDING, Lanes
 
 _HEAD_BYTES = 17
-"""The record's kind, then number and time of its first sample, from which the others are counted."""
+"""The record type, then the base series reference and timestamp that the samples are relative to."""
 
 
 def decode_samples(records: Sequence[bytes]) -> tuple[NDArray[np.int64], Times, Values]:
-    """Return the numbers of the series, the times and the values of records of the first form."""
+    """Decode version 1 sample records into series references, timestamps and values."""
     records = [record for record in records if len(record) > _HEAD_BYTES]
     if not records:
         return np.zeros(0, np.int64), np.zeros(0, np.int64), np.zeros(0)
@@ -32,7 +32,7 @@ def decode_samples(records: Sequence[bytes]) -> tuple[NDArray[np.int64], Times, 
 
 
 def _starts(data: NDArray[np.uint8], firsts: list[int], ends: list[int]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Return where each sample begins: two numbers of any length, then 8 bytes."""
+    """Return the offset of each sample, which consists of two varints and 8 bytes."""
     places = np.where(data < 0x80, np.arange(len(data)), len(data) - 1)
     behind = np.minimum.accumulate(places[::-1])[::-1] + 1
     following = (behind[np.minimum(behind, len(data) - 1)] + 8).tolist()
@@ -51,7 +51,7 @@ def _starts(data: NDArray[np.uint8], firsts: list[int], ends: list[int]) -> tupl
 
 
 class Counter:
-    """Reads number and time of sample after sample in records of the second form, which may have start times."""
+    """Reads each sample's series reference and timestamp in version 2 records, which may have start timestamps."""
 
     def __init__(self, decoder: Decoder) -> None:
         self._decoder = decoder

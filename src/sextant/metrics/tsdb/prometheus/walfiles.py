@@ -1,4 +1,4 @@
-"""Prometheus' write-ahead log: records in fragments, in pages of 32 KiB, in numbered files."""
+"""Reads Prometheus' WAL segments: records split into fragments, in pages of 32 KiB."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -71,7 +71,7 @@ def _read_file(path: Path, report: Callable[[Damage], None]) -> Iterator[bytes]:
 
 
 def _fragments(data: memoryview) -> Iterator[tuple[int, int]]:
-    """Return where each fragment begins, and how long it is, as far as their heads can be trusted."""
+    """Yield the offset and length of each fragment whose header is plausible."""
     at = 0
     while at + _HEAD_BYTES <= len(data):
         left = PAGE_BYTES - at % PAGE_BYTES

@@ -1,4 +1,4 @@
-"""What the records of Prometheus' write-ahead log say, as a head."""
+"""Replays the records of Prometheus' WAL into a head."""
 
 import struct
 from collections.abc import Callable, Iterable
@@ -23,13 +23,13 @@ from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram, ResetH
 from sextant.prometheus.model.labels import NAME, Labels
 
 MOST_WAITING_BYTES: Final = 32 << 20
-"""Records of samples that are read at once."""
+"""Bytes of sample records that are buffered and then decoded together."""
 
 _TYPES: Final = ("unknown", "counter", "gauge", "histogram", "gaugehistogram", "summary", "info", "stateset")
 
 
 class Kind(IntEnum):
-    """The first byte of a record."""
+    """The record type, which is the first byte of a record."""
 
     SERIES = 1
     SAMPLES = 2
@@ -60,7 +60,7 @@ class LogContent:
         self.metadata: dict[str, Metadata] = {}
         self._report = report
         self._refs: dict[int, int] = {}
-        """The head's number of each series, by the log's."""
+        """Maps the WAL's series references to the head's."""
         self._labels: dict[int, Labels] = {}
         self._waiting: list[bytes] = []
         self._waiting_bytes = 0
@@ -117,7 +117,7 @@ class LogContent:
         self._labels.update(found)
 
     def _add(self, numbers: NDArray[np.int64], times: Times, values: Values, histograms: dict[int, Histogram]) -> None:
-        """Put samples into the head, given by the log's numbers of series."""
+        """Add samples to the head, identified by the WAL's series references."""
         if not len(numbers):
             return
         unique, places = np.unique(numbers, return_inverse=True)
@@ -149,7 +149,7 @@ class LogContent:
             self._add(numbers, times, np.array(values), histograms)
 
     def add_chunks(self, chunks: Iterable[tuple[int, int, memoryview]]) -> None:
-        """Add chunks of the head, given with the log's numbers of their series and their encodings."""
+        """Add head chunks, each given as WAL series reference, encoding and data."""
         part: list[tuple[int, int, memoryview]] = []
         for number, encoding, data in chunks:
             if number in self._refs:

@@ -1,4 +1,4 @@
-"""Chunks of floats: differences of times, and values XORed with the one before. Many chunks at once."""
+"""Vectorized decoding of XOR (Gorilla) chunks: delta-of-delta timestamps and XORed values."""
 
 from typing import Final
 
@@ -10,13 +10,13 @@ from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.prometheus.parallel_bitstreams import Lanes, Numbers, Places
 
 _TIME_BITS: Final = {1: 14, 2: 17, 3: 20, 4: 64}
-"""How many bits a difference of differences takes, by the ones before it."""
+"""Bit widths of a timestamp's delta of deltas, by the number of leading one bits."""
 _START_BITS: Final = {1: 3, 2: 6, 3: 9, 4: 12, 5: 18, 6: 25, 7: 56, 8: 64}
 _JOINT_BITS: Final = {2: 13, 3: 20, 4: 64}
 
 
 class _Decoder:
-    """Chunks in step. Results are matrices with a row for each sample's number, so that a step writes in one place."""
+    """Decodes chunks in lockstep. Results have a row per sample index, so that each step writes contiguously."""
 
     def __init__(self, data: NDArray[np.uint8], starts: Places, counts: Places) -> None:
         self.lanes = Lanes(data, starts * 8)
@@ -25,7 +25,7 @@ class _Decoder:
         self.times = np.zeros((most, chunks), np.int64)
         self.bits = np.zeros((most, chunks), np.uint64)
         self.base = np.zeros(chunks, np.uint64)
-        """The value that the next one is compared with."""
+        """The previous value, which the next one is XORed with."""
         self._deltas = np.zeros(chunks, np.int64)
         self._leading = np.zeros(chunks, np.int64)
         self._significant = np.zeros(chunks, np.int64)
@@ -44,7 +44,7 @@ class _Decoder:
         self.bits[step, who] = self.base[who]
 
     def change(self, step: int, who: Places, is_new: NDArray[np.bool_]) -> None:
-        """Read the bits that differ; which they are is said anew, or is as before."""
+        """Read a value's XOR bits, with either a new or the previous window of significant bits."""
         new = who[is_new]
         self._leading[new] = self.lanes.take(new, 5).astype(np.int64)
         significant = self.lanes.take(new, 6).astype(np.int64)
@@ -62,10 +62,10 @@ class _Decoder:
 
 
 def decode_xor(data: NDArray[np.uint8], starts: Places, counts: Places) -> tuple[Times, Values]:
-    """Return the samples of all chunks in turn; ``starts`` is where each chunk's first time is.
+    """Decode XOR chunks. ``starts`` gives the offset of each chunk's first timestamp.
 
     Raises:
-        ValueError: a chunk does not hold its samples.
+        ValueError: a chunk is malformed.
 
     """
     reader = _Decoder(data, starts, counts)
@@ -82,9 +82,9 @@ def decode_xor(data: NDArray[np.uint8], starts: Places, counts: Places) -> tuple
 
 
 def decode_xor2(data: NDArray[np.uint8], starts: Places, counts: Places) -> tuple[Times, Values]:
-    """Do the same for chunks of the second form; ``starts`` is where each chunk's byte on start times is.
+    """Decode XOR2 chunks. ``starts`` gives the offset of each chunk's start timestamp header.
 
-    Start times are passed over.
+    Start timestamps are skipped.
     """
     reader = _Decoder(data, starts + 1, counts)
     lanes = reader.lanes
@@ -104,7 +104,7 @@ def decode_xor2(data: NDArray[np.uint8], starts: Places, counts: Places) -> tupl
 
 
 def _joint(reader: _Decoder, step: int, who: Places) -> None:
-    """Read a sample whose first bits say how both time and value change."""
+    """Read a sample whose control prefix covers both timestamp and value."""
     lanes = reader.lanes
     ones = _ones(lanes.peek(who), 5)
     lanes.at[who] += np.minimum(ones + 1, 5)
@@ -131,7 +131,7 @@ def _second_value(reader: _Decoder, step: int, who: Places) -> None:
 
 
 def _ones(head: Numbers, most: int) -> Places:
-    """Return how many ones each begins with, ``most`` at most."""
+    """Count the leading one bits of each word, up to a limit."""
     count = np.zeros(len(head), np.int64)
     for ones in range(1, most + 1):
         count += head >> np.uint64(64 - ones) == (1 << ones) - 1
@@ -139,7 +139,7 @@ def _ones(head: Numbers, most: int) -> Places:
 
 
 def _coded(lanes: Lanes, who: Places, sizes: dict[int, int]) -> Places:
-    """Read numbers whose sizes the ones before them tell; none is 0."""
+    """Read varbit numbers, whose width is given by a unary prefix. An empty prefix means 0."""
     most = max(sizes)
     ones = _ones(lanes.peek(who), most)
     lanes.at[who] += np.minimum(ones + 1, most)

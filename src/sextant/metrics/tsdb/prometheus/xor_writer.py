@@ -1,4 +1,4 @@
-"""Writes chunks of floats, many at once."""
+"""Vectorized encoding of XOR (Gorilla) chunks."""
 
 from typing import Final
 
@@ -8,11 +8,11 @@ from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.prometheus.parallel_bitstreams import Fields, Numbers, Places, shifted
 
 _TIME_BITS: Final = (14, 17, 20, 64)
-"""How many bits a difference of differences takes, by the ones before it."""
+"""Bit widths of a timestamp's delta of deltas, by the number of leading one bits."""
 
 
 def encode_xor(times: Times, values: Values, counts: Places) -> tuple[bytes, Places]:
-    """Return chunks of ``counts`` samples each, without the number of samples, and where they end."""
+    """Encode chunks of ``counts`` samples each, without their sample count headers. Also return their end offsets."""
     ends = np.cumsum(counts)
     first = ends - counts
     fields = Fields(len(counts))
@@ -53,7 +53,7 @@ def _put_difference(fields: Fields, who: Places, change: Places) -> None:
 
 
 def _put_value(fields: Fields, who: Places, difference: Numbers, leading: Places, significant: Places) -> None:
-    """Write differences of values; ``leading`` and ``significant`` say what each chunk's last window was."""
+    """Write XORed values. ``leading`` and ``significant`` hold each chunk's previous bit window."""
     is_same = difference == 0
     fields.put(who[is_same], np.zeros(int(is_same.sum()), np.uint64), 1)
     who, difference = who[~is_same], difference[~is_same]

@@ -1,1 +1,1 @@
-"""The write-ahead log: what restores a head after a restart."""
+"""The write-ahead log (WAL), from which the head is restored after a restart."""

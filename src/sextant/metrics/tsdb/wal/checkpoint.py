@@ -1,4 +1,4 @@
-"""What is remembered beside samples, exemplars and metadata, as one file that is written when a log goes."""
+"""The checkpoint of exemplars and metadata, written before a WAL file is deleted."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -20,11 +20,11 @@ from sextant.metrics.tsdb.wal.frames import (
 )
 
 TORN: Final = "the last record is not whole"
-"""What a crash may leave behind: the end of a log that nobody was told of."""
+"""The reason given for a torn write: an unacknowledged partial record left by a crash."""
 
 
 class LogWriter:
-    """Writes one file. What ``append`` took is in the system's hands at once, and on the disk after ``sync``."""
+    """Writes one WAL file. ``append`` hands data to the operating system, and ``sync`` makes it durable."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -33,7 +33,7 @@ class LogWriter:
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         self.size = 0
         self.is_broken = False
-        """Whether it failed to sync."""
+        """Whether a sync has failed."""
         self._synced = 0
         self._syncing = threading.Lock()
         try:
@@ -44,10 +44,10 @@ class LogWriter:
             raise
 
     def append(self, payloads: Sequence[bytes]) -> None:
-        """Write records, all of them or none.
+        """Append records, either all or none.
 
         Raises:
-            OSError: none is written, and the log can be written to as before.
+            OSError: nothing was written, and the file remains usable.
 
         """
         number = self._number
@@ -56,10 +56,10 @@ class LogWriter:
         self._number = number + len(payloads)
 
     def sync(self) -> None:
-        """Make durable what was written before this call; may be called in another thread.
+        """Make earlier writes durable. May be called from another thread.
 
         Raises:
-            OSError: what was written may be lost, and the next call would not tell: the log must be given up.
+            OSError: data may be lost, and a retry would not reveal it; the file must be abandoned.
 
         """
         with self._syncing:
@@ -95,7 +95,7 @@ class LogWriter:
 
 
 def read_log(path: Path, damages: list[Damage]) -> Iterator[Frame]:
-    """Return the whole frames of a file, and add what is damaged, missing or torn off at the end to ``damages``.
+    """Yield a WAL file's intact frames, and add corrupt, missing and torn regions to ``damages``.
 
     Raises:
         DamagedError: the file's header cannot be read.

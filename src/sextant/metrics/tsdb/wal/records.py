@@ -1,4 +1,4 @@
-"""What the log's frames say, as MessagePack arrays that begin with the kind. No I/O."""
+"""WAL records: MessagePack arrays whose first item is the record type."""
 
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
@@ -18,7 +18,7 @@ from sextant.prometheus.model.labels import Labels
 
 
 class Kind(IntEnum):
-    """The first item of a record."""
+    """The WAL record type."""
 
     SERIES = 1
     PANEL = 2
@@ -35,17 +35,17 @@ decode: Final = msgspec.msgpack.Decoder().decode
 
 
 def pack_numbers(numbers: NDArray[Any]) -> bytes:
-    """Return the numbers' lowest bytes, then the next ones, compressed."""
+    """Byte-shuffle an array and compress it with LZ4."""
     size = numbers.itemsize
     bytewise = numbers.view(np.uint8).reshape(-1, size).T.tobytes()
     return bytes(lz4.compress_block(bytewise, store_size=False))
 
 
 def unpack_numbers(data: bytes, count: int, dtype: type[np.generic]) -> NDArray[Any]:
-    """Return ``count`` numbers.
+    """Decode ``count`` numbers written by ``pack_numbers``.
 
     Raises:
-        ValueError: there are not as many in ``data``.
+        ValueError: ``data`` holds a different number.
 
     """
     size = np.dtype(dtype).itemsize
@@ -84,7 +84,7 @@ def panel_record(panel: int, refs: Refs, *, is_new: bool) -> bytes:
 def row_record(
     panel: int, number: int, time: int, values: Values, key: Values | None, histograms: Mapping[int, Histogram]
 ) -> bytes:
-    """Return the record of a panel's row; ``key`` is the row that it is compared with, None if it is such a row itself."""
+    """Encode one row of a column block, XORed with the key row ``key``. ``key`` is None for a key row."""
     bits = values.view(np.uint64)
     packed = pack_numbers(bits if key is None else bits ^ key.view(np.uint64))
     return _encode((Kind.ROW, panel, number, time, len(values), packed, plain_histograms(histograms)))

@@ -1,4 +1,4 @@
-"""From a log back to a head."""
+"""WAL replay, which rebuilds a head from a WAL file."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -22,7 +22,7 @@ from sextant.prometheus.model.labels import Labels
 
 @dataclass
 class Replayed:
-    """What a log held."""
+    """The result of replaying a WAL file."""
 
     head: Head = field(default_factory=Head)
     metadata: dict[str, Metadata] = field(default_factory=dict)
@@ -31,7 +31,7 @@ class Replayed:
 
 
 def replay(path: Path) -> Replayed:
-    """Read a log. What is damaged is told in the result; all that does not depend on it is there."""
+    """Replay a WAL file. Corruption is listed in the result, and all data independent of it is restored."""
     reader = _Reader()
     try:
         for frame in read_log(path, reader.result.damages):
@@ -51,7 +51,7 @@ class _Reader:
         self.result = Replayed()
         self._panels: dict[int, int] = {}
         self._keys: dict[int, tuple[int, Values]] = {}
-        """Of each panel the last row that was stored in full, with its number."""
+        """The last key row of each column block, with its row number."""
 
     def take(self, record: list[Any]) -> None:
         kind, *fields = record
