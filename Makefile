@@ -2,10 +2,11 @@ PY ?= python3
 BIN := .venv/bin
 NAME ?=
 WORKERS ?= 3
+PYTEST_FLAGS ?=
 # tests start hundreds of processes, each of which would compile its sources anew
 unexport PYTHONDONTWRITEBYTECODE
 .DEFAULT_GOAL := help
-.PHONY: help up down test check native bench docs
+.PHONY: help up down peers test check native bench docs
 
 help:            ## this list
 	@grep -E '^[a-z]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*##/\t/'
@@ -17,8 +18,11 @@ up: .venv/.stamp ## set up the environment and start the cluster in the backgrou
 down: .venv/.stamp ## stop the cluster and all its containers
 	$(BIN)/sextant down
 
+peers: .venv/.stamp ## install kubectl, helm, etcd, Prometheus and the other programs that tests run against
+	scripts/install_peers.sh $(BIN)/python
+
 test: .venv/.stamp ## every test; what this machine cannot run is skipped with a reason
-	$(BIN)/python -m pytest -q -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
+	$(BIN)/python -m pytest -q -n $(WORKERS) --dist loadgroup --no-loadscope-reorder $(PYTEST_FLAGS)
 
 check: .venv/.stamp ## format, lint, types, layers, budgets, docs
 	$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/lint-imports && $(BIN)/python -m pytest -q -m "not slow" tests/architecture tests/docs

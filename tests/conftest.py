@@ -1,10 +1,9 @@
 """Settings shared by all tests, and the fixtures of whole clusters, which start when a test asks for them.
 
-Property tests give the same examples every time, unless asked to explore.
+Property tests give the same examples every time, unless ``--hypothesis-profile explore`` is given.
 """
 
 import gc
-import os
 import re
 from functools import cache
 from pathlib import Path
@@ -20,11 +19,13 @@ from tests.support.stalls import steady_time
 
 __all__ = ["api_cluster", "kubectl", "latest_release", "node_cluster", "page", "pods", "release", "steady_time"]
 
+pytest_plugins = ["tests.support.skips"]
+
 SLOW_MACHINES = [HealthCheck.too_slow]
 
 settings.register_profile("fixed", derandomize=True, deadline=None, suppress_health_check=SLOW_MACHINES)
 settings.register_profile("explore", deadline=None, suppress_health_check=SLOW_MACHINES, print_blob=True)
-settings.load_profile(os.environ.get("SEXTANT_HYPOTHESIS", "fixed"))
+settings.load_profile("fixed")
 
 
 class GroupsInFiles(LoadScopeScheduling):

@@ -1,6 +1,6 @@
 """``kill -9`` of agent, runtime and monitors while pods come and go: no container is lost, nothing is left.
 
-``SEXTANT_KILLS=200`` is the long form.
+``SEXTANT_EFFORT`` asks for more kills.
 """
 
 import contextlib
@@ -29,8 +29,9 @@ from tests.support.clusters import (
     network_namespace,
     until,
 )
+from tests.support.effort import scaled
 
-KILLS = int(os.environ.get("SEXTANT_KILLS", "3"))
+KILLS = scaled(3)
 
 pytestmark = [*needs_node, *needs_kubectl, pytest.mark.timeout(300 + 30 * KILLS)]
 

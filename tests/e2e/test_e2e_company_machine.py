@@ -1,12 +1,11 @@
 """A node on a machine as companies hand them out: with Docker's firewall, systemd-resolved and a registry of their own.
 
-The machine is a network and a mount namespace, without a way out. SEXTANT_EVERYDAY=1 runs the tests.
+The machine is a network and a mount namespace, without a way out. SEXTANT_LONG=1 runs the tests.
 """
 
 import json
 import os
 import shlex
-import shutil
 import subprocess
 import sys
 from base64 import b64encode
@@ -17,6 +16,8 @@ from typing import Any
 import pytest
 
 from tests.support.clusters import CHECKOUT, IMAGE, Cluster, Kubectl, Lines, needs_kubectl, needs_node, until
+from tests.support.effort import long_test
+from tests.support.peers import needs_peer
 
 PYTHON = "/usr/bin/python3"
 MACHINE = """
@@ -72,8 +73,8 @@ pytestmark = [
     *needs_kubectl,
     *needs_node,
     pytest.mark.timeout(300),
-    pytest.mark.skipif("SEXTANT_EVERYDAY" not in os.environ, reason="takes minutes: SEXTANT_EVERYDAY=1 runs it"),
-    pytest.mark.skipif(not shutil.which("iptables") or not shutil.which(PYTHON), reason=f"needs iptables and {PYTHON}"),
+    long_test,
+    needs_peer("iptables", PYTHON),
 ]
 
 

@@ -1,7 +1,7 @@
 """The public CSI hostpath driver and its registrar, in a pod as their manifests have them.
 
-``SEXTANT_HOSTPATHPLUGIN`` and ``SEXTANT_CSI_NODE_DRIVER_REGISTRAR`` name the static programs, and ``SEXTANT_CSI_PROVISIONER``
-the external provisioner. The test does the work of the attacher. The driver refuses calls that come out of order.
+The peers are hostpathplugin and csi-node-driver-registrar, both static, and csi-provisioner.
+The test does the work of the attacher. The driver refuses calls that come out of order.
 """
 
 import asyncio
@@ -18,12 +18,12 @@ from sextant.node.volumes.csi import KUBELET_ROOT
 from sextant.wire.grpc import GrpcChannel
 from sextant.wire.grpc.stubs import Stub
 from tests.support.clusters import IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, own_namespace, until
-from tests.support.registries import peer
+from tests.support.peers import needs_peer, peer
 
 pytestmark = [
     *needs_node,
     *needs_kubectl,
-    pytest.mark.skipif("SEXTANT_HOSTPATHPLUGIN" not in os.environ, reason="set SEXTANT_HOSTPATHPLUGIN"),
+    needs_peer("hostpathplugin"),
     pytest.mark.xdist_group("node-cluster"),
     pytest.mark.timeout(600),
 ]

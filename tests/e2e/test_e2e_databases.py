@@ -1,13 +1,12 @@
 """Redis and PostgreSQL on claims keep every acknowledged write through restarts of the cluster and kills of its processes.
 
 Both are this machine's own programs, mounted into the pods. Redis only writes snapshots, so it loses what it has unless it is
-either left running or asked to end. SEXTANT_ROUNDS=20 runs the test.
+either left running or asked to end.
 """
 
 import json
 import os
 import select
-import shutil
 import signal
 import subprocess
 import sys
@@ -30,9 +29,11 @@ from tests.support.clusters import (
     network_namespace,
     until,
 )
+from tests.support.effort import long_test, scaled
+from tests.support.peers import find_peer
 
-ROUNDS = int(os.environ.get("SEXTANT_ROUNDS", "0"))
-REDIS = os.environ.get("SEXTANT_REDIS_SERVER") or shutil.which("redis-server") or ""
+ROUNDS = scaled(20)
+REDIS = find_peer("redis-server") or ""
 POSTGRES = next((path.parent for path in Path("/usr/lib/postgresql").glob("*/bin/initdb")), None)
 VICTIMS = ("node", "control-plane", "supervisor", "postgres", "redis", "postgres monitor", "redis monitor")
 ADDRESSES = {"redis": "10.96.0.51", "postgres": "10.96.0.52"}
@@ -45,7 +46,7 @@ exec {POSTGRES}/postgres -D db -h '*' -k /tmp
 pytestmark = [
     *needs_kubectl,
     *needs_node,
-    pytest.mark.skipif(not ROUNDS, reason="takes minutes: SEXTANT_ROUNDS=20 runs it"),
+    long_test,
     pytest.mark.skipif(not REDIS or not POSTGRES, reason="redis-server or PostgreSQL is not installed"),
 ]
 

@@ -1,4 +1,4 @@
-"""The command on an ordinary day: restarts, full disks, proxies, other programs' files. SEXTANT_EVERYDAY=1 runs the tests."""
+"""The command on an ordinary day: restarts, full disks, proxies, other programs' files. SEXTANT_LONG=1 runs the tests."""
 
 import json
 import os
@@ -11,6 +11,7 @@ import pytest
 
 from sextant.foundation import yamlio
 from tests.support.clusters import Cluster, needs_node, until
+from tests.support.effort import long_test
 
 SEXTANT = [sys.executable, "-m", "sextant"]
 MACHINE = (
@@ -20,7 +21,7 @@ MACHINE = (
 pytestmark = [
     *needs_node,
     pytest.mark.timeout(300),
-    pytest.mark.skipif("SEXTANT_EVERYDAY" not in os.environ, reason="takes minutes: SEXTANT_EVERYDAY=1 runs it"),
+    long_test,
 ]
 
 

@@ -1,12 +1,12 @@
 """The package as users install it, outside of the checkout, with the newest and with the lowest versions of its dependencies.
 
-A new release of a dependency that breaks something is noticed here. ``SEXTANT_INSTALL=full`` runs all unit tests there, not some.
+A new release of a dependency that breaks something is noticed here.
+With ``SEXTANT_EFFORT`` above 1 all unit tests run there, not some.
 """
 
 import importlib.util
 import os
 import re
-import shutil
 import subprocess
 import sys
 import tomllib
@@ -17,10 +17,11 @@ import pytest
 
 from sextant.testing.ports import free_port
 from tests.support.demos import ROOT
+from tests.support.effort import EFFORT, long_test
+from tests.support.peers import needs_peer
 
 # an environment may be made without pip
 PIP_PYTHON = sys.executable if importlib.util.find_spec("pip") else str(Path(sys.base_prefix) / "bin" / "python3")
-EXTENT = os.environ.get("SEXTANT_INSTALL")
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 TEST_TOOLS = ("pytest", "hypothesis", "hpack", "grpcio", "kubernetes")
 QUICK = [
@@ -38,7 +39,7 @@ MANIFEST = '{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"},
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(1500),
-    pytest.mark.skipif(EXTENT is None, reason="downloads packages: SEXTANT_INSTALL=1 runs it"),
+    long_test,
 ]
 
 
@@ -62,7 +63,9 @@ class Installed:
         assert done.returncode == 0, done.stderr
 
     def run(self, *words: str, stdin: str = "") -> str:
-        done = subprocess.run(words, input=stdin, capture_output=True, text=True, check=False, cwd=ROOT)
+        # The peers' Python packages suit the locked versions only.
+        env = os.environ | {"SEXTANT_PEERS": str(self.root / "no-peers")}
+        done = subprocess.run(words, input=stdin, capture_output=True, text=True, check=False, cwd=ROOT, env=env)
         assert done.returncode == 0, f"{' '.join(words)}\n{done.stdout[-5000:]}{done.stderr[-5000:]}"
         return done.stdout
 
@@ -93,12 +96,12 @@ def works(installed: Installed, data: Path) -> None:
         assert installed.run(sextant, *kubeconfig, "get", "configmap", "a", "-o", "jsonpath={.data.b}") == "c"
     finally:
         installed.run(sextant, "down", *where)
-    chosen = ["tests/unit"] if EXTENT == "full" else QUICK
+    chosen = ["tests/unit"] if EFFORT > 1 else QUICK
     pytest_words = ["-m", "pytest", "-q", "-m", "not slow", "-p", "no:cacheprovider"]
     assert "passed" in installed.run(installed.python, *pytest_words, *chosen)
 
 
-@pytest.mark.skipif(shutil.which("git") is None, reason="git is not installed")
+@needs_peer("git")
 def test_a_git_url_with_the_newest_dependencies(environment: Installed, tmp_path: Path) -> None:
     environment.pip(f"git+{ROOT.as_uri()}", *tools())
     works(environment, tmp_path / "data")

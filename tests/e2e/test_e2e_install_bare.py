@@ -16,6 +16,8 @@ import pytest
 
 from tests.support.clusters import until
 from tests.support.demos import ROOT, demos, matches
+from tests.support.effort import LONG, LONG_REASON
+from tests.support.peers import PEERS
 
 PACKAGES = "python3,python3-pip,make,curl,ca-certificates"
 PROGRAMS = ("debootstrap", "slirp4netns", "unshare", "chroot")
@@ -36,8 +38,8 @@ exec chroot . /bin/bash /root/first-screen.sh
 
 
 def why_not() -> str:
-    if os.environ.get("SEXTANT_INSTALL") is None:
-        return "makes a Debian and downloads packages: SEXTANT_INSTALL=1 runs it"
+    if not LONG:
+        return LONG_REASON
     if sys.platform != "linux" or os.geteuid() != 0:
         return "needs root on Linux"
     missing = [name for name in PROGRAMS if shutil.which(name) is None]
@@ -50,9 +52,9 @@ pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.skipif(bool(why_no
 
 @pytest.fixture
 def debian(tmp_path: Path) -> Iterator[Path]:
-    """A Debian with the checkout in it. $SEXTANT_DEBIAN names one to copy in place of making it."""
+    """A Debian with the checkout in it. The folder ``bookworm`` of the peers is copied if it exists."""
     root = tmp_path / "debian"
-    if made := os.environ.get("SEXTANT_DEBIAN"):
+    if (made := PEERS / "bookworm").is_dir():
         subprocess.run(["cp", "-a", "--reflink=auto", made, root], check=True)
     else:
         words = ["debootstrap", "--variant=minbase", f"--include={PACKAGES}", "bookworm", str(root)]

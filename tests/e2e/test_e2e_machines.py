@@ -1,7 +1,6 @@
 """Three machines, each a network namespace. ``SEXTANT_LONG=1`` also cuts one off and renews certificates."""
 
 import json
-import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -27,6 +26,7 @@ from tests.support.clusters import (
     network_namespace,
     until,
 )
+from tests.support.effort import LONG, long_test
 
 pytestmark = [*needs_node, *needs_kubectl, pytest.mark.timeout(900)]
 
@@ -87,11 +87,11 @@ def test_machines_join_and_their_pods_reach_each_other(machines: list[Cluster], 
     assert int(kubectl.ok("exec p3 -- sh -c", f"timeout 20 wget -qO- {addresses[0]}/big | wc -c")) == 1 << 20
     until(lambda: served_by(kubectl) == {"p1", "p2", "p3"}, 60)
     kubectl.ok("exec p3 -- nc -w 10 kubernetes 443 -e true")
-    if os.environ.get("SEXTANT_LONG"):
+    if LONG:
         cut_off_and_bring_back(kubectl, third)
 
 
-@pytest.mark.skipif(not os.environ.get("SEXTANT_LONG"), reason="takes minutes: set SEXTANT_LONG=1")
+@long_test
 def test_a_running_node_renews_its_certificates(machines: list[Cluster], tmp_path: Path) -> None:
     first, second, _ = machines
     succeed(first, "up", "--detach", "--only", "node", "--node-name", "n1", "--advertise-address", "192.0.2.1")

@@ -1,4 +1,4 @@
-"""The example shop with injected sidecars on a real node. ``SEXTANT_MESH_SHOP=1`` adds the longer tests."""
+"""The example shop with injected sidecars on a real node. ``SEXTANT_LONG=1`` adds the longer tests."""
 
 import json
 import os
@@ -15,6 +15,7 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.mesh.ca.authority import Authority
 from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
+from tests.support.effort import long_test
 from tests.support.meshes import TokenIssuer, needs_envoy, obj, settings
 
 pytestmark = [
@@ -24,7 +25,6 @@ pytestmark = [
     pytest.mark.timeout(600),
     pytest.mark.xdist_group("mesh-shop"),
 ]
-longer = pytest.mark.skipif(not os.environ.get("SEXTANT_MESH_SHOP"), reason="set SEXTANT_MESH_SHOP=1")
 EXAMPLE = CHECKOUT / "examples" / "mesh-shop"
 PATIENCE = 90
 FETCH = (
@@ -120,7 +120,7 @@ def test_canary_strict_mtls_and_authorization(shop):
     )
 
 
-@longer
+@long_test
 def test_faults_retries_mirrors_and_circuit_breaking(shop):
     to = "route: [{destination: {host: cart}}]"
     rules = (
@@ -147,7 +147,7 @@ def test_faults_retries_mirrors_and_circuit_breaking(shop):
         until(lambda: call(shop, "cart", "x-delay: 1", 6, "&").keys() == {"cart", "503"}, PATIENCE)
 
 
-@longer
+@long_test
 def test_the_tools_reach_envoys_admin_port(shop):
     def tool(words):
         return shop.cluster.run([sys.executable, "-m", "sextant", "mesh", *words.split()])
@@ -157,7 +157,7 @@ def test_the_tools_reach_envoys_admin_port(shop):
     assert "server.live: 1" in tool("envoy-stats deploy/cart -n shop").lines
 
 
-@longer
+@long_test
 def test_tokens(shop):
     issuer, cart = TokenIssuer(), "selector: {matchLabels: {app: cart}}"
     keys = obj(
@@ -172,7 +172,7 @@ def test_tokens(shop):
             assert call(shop, "cart", f"authorization: {signer.bearer()['authorization']}") == {answer: 1}
 
 
-@longer
+@long_test
 def test_ingress_with_tls(shop):
     authority, address = Authority.create("tests", SystemClock().now()), door(shop)
     pair = authority.issue([address], SystemClock().now())
@@ -185,7 +185,7 @@ def test_ingress_with_tls(shop):
     until(lambda: "frontend" in fetch(shop, f"https://{address}/", authority.roots).out, PATIENCE)
 
 
-@longer
+@long_test
 def test_egress_is_open_then_closed_then_led_through_a_gateway(shop, tmp_path):
     (tmp_path / "index.html").write_text("outside\n")
     entry = obj(
@@ -219,7 +219,7 @@ def test_egress_is_open_then_closed_then_led_through_a_gateway(shop, tmp_path):
             )
 
 
-@longer
+@long_test
 def test_no_request_fails_while_the_control_plane_is_killed_and_certificates_rotate(shop):
     certificates = set()
 

@@ -19,6 +19,7 @@ import pytest
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import lock_holder
 from tests.support.clusters import CHECKOUT, IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, until, why_no_node
+from tests.support.effort import long_test
 
 USER = "daemon"
 BECOME = ["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups"]
@@ -192,7 +193,7 @@ def test_down_leaves_no_process_and_no_mount(web: Kubectl) -> None:
 
 
 @pytest.mark.timeout(400)
-@pytest.mark.skipif("SEXTANT_EVERYDAY" not in os.environ, reason="takes minutes: SEXTANT_EVERYDAY=1 runs it")
+@long_test
 def test_files_of_a_pods_own_user_are_backed_up_and_forgotten(web: Kubectl) -> None:
     cluster, backup = web.cluster, str(web.cluster.root / "backup.tar.gz")
     cluster.stop()

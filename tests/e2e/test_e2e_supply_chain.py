@@ -7,13 +7,12 @@ from pathlib import Path
 import pytest
 
 from tests.support.clusters import CHECKOUT, Cluster, needs_node, network_namespace
+from tests.support.effort import long_test
 
 pytestmark = [
     *needs_node,
     pytest.mark.timeout(1800),
-    pytest.mark.skipif(
-        not os.environ.get("SEXTANT_SUPPLY_CHAIN"), reason="takes minutes: SEXTANT_SUPPLY_CHAIN=1 runs it"
-    ),
+    long_test,
 ]
 
 

@@ -1,15 +1,12 @@
 """Objects generated from published definitions are judged as kube-apiserver judges them.
 
-``SEXTANT_KUBE_APISERVER`` names the program, ``SEXTANT_DEFINITIONS`` a folder of YAML files with CustomResourceDefinitions.
+The CustomResourceDefinitions are the YAML files in the folder ``crds`` of the outside test data.
 """
 
 import asyncio
-import os
 import random
 import re
-import shutil
 from collections import Counter
-from pathlib import Path
 
 import orjson
 import pytest
@@ -20,10 +17,12 @@ from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.foundation import yamlio
 from sextant.testing.kube_apiserver import SEXTANT, Commands, started
 from tests.support.apiservers import bare_cluster, eventually
+from tests.support.effort import scaled
+from tests.support.peers import SHARED_DATA, find_peer, needs_peer
 
-APISERVER = os.environ.get("SEXTANT_KUBE_APISERVER") or shutil.which("kube-apiserver")
-DEFINITIONS = os.environ.get("SEXTANT_DEFINITIONS")
-OBJECTS = int(os.environ.get("SEXTANT_OBJECTS", "2000"))
+APISERVER = find_peer("kube-apiserver")
+DEFINITIONS = SHARED_DATA / "crds"
+OBJECTS = scaled(2000)
 TEXTS = ["", "a", "b", "*", "/", "/a/../b", "a.example", "*.a.example", "a.example/b", "0s", "5s", "1h", "192.0.2.1"]
 TEXTS += ["192.0.2.0/24", "2001:db8::1", "https://a.example/b", "unix:///a", "80", "1:1", "2030-01-01T00:00:00Z"]
 
@@ -106,10 +105,11 @@ async def differences(clients, kinds, count):
     return found, seen
 
 
-@pytest.mark.skipif(not (APISERVER and DEFINITIONS), reason="needs SEXTANT_KUBE_APISERVER and SEXTANT_DEFINITIONS")
+@needs_peer("kube-apiserver")
+@pytest.mark.skipif(not DEFINITIONS.is_dir(), reason=f"no CustomResourceDefinitions in {DEFINITIONS}")
 @pytest.mark.timeout(1800)
 async def test_generated_objects_are_judged_alike(tmp_path):
-    documents = [one for file in sorted(Path(DEFINITIONS).glob("*.yaml")) for one in yamlio.load_all(file.read_bytes())]
+    documents = [one for file in sorted(DEFINITIONS.glob("*.yaml")) for one in yamlio.load_all(file.read_bytes())]
     definitions = [one for one in documents if one and one["kind"] == "CustomResourceDefinition"]
     async with bare_cluster() as ours, started(Commands([APISERVER], SEXTANT.etcd), tmp_path) as theirs:
         clients = ours.client(), theirs.client

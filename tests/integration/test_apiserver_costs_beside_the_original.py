@@ -1,9 +1,7 @@
-"""Common expressions cost no more than in the kube-apiserver of ``SEXTANT_KUBE_APISERVER``.
+"""Common expressions cost no more than in the real kube-apiserver.
 
 Those that are known to cost more are named in docs/reference/apiserver.md.
 """
-
-import os
 
 import pytest
 
@@ -13,8 +11,9 @@ from sextant.apimachinery.cel.types import DYN
 from sextant.apimachinery.status import StatusError
 from sextant.testing.kube_apiserver import SEXTANT, Commands, started
 from tests.support.apiservers import CLOCK
+from tests.support.peers import find_peer, needs_peer
 
-APISERVER = os.environ.get("SEXTANT_KUBE_APISERVER")
+APISERVER = find_peer("kube-apiserver")
 LABELS = {f"key-{number:016}": "value" for number in range(20)}
 ROOM = 20_000
 # Costs all of the limit but about ROOM, and 1 more for every ten characters of the padding.
@@ -79,7 +78,7 @@ async def room_left(client, name):
     return low
 
 
-@pytest.mark.skipif(not APISERVER, reason="needs SEXTANT_KUBE_APISERVER")
+@needs_peer("kube-apiserver")
 @pytest.mark.timeout(600)
 async def test_nothing_is_dearer(tmp_path):
     async with started(Commands([APISERVER], SEXTANT.etcd), tmp_path) as theirs:

@@ -1,14 +1,12 @@
 """Programs written for the original, on our API server: helm, a controller-runtime operator, the original's controllers.
 
-``SEXTANT_HELM``, ``SEXTANT_KUBE_CONTROLLER_MANAGER`` and ``SEXTANT_KUBE_SCHEDULER`` name programs that are not on the path;
-``SEXTANT_INTEROP_GO=1`` lets the operator be built, from modules on the network.
+``SEXTANT_LONG=1`` lets the operator be built, from modules on the network.
 """
 
 import asyncio
 import contextlib
 import json
 import os
-import shutil
 
 import pytest
 
@@ -18,10 +16,11 @@ from sextant.foundation.clock import SystemClock
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.ports import free_port
 from tests.support.go_programs import built
+from tests.support.peers import find_peer, needs_peer
 
-HELM = os.environ.get("SEXTANT_HELM") or shutil.which("helm")
-CONTROLLERS = os.environ.get("SEXTANT_KUBE_CONTROLLER_MANAGER") or shutil.which("kube-controller-manager")
-SCHEDULER = os.environ.get("SEXTANT_KUBE_SCHEDULER") or shutil.which("kube-scheduler")
+HELM = find_peer("helm")
+CONTROLLERS = find_peer("kube-controller-manager")
+SCHEDULER = find_peer("kube-scheduler")
 CLOCK = SystemClock()
 
 
@@ -54,7 +53,7 @@ async def until(condition, seconds=40):
     return answer
 
 
-@pytest.mark.skipif(HELM is None, reason="no helm on this machine (SEXTANT_HELM names one)")
+@needs_peer("helm")
 async def test_helm_installs_upgrades_rolls_back_and_uninstalls(tmp_path):
     async with Cluster(ClusterOptions(listen=True)) as cluster:
         places = {f"HELM_{name}_HOME": str(tmp_path / name) for name in ("CACHE", "CONFIG", "DATA")}
@@ -77,7 +76,7 @@ async def test_helm_installs_upgrades_rolls_back_and_uninstalls(tmp_path):
         assert left["items"] == []
 
 
-@pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not installed")
+@needs_peer("curl")
 async def test_curl_hears_why_its_body_is_refused(tmp_path):
     body = tmp_path / "body"
     body.write_bytes(b"{" + b" " * 200_000 + b"}")
@@ -94,10 +93,7 @@ SELECTOR = {"matchLabels": {"app": "web"}}
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(
-    CONTROLLERS is None, reason="no kube-controller-manager (SEXTANT_KUBE_CONTROLLER_MANAGER names one)"
-)
-@pytest.mark.skipif(SCHEDULER is None, reason="no kube-scheduler (SEXTANT_KUBE_SCHEDULER names one)")
+@needs_peer("kube-controller-manager", "kube-scheduler")
 async def test_the_originals_controllers_and_scheduler_do_all_the_work(tmp_path):
     """Only the provisioner of local volumes is ours: to them it is one like any other."""
     own = ("local-volume-provisioner",)

@@ -1,6 +1,6 @@
 """Kubernetes' own Go clients, told to speak protobuf and nothing else.
 
-``SEXTANT_INTEROP_GO=1`` lets the program be built, from modules on the network.
+``SEXTANT_LONG=1`` lets the program be built, from modules on the network.
 """
 
 import asyncio

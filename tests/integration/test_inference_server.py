@@ -4,7 +4,6 @@ import asyncio
 import gzip
 import json
 import math
-import os
 import sys
 from collections import Counter
 from pathlib import Path
@@ -17,6 +16,7 @@ from sextant.addons.inference.protocol.grpc import SERVICE
 from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError, Status
 from tests.support.onnxmodels import echo, factor_of, put, question, serving, times
+from tests.support.peers import PEERS
 from tests.support.waits import becomes
 
 INFER = "/v2/models/m/infer"
@@ -123,18 +123,17 @@ async def test_a_canary_gets_its_share_and_the_page_shows_it(models, page, tmp_p
     assert [*cells[:3], *cells[-3:]] == ["m", "10", "30 %", "30", "0", "0"]
 
 
+TRITON_PYTHON = PEERS / "tritonclient" / "bin" / "python"
+
+
 @pytest.mark.slow
-@pytest.mark.skipif(
-    "SEXTANT_TRITON_PYTHON" not in os.environ, reason="SEXTANT_TRITON_PYTHON names no Python with tritonclient"
-)
+@pytest.mark.skipif(not TRITON_PYTHON.exists(), reason=f"tritonclient is not installed for {TRITON_PYTHON}")
 async def test_tritonclient_over_both_protocols(models):
     for element in ("bool", "uint8", "int16", "uint64", "float16", "double", "string"):
         put(models / f"{element}.onnx", echo(element))
     async with serving(model_repository=str(models), model_control_mode="explicit", load_model=("*",)) as server:
         program = Path(__file__).with_name("tritonclient_program.py")
-        client = await asyncio.create_subprocess_exec(
-            os.environ["SEXTANT_TRITON_PYTHON"], program, server.url.removeprefix("http://")
-        )
+        client = await asyncio.create_subprocess_exec(TRITON_PYTHON, program, server.url.removeprefix("http://"))
         assert await client.wait() == 0
 
 

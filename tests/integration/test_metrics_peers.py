@@ -1,8 +1,7 @@
-"""Beside a real Prometheus on the same target, and with the programs of its family. SEXTANT_METRICS_SECONDS sets how long."""
+"""Beside a real Prometheus on the same target, and with the programs of its family."""
 
 import json
 import math
-import os
 import subprocess
 import sys
 from itertools import product
@@ -11,9 +10,11 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.clusters import until
-from tests.support.metrics_servers import CLOCK, OURS, Shop, exposing, job, peer, running, server
+from tests.support.effort import LONG, LONG_REASON, scaled
+from tests.support.metrics_servers import CLOCK, OURS, Shop, exposing, job, running, server
+from tests.support.peers import peer
 
-SECONDS = int(os.environ.get("SEXTANT_METRICS_SECONDS", "0"))
+SECONDS = scaled(30)
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(SECONDS + 1500), pytest.mark.xdist_group("metrics-peers")]
 
 RULES = """\
@@ -95,8 +96,8 @@ def output(*command, **options):
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory):
-    if not SECONDS:
-        pytest.skip("takes minutes: set SEXTANT_METRICS_SECONDS to 30 or more")
+    if not LONG:
+        pytest.skip(LONG_REASON)
     prometheus, root, shop = peer("prometheus"), tmp_path_factory.mktemp("beside"), Shop()
     (root / "rules.yml").write_text(RULES)
 

@@ -3,7 +3,6 @@
 import asyncio
 import os
 import re
-import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -11,10 +10,8 @@ import orjson
 import pytest
 
 from sextant.foundation.clock import SystemClock
+from tests.support.runtimes import IMAGE, Cri, CRICallError, needs_containers, runtime
 from tests.support.waits import until
-
-sys.path.insert(0, str(Path(__file__).parent))
-from runtime_harness import IMAGE, Cri, CRICallError, needs_containers, runtime
 
 pytestmark = needs_containers
 

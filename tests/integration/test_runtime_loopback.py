@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import socket
 import struct
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,9 +14,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.programs import output_of
 from sextant.runtime.net.netns import open_socket
 from sextant.testing.ports import free_port
-
-sys.path.insert(0, str(Path(__file__).parent))
-from runtime_harness import config_for, needs_containers, runtime
+from tests.support.runtimes import config_for, needs_containers, runtime
 
 pytestmark = needs_containers
 

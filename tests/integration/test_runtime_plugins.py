@@ -27,14 +27,13 @@ from sextant.runtime.server import RuntimeServer
 from sextant.runtime.system.mounts import unmount
 from sextant.testing import runtime_conformance as kit
 from sextant.wire.grpc.stubs import Stub
-
-sys.path.insert(0, str(Path(__file__).parent))
-from runtime_harness import busybox_archive, config_for, needs_containers, runtime
+from tests.support.peers import find_peer
+from tests.support.runtimes import busybox_archive, config_for, needs_containers, runtime
 
 pytestmark = needs_containers
 
 EXAMPLE = runpy.run_path(str(Path(__file__).parents[2] / "examples/runtime-plugins/edge_plugins.py"))
-SHIM = os.environ.get("SEXTANT_SHIM") or shutil.which("containerd-shim-runc-v2")
+SHIM = find_peer("containerd-shim-runc-v2")
 
 
 def registry_of(*factories: Factory) -> Registry:

@@ -3,7 +3,6 @@
 import shutil
 import socket
 import subprocess
-import sys
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
@@ -14,9 +13,8 @@ from sextant.foundation.clock import SystemClock
 from sextant.testing.ports import free_port
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
-
-sys.path.insert(0, str(Path(__file__).parent))
-from runtime_harness import Cri, CRICallError, busybox_archive, needs_containers, runtime
+from tests.support.peers import needs_peer
+from tests.support.runtimes import Cri, CRICallError, busybox_archive, needs_containers, runtime
 
 pytestmark = needs_containers
 needs_registry = pytest.mark.skipif(
@@ -83,7 +81,7 @@ async def test_an_image_that_another_tool_pushed_runs(cri: Cri, registry: str, t
     assert caught.value.code == "NotFound"
 
 
-@pytest.mark.skipif(not shutil.which("skopeo"), reason="needs skopeo")
+@needs_peer("skopeo")
 async def test_a_docker_archive_is_imported_with_its_tags(cri: Cri, tmp_path: Path) -> None:
     source, target = busybox_archive(tmp_path / "image.tar"), tmp_path / "docker.tar"
     argv = ["skopeo", "copy", "--quiet", f"oci-archive:{source}", f"docker-archive:{target}:docker.local/box:7"]

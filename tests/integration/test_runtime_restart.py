@@ -14,10 +14,8 @@ import pytest
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import SystemClock
 from sextant.wire.http.messages import TransportError
+from tests.support.runtimes import Cri, CRICallError, busybox_archive, config_for, needs_containers, runtime
 from tests.support.waits import until
-
-sys.path.insert(0, str(Path(__file__).parent))
-from runtime_harness import Cri, CRICallError, busybox_archive, config_for, needs_containers, runtime
 
 pytestmark = needs_containers
 

@@ -2,7 +2,6 @@
 
 import asyncio
 import struct
-import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -14,9 +13,7 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import UpgradeRefusedError, WebSocket
-
-sys.path.insert(0, str(Path(__file__).parent))
-from runtime_harness import Cri, CRICallError, needs_containers, runtime
+from tests.support.runtimes import Cri, CRICallError, needs_containers, runtime
 
 pytestmark = needs_containers
 

@@ -1,7 +1,7 @@
-"""Images of real builders unpack to the same trees as in containerd, attribute by attribute: ``SEXTANT_TREES=1``.
+"""Images of real builders unpack to the same trees as in containerd, attribute by attribute.
 
-Needs containerd, ctr and skopeo; a builder that is missing is skipped. ``SEXTANT_TREES=DIRECTORY`` also compares the
-archives ``*.tar`` there. All programs run in a network of their own.
+Needs containerd, ctr and skopeo; a builder that is missing is skipped. The archives ``images/*.tar`` of the outside
+test data are compared too. All programs run in a network of their own.
 """
 
 import hashlib
@@ -23,10 +23,10 @@ from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import ImageStore
 from sextant.runtime.system.records import RecordStore
 from tests.support.clusters import needs_node, network_namespace, until
-from tests.support.registries import peer
+from tests.support.effort import long_test
+from tests.support.peers import peer, shared_files
 
-WANTED = os.environ.get("SEXTANT_TREES", "")
-pytestmark = [*needs_node, pytest.mark.skipif(not WANTED, reason="set SEXTANT_TREES=1"), pytest.mark.timeout(900)]
+pytestmark = [*needs_node, long_test, pytest.mark.timeout(900)]
 
 BASE, NAME = "localhost:5000/base:1", "example.test/made:1"
 NET_RAW = "\x01\0\0\x02\0\x20" + "\0" * 14
@@ -227,6 +227,6 @@ async def test_odd(name, run, tmp_path):
     await compare(tmp_path / "image.tar", tmp_path, run)
 
 
-@pytest.mark.parametrize("archive", sorted(Path(WANTED).resolve().glob("*.tar")), ids=lambda path: path.name)
+@pytest.mark.parametrize("archive", shared_files("images", "*.tar"), ids=lambda path: path.name)
 async def test_given(archive, run, tmp_path):
     await compare(archive, tmp_path, run)

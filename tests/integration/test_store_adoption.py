@@ -5,7 +5,6 @@ What that etcd would do is seen by starting it again on a copy.
 
 import asyncio
 import contextlib
-import os
 import random
 import shutil
 import signal
@@ -24,6 +23,7 @@ from sextant.store.engine import (
     TxnRequest,
 )
 from sextant.store.etcd_client import EtcdClient, EtcdOptions
+from tests.support.effort import scaled
 from tests.support.etcd_servers import Server, etcd_cluster, etcd_server, needs_etcd, sextant_server
 from tests.support.waits import until
 
@@ -102,7 +102,7 @@ def started(server):
 @pytest.mark.parametrize(
     ("number", "flags"), [(signal.SIGTERM, ()), (signal.SIGKILL, ()), (signal.SIGKILL, IN_THE_LOG)]
 )
-@pytest.mark.parametrize("seed", range(int(os.environ.get("SEXTANT_ADOPTION_SEEDS", "1"))))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 async def test_going_on_from_an_etcd(tmp_path, number, flags, seed):
     with etcd_server(tmp_path, *flags) as server:
         async with EtcdClient([server.address], OPTIONS) as client:

@@ -2,7 +2,6 @@
 
 import os
 import random
-import shutil
 import subprocess
 
 import pytest
@@ -11,6 +10,7 @@ from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, T
 from sextant.store.etcd_client import Credentials, EtcdClient, Permission, PermissionType
 from sextant.store.snapshot import restore
 from tests.support.etcd_servers import ETCDCTL, etcd_server, needs_etcd, patience, sextant_server
+from tests.support.peers import find_peer
 
 
 def restores(program):
@@ -20,7 +20,7 @@ def restores(program):
 
 
 ENV = os.environ | {"ETCDCTL_API": "3"}
-PROGRAMS = (os.environ.get("SEXTANT_ETCDUTL"), shutil.which("etcdutl"), ETCDCTL, shutil.which("etcdctl"))
+PROGRAMS = (find_peer("etcdutl"), ETCDCTL)
 ETCDUTL = next((program for program in PROGRAMS if program and restores(program)), None)
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(120), needs_etcd]
 ROOT = patience(Credentials("root", "secret"))
@@ -87,9 +87,7 @@ async def test_a_store_is_made_from_etcds_backup(tmp_path, seed):
         server.kill()
 
 
-@pytest.mark.skipif(
-    ETCDUTL is None, reason="no etcdutl, or etcdctl before 3.6, on this machine (SEXTANT_ETCDUTL names one)"
-)
+@pytest.mark.skipif(ETCDUTL is None, reason="no etcdutl, or etcdctl before 3.6, on this machine")
 @pytest.mark.parametrize("seed", range(4))
 async def test_etcds_tools_restore_our_backup(tmp_path, seed):
     server = sextant_server(tmp_path / "ours").start()

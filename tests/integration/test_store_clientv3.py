@@ -1,6 +1,6 @@
 """etcd's own Go client on our server: sessions, mutexes, elections, software transactional memory, watches.
 
-``SEXTANT_INTEROP_GO=1`` lets the program be built, from modules on the network.
+``SEXTANT_LONG=1`` lets the program be built, from modules on the network.
 """
 
 import subprocess

@@ -1,10 +1,9 @@
 """kill -9 of the store's server under load, again and again: nothing acknowledged is lost, nothing half done is seen.
 
-SEXTANT_CRASH_ROUNDS asks for more rounds.
+SEXTANT_EFFORT asks for more rounds.
 """
 
 import asyncio
-import os
 import random
 import sys
 
@@ -13,10 +12,11 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import PutRequest, RangeRequest, StoreError, TxnRequest, WatchRequest
 from sextant.store.etcd_client import EtcdClient
+from tests.support.effort import scaled
 from tests.support.etcd_servers import patience, sextant_server
 from tests.support.waits import until
 
-ROUNDS = int(os.environ.get("SEXTANT_CRASH_ROUNDS", "4"))
+ROUNDS = scaled(4)
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(60 + 10 * ROUNDS)]
 CLOCK = SystemClock()
 WRITERS = 8

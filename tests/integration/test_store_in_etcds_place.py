@@ -11,10 +11,8 @@ import pytest
 
 from sextant.testing.ports import free_port
 from sextant.wire.http.client import HttpClient
+from tests.support.certificates import Authority
 from tests.support.etcd_servers import ETCDCTL, Server, needs_etcdctl
-
-sys.path.insert(0, str(Path(__file__).parent))
-from wire_harness import Authority
 
 pytestmark = pytest.mark.slow
 

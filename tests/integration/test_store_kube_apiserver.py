@@ -1,13 +1,11 @@
 """A real kube-apiserver on our store: objects are created, listed, watched and scaled by the real kubectl.
 
-``SEXTANT_KUBE_APISERVER`` names the program. Deployments are acted on by ``SEXTANT_KUBE_CONTROLLER_MANAGER`` if it is named, and
+Deployments are acted on by kube-controller-manager if it is installed, and
 by our own controllers otherwise.
 """
 
 import contextlib
 import json
-import os
-import shutil
 import subprocess
 import sys
 import threading
@@ -21,20 +19,18 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from sextant.testing.ports import free_port
 from tests.support.etcd_servers import Server, sextant_server
+from tests.support.peers import find_peer, needs_peer
 
-APISERVER = os.environ.get("SEXTANT_KUBE_APISERVER") or shutil.which("kube-apiserver")
-CONTROLLERS = os.environ.get("SEXTANT_KUBE_CONTROLLER_MANAGER") or shutil.which("kube-controller-manager")
-KUBECTL = shutil.which("kubectl")
+APISERVER = find_peer("kube-apiserver")
+CONTROLLERS = find_peer("kube-controller-manager")
+KUBECTL = find_peer("kubectl")
 TOKEN = "a-token"
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.kubectl,
     pytest.mark.timeout(240),
-    pytest.mark.skipif(
-        APISERVER is None, reason="no kube-apiserver on this machine (SEXTANT_KUBE_APISERVER names one)"
-    ),
-    pytest.mark.skipif(KUBECTL is None, reason="no kubectl on this machine"),
+    needs_peer("kube-apiserver", "kubectl"),
 ]
 
 DEPLOYMENT = """

@@ -2,7 +2,6 @@
 
 import contextlib
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -11,10 +10,8 @@ from sextant.store.engine import PutRequest, RangeRequest, StoreError
 from sextant.store.etcd_client import EtcdClient, EtcdOptions
 from sextant.store.factory import cluster_at, create_engine
 from sextant.testing.ports import free_port
+from tests.support.certificates import Authority
 from tests.support.etcd_servers import ETCD, Server, needs_etcd
-
-sys.path.insert(0, str(Path(__file__).parent))
-from wire_harness import Authority
 
 pytestmark = pytest.mark.slow
 

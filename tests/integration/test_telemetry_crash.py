@@ -1,10 +1,9 @@
 """A collector with its queue on disk is killed again and again: whatever it has acknowledged arrives.
 
-Three times here; ``SEXTANT_TELEMETRY_KILLS=100`` asks for more.
+Three times here; ``SEXTANT_EFFORT`` asks for more.
 """
 
 import asyncio
-import os
 import random
 import signal
 import sys
@@ -17,8 +16,9 @@ from opentelemetry.proto.collector.trace.v1 import trace_service_pb2, trace_serv
 from sextant.foundation.clock import SystemClock
 from sextant.testing.collector import RunningCollector, collector
 from sextant.testing.ports import free_port
+from tests.support.effort import scaled
 
-KILLS = int(os.environ.get("SEXTANT_TELEMETRY_KILLS", "3"))
+KILLS = scaled(3)
 BEHIND = """
 receivers: {otlp: {protocols: {grpc: {endpoint: "127.0.0.1:0"}}}}
 exporters: {sink: }

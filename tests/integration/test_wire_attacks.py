@@ -2,10 +2,7 @@
 
 import asyncio
 import contextlib
-import os
 import resource
-import sys
-from pathlib import Path
 
 import pytest
 
@@ -16,10 +13,9 @@ from sextant.wire.http.h2 import frames
 from sextant.wire.http.messages import Response, SharedChunk, StreamingResponse
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import H2Limits, Limits, raise_open_files
+from tests.support.effort import scaled
+from tests.support.h2_text import Reader, frame_of
 from tests.support.stalls import ignoring_stalls
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "unit" / "wire"))
-from h2_text import Reader, frame_of
 
 GET = ":method=GET :scheme=http :path=/ :authority=a"
 BIG = b"x" * 2_000_000
@@ -357,9 +353,9 @@ async def test_slow_watchers_cost_only_themselves():
 
 @pytest.mark.slow
 async def test_many_idle_connections_leave_the_others_alone():
-    """Both ends are in this process. ``SEXTANT_IDLE_CONNECTIONS=10000`` asks for more, as far as open files allow."""
+    """Both ends are in this process. ``SEXTANT_EFFORT`` asks for more, as far as open files allow."""
     files = raise_open_files(25_000)
-    count = min(int(os.environ.get("SEXTANT_IDLE_CONNECTIONS", "1000")), (files - 500) // 2)
+    count = min(scaled(1000), (files - 500) // 2)
     limits = Limits(connections=20_000)
     async with serving(limits) as server:
         host, port = server.addresses[0]

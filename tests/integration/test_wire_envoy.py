@@ -1,21 +1,12 @@
-"""A real Envoy on both sides of us: in front, ending mutual TLS for our servers, and as a client that shows a certificate.
-
-``SEXTANT_ENVOY`` names the program where it is not on PATH.
-"""
+"""A real Envoy on both sides of us: in front, ending mutual TLS for our servers, and as a client that shows a certificate."""
 
 import asyncio
 import contextlib
 import json
-import os
-import shutil
-import sys
 from pathlib import Path
 
 import pytest
 from cryptography import x509
-
-sys.path.insert(0, str(Path(__file__).parent))
-from wire_harness import Authority
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
@@ -23,10 +14,11 @@ from sextant.wire.grpc import GrpcChannel, GrpcError, Services, Status
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Response, TransportError
 from sextant.wire.http.server import HttpServer, TCPListener
+from tests.support.certificates import Authority
+from tests.support.meshes import ENVOY, needs_envoy
 
-ENVOY = os.environ.get("SEXTANT_ENVOY") or shutil.which("envoy")
 pytestmark = [
-    pytest.mark.skipif(ENVOY is None, reason="envoy is not installed (SEXTANT_ENVOY)"),
+    needs_envoy[0],
     pytest.mark.slow,
 ]
 

@@ -3,21 +3,16 @@
 import asyncio
 import contextlib
 import gc
-import sys
 from concurrent import futures
-from pathlib import Path
 
 import pytest
-
-from tests.support.waits import until
-
-sys.path.insert(0, str(Path(__file__).parent))
-from wire_harness import Authority
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.grpc import GrpcChannel, GrpcError, GrpcServer, Services, Status
 from sextant.wire.http.server import TCPListener
+from tests.support.certificates import Authority
+from tests.support.waits import until
 
 grpc = pytest.importorskip("grpc", reason="grpcio is not installed")
 

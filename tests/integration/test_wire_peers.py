@@ -1,15 +1,11 @@
 """Programs that speak HTTP/2 and gRPC as peers: curl, h2load, h2spec, a Go client. Each test is skipped where its peer is absent.
 
-``SEXTANT_H2SPEC`` names the h2spec program; ``SEXTANT_INTEROP_GO=1`` lets the Go client be built, from modules on the network.
+``SEXTANT_LONG=1`` lets the Go client be built, from modules on the network.
 """
 
 import asyncio
 import contextlib
-import os
 import re
-import shutil
-import sys
-from pathlib import Path
 
 import pytest
 
@@ -18,12 +14,11 @@ from sextant.wire.grpc import GrpcError, GrpcServer, Health, Services, Status
 from sextant.wire.http.messages import Response, StreamingResponse
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
 from sextant.wire.limits import Limits, raise_open_files
+from tests.support.certificates import Authority
 from tests.support.go_programs import built
+from tests.support.peers import find_peer, needs_peer
 
-sys.path.insert(0, str(Path(__file__).parent))
-from wire_harness import Authority
-
-H2SPEC = os.environ.get("SEXTANT_H2SPEC") or shutil.which("h2spec")
+H2SPEC = find_peer("h2spec")
 BIG = b"0123456789abcdef" * (20 * 1024 * 1024 // 16)
 
 
@@ -72,7 +67,7 @@ async def run(*command, seconds=50, stdin=b"", env=None) -> tuple[int, str]:
     return process.returncode or 0, output.decode("utf-8", "replace")
 
 
-needs_curl = pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not installed")
+needs_curl = needs_peer("curl")
 
 
 @needs_curl
@@ -115,7 +110,7 @@ class TestCurl:
             assert output == "0 bytes to /a"
 
 
-@pytest.mark.skipif(shutil.which("h2load") is None, reason="h2load (nghttp2) is not installed")
+@needs_peer("h2load")
 @pytest.mark.slow
 async def test_h2load_with_a_thousand_connections():
     raise_open_files(8192)
@@ -127,7 +122,7 @@ async def test_h2load_with_a_thousand_connections():
         assert server.stats.abuses == {}
 
 
-@pytest.mark.skipif(H2SPEC is None, reason="h2spec is not installed (SEXTANT_H2SPEC)")
+@needs_peer("h2spec")
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["tcp", "tls"])
 async def test_h2spec(kind, tmp_path):

@@ -1,9 +1,8 @@
 """The log after the power failed at any moment: what was synced is there, and nothing that was never written.
 
-SEXTANT_METRICS_EXAMPLES asks for more failures.
+SEXTANT_EFFORT asks for more failures.
 """
 
-import os
 import random
 
 import numpy as np
@@ -21,8 +20,9 @@ from sextant.prometheus.model.batch import Batch
 from sextant.prometheus.model.labels import labels_of
 from sextant.testing.faulty_disk import FaultyDisk
 from sextant.testing.power_loss import PowerLoss, Survival
+from tests.support.effort import scaled
 
-LOSSES = int(os.environ.get("SEXTANT_METRICS_EXAMPLES", "30"))
+LOSSES = scaled(30)
 START = 1_700_000_000_000
 
 

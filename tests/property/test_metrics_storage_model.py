@@ -2,7 +2,6 @@
 
 import asyncio
 import dataclasses
-import os
 import tempfile
 from pathlib import Path
 
@@ -20,8 +19,9 @@ from sextant.metrics.tsdb.core.options import HOUR, MINUTE
 from sextant.prometheus.model.batch import Batch
 from sextant.prometheus.model.histogram import Histogram, ResetHint
 from sextant.prometheus.model.labels import Matcher, MatchOp, labels_of
+from tests.support.effort import scaled
 
-EXAMPLES = int(os.environ.get("SEXTANT_METRICS_EXAMPLES", "30"))
+EXAMPLES = scaled(30)
 MEMORY = "/dev/shm"
 """Nothing here is about the disk, which would make up most of the time."""
 START = 1_700_000_000_000

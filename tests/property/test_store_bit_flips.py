@@ -1,10 +1,9 @@
 """A store whose files changed while nobody looked: it refuses, or shows exactly what was acknowledged.
 
-One thing cannot be told by any means: after a power loss, damage to the very last write from a torn one. SEXTANT_FLIPS asks for
+One thing cannot be told by any means: after a power loss, damage to the very last write from a torn one. SEXTANT_EFFORT asks for
 more flips of each kind.
 """
 
-import os
 import random
 import shutil
 import sys
@@ -22,8 +21,9 @@ from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, T
 from sextant.store.errors import CorruptLogError
 from sextant.store.local import local_engine
 from sextant.testing.power_loss import SECTOR
+from tests.support.effort import scaled
 
-FLIPS = int(os.environ.get("SEXTANT_FLIPS", "120"))
+FLIPS = scaled(120)
 EVERYTHING = (b"\0", b"\0")
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(max(60, FLIPS))]

@@ -1,12 +1,10 @@
 """A disk that fails, loses what was not synced, or changes what it holds: the store is right afterwards, or refuses.
 
 Right means: the state is one that the acknowledged requests, in the order of their revisions, and any of those without an answer
-explain (the linearizability checker decides). SEXTANT_DISK=all goes through every point instead of a sample, SEXTANT_DISK=3/8 through
-the third of eight parts of them.
+explain (the linearizability checker decides). ``SEXTANT_LONG=1`` goes through every point, not a sample.
 """
 
 import asyncio
-import os
 import random
 import re
 import sys
@@ -30,10 +28,9 @@ from sextant.store.mvcc import HistoryLimits
 from sextant.testing.faulty_disk import Fault, FaultKind, FaultyDisk
 from sextant.testing.linearizability import Call, check_history
 from sextant.testing.power_loss import PowerLoss, Step, Survival
+from tests.support.effort import LONG
 
-DISK = os.environ.get("SEXTANT_DISK", "")
-EVERY_POINT = bool(DISK)
-PART, PARTS = (1, 1) if DISK in ("", "all") else map(int, DISK.split("/"))
+EVERY_POINT = LONG
 
 pytestmark = [
     pytest.mark.timeout(0 if EVERY_POINT else 120),
@@ -199,7 +196,7 @@ async def test_power_may_fail_at_any_point(tmp_path):
     steps = len(disk.trace)
     assert {step.step for step in disk.trace} >= set(Step) - {Step.FAILED_SYNC}
     rng = random.Random(5)
-    cuts = range(PART - 1, steps + 1, PARTS) if EVERY_POINT else sorted(rng.sample(range(steps + 1), 60))
+    cuts = range(steps + 1) if EVERY_POINT else sorted(rng.sample(range(steps + 1), 60))
     images = 0
     for cut in cuts:
         for survival in (*Survival, Survival.ANY, Survival.ANY) if EVERY_POINT else rng.choices(list(Survival), k=2):
@@ -286,7 +283,7 @@ async def test_relaxed_durability_loses_the_newest_writes_alone(tmp_path):
 def fault_points(total):
     kinds = list(FaultKind)
     if EVERY_POINT:
-        points = range(PART, total + 1, PARTS)
+        points = range(1, total + 1)
         return [Fault(at, kind, lasting) for at in points for kind in kinds for lasting in (False, True)]
     rng = random.Random(9)
     return [Fault(at, rng.choice(kinds), rng.random() < 0.3) for at in sorted(rng.sample(range(1, total + 1), 40))]

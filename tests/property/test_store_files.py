@@ -1,9 +1,8 @@
 """Lives of a store whose files are rewritten at random: every revision that compaction has left reads as it was, always.
 
-SEXTANT_FILE_ROUNDS asks for more rounds.
+SEXTANT_EFFORT asks for more rounds.
 """
 
-import os
 import random
 import sys
 
@@ -17,8 +16,9 @@ from sextant.store.embedded import EngineOptions
 from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest
 from sextant.store.local import local_engine
 from sextant.store.mvcc import HistoryLimits
+from tests.support.effort import scaled
 
-ROUNDS = int(os.environ.get("SEXTANT_FILE_ROUNDS", "3"))
+ROUNDS = scaled(3)
 LIVES = 5
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(60 + 10 * ROUNDS)]

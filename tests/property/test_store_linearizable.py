@@ -1,10 +1,9 @@
 """Concurrent clients on a server that is killed with -9 and started again: no order of requests contradicts the answers.
 
-Also that the checker refuses what is wrong. SEXTANT_LINEARIZABLE_SECONDS asks for a longer run.
+Also that the checker refuses what is wrong. SEXTANT_EFFORT asks for a longer run.
 """
 
 import asyncio
-import os
 import random
 import signal
 import sys
@@ -33,8 +32,9 @@ from sextant.testing.gateway_client import GatewayClient, RequestRefusedError, U
 from sextant.testing.linearizability import Call, NotLinearizableError, check_history
 from sextant.testing.store_model import Model
 from sextant.wire.http.client import HttpClient
+from tests.support.effort import scaled
 
-SECONDS = float(os.environ.get("SEXTANT_LINEARIZABLE_SECONDS", "6"))
+SECONDS = scaled(6)
 CLIENTS = 8
 LIFE_SECONDS = 1.0
 KEYS = [b"r/%d" % number for number in range(5)]

@@ -1,10 +1,9 @@
 """Any engine against a model that is a list of dictionaries: embedded, embedded over the wire, and a real etcd.
 
-``StoreMachine`` asks for an engine only by ``open_engine``. SEXTANT_STORE_EXAMPLES asks for more examples of each.
+``StoreMachine`` asks for an engine only by ``open_engine``. SEXTANT_EFFORT asks for more examples of each.
 """
 
 import asyncio
-import os
 import shutil
 import tempfile
 from dataclasses import replace
@@ -42,7 +41,9 @@ from sextant.store.mvcc import HistoryLimits
 from sextant.store.server import StoreServer
 from sextant.testing.store_recording import RecordingEngine, is_verifying
 from sextant.wire.http.server import TCPListener
-from tests.support.etcd_servers import ETCD, etcd_server, etcd_version
+from tests.support.effort import scaled
+from tests.support.etcd_servers import etcd_server, etcd_version
+from tests.support.peers import needs_peer
 
 
 class Model:
@@ -450,7 +451,7 @@ class EtcdMachine(StoreMachine):
 
 def examples(short, phases=tuple(Phase)):
     return settings(
-        max_examples=int(os.environ.get("SEXTANT_STORE_EXAMPLES", str(short))),
+        max_examples=scaled(short),
         stateful_step_count=30,
         deadline=None,
         phases=phases,
@@ -468,6 +469,6 @@ class TestOverTheWire(WireMachine.TestCase):
 
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
-@pytest.mark.skipif(ETCD is None, reason="no etcd program on this machine (SEXTANT_ETCD names one)")
+@needs_peer("etcd")
 class TestEtcd(EtcdMachine.TestCase):
     settings = examples(5, QUICK)

@@ -1,10 +1,9 @@
 """The nine watch guarantees under concurrent load, and that their checker sees each of them broken.
 
-SEXTANT_WATCH_SEEDS asks for more runs.
+SEXTANT_EFFORT asks for more runs.
 """
 
 import asyncio
-import os
 import random
 from contextlib import asynccontextmanager, suppress
 
@@ -32,8 +31,9 @@ from sextant.store.mvcc import HistoryLimits
 from sextant.testing.store_model import Model
 from sextant.testing.store_recording import RecordingEngine
 from sextant.testing.watch_validation import GUARANTEES, Committed, GuaranteeError, Seen, validate, validate_all
+from tests.support.effort import scaled
 
-SEEDS = range(int(os.environ.get("SEXTANT_WATCH_SEEDS", "4")))
+SEEDS = range(scaled(4))
 KEYS = [b"k/%d" % number for number in range(6)]
 WRITERS = 5
 WRITES = 60

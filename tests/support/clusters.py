@@ -25,11 +25,12 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.testing.ports import free_port
+from tests.support.peers import find_peer
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 IMAGE = "sextant.local/hello:1"
 _CLOCK = SystemClock()
-KUBECTL = shutil.which("kubectl")
+KUBECTL = find_peer("kubectl")
 
 needs_kubectl = [
     pytest.mark.kubectl,

@@ -8,20 +8,18 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import pytest
-
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
-from sextant.foundation.programs import find_program
 from sextant.wire.http.accept import TCPListener
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer
+from tests.support.peers import find_peer, needs_peer
 
 OURS = (sys.executable, "-m", "sextant", "run", "otelcol")
-ORIGINAL = (find_program("otelcol"),)
+ORIGINAL = (find_peer("otelcol"),)
 PROTOBUF = ("content-type", "application/x-protobuf")
-needs_otelcol = pytest.mark.skipif(not ORIGINAL[0], reason="otelcol is not installed")
+needs_otelcol = needs_peer("otelcol")
 
 
 async def eventually(condition: Callable[[], object], seconds: float = 120) -> None:

@@ -2,8 +2,6 @@
 
 import contextlib
 import functools
-import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -12,17 +10,14 @@ import urllib.request
 from pathlib import Path
 from typing import NamedTuple
 
-import pytest
-
 from sextant.store.etcd_client import EtcdOptions
 from sextant.testing.ports import free_port
+from tests.support.peers import find_peer, needs_peer
 
-ETCD = os.environ.get("SEXTANT_ETCD") or shutil.which("etcd")
-ETCDCTL = os.environ.get("SEXTANT_ETCDCTL") or shutil.which("etcdctl")
-needs_etcd = pytest.mark.skipif(ETCD is None, reason="no etcd program on this machine (SEXTANT_ETCD names one)")
-needs_etcdctl = pytest.mark.skipif(
-    ETCDCTL is None, reason="no etcdctl program on this machine (SEXTANT_ETCDCTL names one)"
-)
+ETCD = find_peer("etcd")
+ETCDCTL = find_peer("etcdctl")
+needs_etcd = needs_peer("etcd")
+needs_etcdctl = needs_peer("etcdctl")
 
 
 @functools.cache

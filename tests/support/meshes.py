@@ -19,7 +19,7 @@ try:
 except ImageError:
     ENVOY = ""
 needs_envoy = [
-    pytest.mark.skipif(not ENVOY, reason="Envoy is not installed (extra mesh, or SEXTANT_ENVOY)"),
+    pytest.mark.skipif(not ENVOY, reason="Envoy is not installed (extra mesh)"),
     pytest.mark.timeout(180),
 ]
 

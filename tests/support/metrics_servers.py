@@ -3,8 +3,6 @@
 import contextlib
 import json
 import math
-import os
-import shutil
 import subprocess
 import sys
 import threading
@@ -19,7 +17,6 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-import pytest
 from google.protobuf.proto import serialize_length_prefixed
 
 from sextant.foundation.clock import SystemClock
@@ -34,11 +31,6 @@ PROTOBUF = {
     "Content-Type": "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited"
 }
 Page = tuple[dict[str, str], Iterable[bytes]]
-
-
-def peer(name: str) -> str:
-    variable = f"SEXTANT_{name.upper()}"
-    return os.environ.get(variable) or shutil.which(name) or pytest.skip(f"{name} is not on PATH or in {variable}")
 
 
 @dataclass

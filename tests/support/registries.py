@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import os
-import shutil
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,6 +22,7 @@ from sextant.images.registry.server import RegistryConfig, RegistryServer
 from sextant.images.remote.access import Access
 from sextant.images.signing.attach import sign
 from sextant.images.signing.keys import PrivateKey
+from tests.support.peers import peer
 
 KEY, OTHER_KEY = PrivateKey.generate(), PrivateKey.generate()
 BY_KEY = {"key": {"data": KEY.public.pem().decode()}}
@@ -86,13 +86,6 @@ class Served:
         out, err = await process.communicate()
         assert (process.returncode == 0) == succeeds, err.decode()
         return (out if succeeds else err).decode()
-
-
-def peer(program: str) -> str:
-    variable = f"SEXTANT_{program.upper().replace('-', '_')}"
-    return (
-        os.environ.get(variable) or shutil.which(program) or pytest.skip(f"{program} is not on PATH or in {variable}")
-    )
 
 
 async def sextant(*arguments) -> str:

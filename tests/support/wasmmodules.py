@@ -1,9 +1,8 @@
 """WebAssembly for tests: bodies that misbehave, and modules that others wrote."""
 
-import os
-from pathlib import Path
-
 import pytest
+
+from tests.support.peers import PEERS
 
 pytest.importorskip("wasmtime")
 
@@ -21,8 +20,8 @@ def call(name, *numbers):
 
 
 def made_by_others(name):
-    """A module in the directory ``SEXTANT_WASM_MODULES``, built from its makers' source."""
-    path = Path(os.environ.get("SEXTANT_WASM_MODULES", os.devnull), f"{name}.wasm")
+    """A module in the folder ``wasm`` of the peers, built from its makers' source."""
+    path = PEERS / "wasm" / f"{name}.wasm"
     if not path.exists():
-        pytest.skip(f"SEXTANT_WASM_MODULES has no {name}.wasm")
+        pytest.skip(f"the WebAssembly module {name} is not installed at {path}")
     return path

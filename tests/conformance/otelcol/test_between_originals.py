@@ -1,10 +1,9 @@
 """The real Collector before and behind ours: what goes in at one end comes out at the other, unchanged and once.
 
-``SEXTANT_TELEMETRY_ITEMS=1000000`` asks for more of each signal than the usual.
+``SEXTANT_EFFORT`` asks for more of each signal than the usual.
 """
 
 import json
-import os
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -17,8 +16,9 @@ from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.testing.ports import free_port
 from sextant.testing.telemetry_data import payload
 from tests.support.collectors import ORIGINAL, OURS, backend, collector_process, needs_otelcol, post
+from tests.support.effort import scaled
 
-COUNT = int(os.environ.get("SEXTANT_TELEMETRY_ITEMS", "5000"))
+COUNT = scaled(5000)
 PER_REQUEST = 500
 IDS = {"trace_id": "ab" * 16, "span_id": "cd" * 8}
 

@@ -1,10 +1,9 @@
 """Senders that are broken or mean harm get the right status, cost bounded memory, and keep nobody else out.
 
-``SEXTANT_TELEMETRY_CONNECTIONS=10000`` asks for more connections than the usual.
+``SEXTANT_EFFORT`` asks for more connections than the usual.
 """
 
 import asyncio
-import os
 import re
 import socket
 from collections.abc import AsyncIterator
@@ -24,10 +23,11 @@ from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.http.hpack import encode_plain
 from sextant.wire.limits import raise_open_files
 from tests.support.collectors import OURS, PROTOBUF, collector_process, post
+from tests.support.effort import scaled
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
-CONNECTIONS = int(os.environ.get("SEXTANT_TELEMETRY_CONNECTIONS", "500"))
+CONNECTIONS = scaled(500)
 MIB = 1 << 20
 GOOD = payload(Signal.LOGS, [{"body": "x" * 100_000}]).data
 CONFIG = """

@@ -9,15 +9,15 @@ from typing import Any
 
 import pytest
 
-from sextant.foundation.programs import find_program
 from sextant.telemetry.component import Signal
 from sextant.testing.collector import RunningCollector, collector
 from sextant.testing.telemetry_data import items
+from tests.support.peers import PEERS, find_peer
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
-SDKS = os.environ.get("SEXTANT_OTEL_SDKS")
-TELEMETRYGEN = find_program("telemetrygen")
+SDKS = PEERS / "otel-sdks"
+TELEMETRYGEN = find_peer("telemetrygen")
 SOURCES = Path(__file__).parent / "sdks"
 CLIENTS = {
     "python": [sys.executable, "-S", SOURCES / "client.py"],
@@ -54,7 +54,7 @@ def arrived(running: RunningCollector, signal: Signal) -> list[dict[str, Any]]:
     return [item for one in running.sinks["sink"].payloads if one.signal is signal for item in items(one)]
 
 
-@pytest.mark.skipif(not SDKS, reason="SEXTANT_OTEL_SDKS does not name what sdks/install.sh made")
+@pytest.mark.skipif(not SDKS.is_dir(), reason=f"the OpenTelemetry SDKs are not installed: sdks/install.sh {SDKS}")
 @pytest.mark.parametrize(("sdk", "protocol"), [*((s, p) for s in CLIENTS for p in PROTOCOLS), ("node", "http/json")])
 async def test_an_sdk(sdk: str, protocol: str, capfd: pytest.CaptureFixture[str]) -> None:
     async with collector(CONFIG) as running:

@@ -1,11 +1,10 @@
 """``pilot-discovery`` as a process on an API server: discovery, identity, webhooks, status, the tools and the page.
 
-With ``SEXTANT_KUBE_APISERVER`` the tests run on that program too.
+With ``SEXTANT_LONG=1`` the tests run on the real kube-apiserver too.
 """
 
 import asyncio
 import json
-import os
 import subprocess
 import sys
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -26,10 +25,12 @@ from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError
 from sextant.wire.tls import ClientTLS
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl, until
+from tests.support.effort import LONG
 from tests.support.meshes import obj
+from tests.support.peers import find_peer
 
 pytestmark = [*needs_kubectl, pytest.mark.timeout(300), pytest.mark.xdist_group("mesh-pilot")]
-APISERVER = os.environ.get("SEXTANT_KUBE_APISERVER")
+APISERVER = find_peer("kube-apiserver") if LONG else None
 DISCOVERY = "envoy.service.discovery.v3"
 BROKEN = obj("VirtualService", "hosts: [web], http: [{route: [{destination: {host: web, subset: v9}}]}]")
 

@@ -1,7 +1,4 @@
-"""A real Envoy configured by our discovery server: it comes up, follows changes without an error, and refuses what is wrong.
-
-``SEXTANT_ENVOY`` names the program where it is not on PATH.
-"""
+"""A real Envoy configured by our discovery server: it comes up, follows changes without an error, and refuses what is wrong."""
 
 import asyncio
 import json

@@ -1,28 +1,18 @@
 """Upstream's own fully populated objects fit the schemas: every served kind, every field."""
 
 import json
-import os
-from pathlib import Path
 
 import pytest
 
 from sextant.api import schemas
 from sextant.api.kinds import catalog
 from sextant.apimachinery.schema import compile_schema
-
-
-def vectors():
-    roots = [os.environ.get("SEXTANT_SHARED_DATA"), Path(__file__).parents[3].parent / "shared" / "data"]
-    for root in roots:
-        folder = Path(root) / "kubernetes" / "testdata" if root else None
-        if folder and folder.is_dir():
-            return sorted(folder.glob("*.json"))
-    return []
+from tests.support.peers import shared_files
 
 
 def served_vectors():
     found = []
-    for path in vectors():
+    for path in shared_files("kubernetes/testdata", "*.json"):
         obj = json.loads(path.read_bytes())
         group, _, version = obj.get("apiVersion", "").rpartition("/")
         resource = catalog().by_gvk(group, version, obj.get("kind", ""))

@@ -1,8 +1,6 @@
 """Protobuf bodies against Kubernetes' own pairs of encodings."""
 
 import contextlib
-import os
-from pathlib import Path
 
 import orjson
 import pytest
@@ -12,14 +10,7 @@ from hypothesis import strategies as st
 from sextant.api.kinds import catalog
 from sextant.apimachinery.gvk import parse_api_version
 from sextant.apimachinery.protobuf import MAGIC, ProtobufError, decode_envelope, decode_message
-
-CHECKOUT = Path(__file__).parents[3]
-CANDIDATES = [
-    Path(os.environ.get("SEXTANT_SHARED_DATA", "/nonexistent")),
-    CHECKOUT / "shared" / "data",
-    CHECKOUT.parent / "shared" / "data",
-]
-DATA = next((path / "kubernetes" / "testdata" for path in CANDIDATES if (path / "kubernetes").is_dir()), None)
+from tests.support.peers import shared_files
 
 
 def _is_served(path):
@@ -27,7 +18,7 @@ def _is_served(path):
     return catalog().by_gvk(*parse_api_version(document["apiVersion"]), document["kind"]) is not None
 
 
-PAIRS = [path for path in sorted(DATA.glob("*.pb")) if _is_served(path)] if DATA is not None else []
+PAIRS = [path for path in shared_files("kubernetes/testdata", "*.pb") if _is_served(path)]
 
 
 def test_vectors_are_here():

@@ -1,6 +1,5 @@
 """Daemon sets and quotas count only what changed, and arrive where a count of everything would."""
 
-import os
 import random
 
 import pytest
@@ -11,8 +10,9 @@ from sextant.apimachinery.status import StatusError
 from sextant.client import resources as r
 from sextant.controllers import quotas
 from sextant.controllers.daemonset import planning
+from tests.support.effort import scaled
 
-SEEDS = range(int(os.environ.get("SEXTANT_ROUNDS", "2")))
+SEEDS = range(scaled(2))
 NAMESPACE = "default"
 
 

@@ -11,7 +11,8 @@ from sextant.images.errors import VerificationError
 from sextant.images.remote import repository
 from sextant.testing.ports import free_port
 from tests.support.clusters import until
-from tests.support.registries import BY_KEY, KEY, OTHER_KEY, Served, peer, policy, sextant
+from tests.support.peers import peer
+from tests.support.registries import BY_KEY, KEY, OTHER_KEY, Served, policy, sextant
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 FORMS = pytest.mark.parametrize(

@@ -1,7 +1,6 @@
 """Istio's names, who gets which secret, incremental results that equal fresh ones, and Envoy's own verdict."""
 
 import json
-import os
 import random
 import subprocess
 from dataclasses import replace
@@ -23,6 +22,7 @@ from sextant.mesh.sources.files import apply, configs_of, withdraw
 from sextant.mesh.validation.analysis import analyze
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, SECRET
+from tests.support.effort import scaled
 from tests.support.meshes import ENVOY, needs_envoy, obj, settings, world_of
 
 WEB = "web.default.svc.cluster.local"
@@ -268,7 +268,7 @@ def sample(rng, schema, name=""):
 
 def test_no_object_that_is_admitted_breaks_generation_or_analysis():
     rng, world, admitted = random.Random(5), world_of(OBJECTS[0], OBJECTS[3], OBJECTS[11]), 0
-    for kind, definition in list(definitions().items()) * int(os.environ.get("SEXTANT_MESH_ROUNDS", "15")):
+    for kind, definition in list(definitions().items()) * scaled(15):
         schema = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
         (config,) = configs_of([obj(kind, name="random") | {"spec": sample(rng, schema)}])
         if not apply(world, [config]):

@@ -1,8 +1,6 @@
 """The rules of the discovery protocol about whole streams, as transcripts: who is admitted, served what, and dropped."""
 
 import asyncio
-import sys
-from pathlib import Path
 
 import pytest
 
@@ -24,9 +22,7 @@ from sextant.wire.http.accept import TCPListener
 from sextant.wire.http.messages import Peer
 from tests.support.meshes import obj, world_of
 from tests.support.waits import until
-
-sys.path.insert(0, str(Path(__file__).parent))
-from xds_client import ADS, listener
+from tests.support.xds_client import ADS, listener
 
 REQUEST, RESPONSE = (f"envoy.service.discovery.v3.Discovery{word}" for word in ("Request", "Response"))
 

@@ -1,9 +1,7 @@
 """The rules of the discovery protocol that servers get wrong, each as a transcript on the pure core and over a socket."""
 
 import random
-import sys
 from contextlib import asynccontextmanager, closing
-from pathlib import Path
 
 import pytest
 
@@ -27,9 +25,7 @@ from sextant.mesh.xds.resources import (
 from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError
 from tests.support.stalls import ignoring_stalls
-
-sys.path.insert(0, str(Path(__file__).parent))
-from xds_client import ADS, RESPONSES, Client, WireClient, cluster, endpoints, listener
+from tests.support.xds_client import ADS, RESPONSES, Client, WireClient, cluster, endpoints, listener
 
 
 @pytest.fixture(params=[Client, WireClient])

@@ -1,12 +1,10 @@
 """The real kube-scheduler, without sampling, places generated pods: each goes to one of our best nodes or fails in our words.
 
-``SEXTANT_KUBE_SCHEDULER`` names the program; ``SEXTANT_SCHEDULER_PLACEMENTS`` asks for more than one cluster's placements.
+``SEXTANT_EFFORT`` asks for more than one cluster's placements.
 """
 
 import asyncio
-import os
 import random
-import shutil
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
@@ -34,17 +32,19 @@ from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.volumes.storage import NO_PROVISIONER, is_bound
 from sextant.testing.cluster import Cluster
 from sextant.testing.scheduling.documents import node_document, register_node
+from tests.support.effort import scaled
+from tests.support.peers import find_peer, needs_peer
 from tests.unit.scheduler.clusters import OPTIONS, bound, pod, told, until
 from tests.unit.scheduler.generated import NAMESPACES as TEAMS
 from tests.unit.scheduler.generated import STRATEGIES, Maker
 from tests.unit.scheduler.test_scheduler_volumes import BINDING, add_claim, add_class, add_volume
 
-ORIGINAL = os.environ.get("SEXTANT_KUBE_SCHEDULER") or shutil.which("kube-scheduler")
+ORIGINAL = find_peer("kube-scheduler")
 PER_CLUSTER = 100
-PLACEMENTS = int(os.environ.get("SEXTANT_SCHEDULER_PLACEMENTS", PER_CLUSTER))
+PLACEMENTS = scaled(PER_CLUSTER)
 
 pytestmark = [
-    pytest.mark.skipif(not ORIGINAL, reason="no kube-scheduler on this machine (SEXTANT_KUBE_SCHEDULER names one)"),
+    needs_peer("kube-scheduler"),
     pytest.mark.timeout(300),
 ]
 

@@ -1,9 +1,8 @@
 """Generated clusters: the vectors say of every node what the plain rules say.
 
-``SEXTANT_SCHEDULER_CLUSTERS`` asks for more of them than the quick form.
+``SEXTANT_EFFORT`` asks for more of them than the quick form.
 """
 
-import os
 from dataclasses import replace
 from typing import Any
 
@@ -23,10 +22,11 @@ from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from sextant.scheduler.plugins.topology_spread import TopologySpread
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.score_cache import Ranker
+from tests.support.effort import scaled
 from tests.unit.scheduler import reference
 from tests.unit.scheduler.generated import NAMESPACES, STRATEGIES, Maker
 
-CLUSTERS = int(os.environ.get("SEXTANT_SCHEDULER_CLUSTERS", "150"))
+CLUSTERS = scaled(150)
 
 
 def columns_of(cluster: reference.Cluster) -> Columns:

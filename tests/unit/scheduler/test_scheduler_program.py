@@ -1,11 +1,10 @@
 """The program kube-scheduler: its flags, its port, and two instances of it in a cluster where much goes wrong.
 
-``SEXTANT_SCHEDULER_CHAOS`` is the number of leaders that are killed.
+``SEXTANT_EFFORT`` is the number of leaders that are killed.
 """
 
 import asyncio
 import itertools
-import os
 import random
 import sys
 from dataclasses import replace
@@ -38,9 +37,10 @@ from sextant.testing.cluster import Cluster
 from sextant.testing.ports import free_port
 from sextant.testing.scheduling.documents import node_document, register_node
 from sextant.testing.scheduling.invariants import violations
+from tests.support.effort import scaled
 from tests.unit.scheduler.clusters import OPTIONS, add_node, bound, pod
 
-KILLS = int(os.environ.get("SEXTANT_SCHEDULER_CHAOS", "1"))
+KILLS = scaled(1)
 HEAD = f"apiVersion: {API_VERSION}\nkind: {FILE_KIND}\n"
 WITHOUT_SCHEDULER = replace(OPTIONS, scheduler=False, listen=True)
 

@@ -1,11 +1,10 @@
 """The same requests to our API, JSON and gRPC, and to a real etcd: the same replies. Skipped where there is no etcd.
 
-SEXTANT_DIFFERENTIAL_SEEDS asks for more random requests.
+SEXTANT_EFFORT asks for more random requests.
 """
 
 import asyncio
 import base64
-import os
 import random
 from contextlib import asynccontextmanager
 
@@ -25,11 +24,12 @@ from sextant.store.replay import replay
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from sextant.wire.http.client import HttpClient
 from sextant.wire.proto.jsonform import from_json
+from tests.support.effort import scaled
 from tests.support.etcd_servers import etcd_server, etcd_version, needs_etcd
 
 pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(300)]
 
-SEEDS = int(os.environ.get("SEXTANT_DIFFERENTIAL_SEEDS", "3"))
+SEEDS = scaled(3)
 KEYS = [b"a", b"a/1", b"a/2", b"b", b"c", b"c\xff"]
 ENDS = [b"", b"", b"a0", b"b", b"d", b"\0", b"A"]
 

@@ -1,4 +1,4 @@
-"""What survives: kill -9, restarts, flipped bits, a full disk. SEXTANT_CRASH_ROUNDS asks for more rounds."""
+"""What survives: kill -9, restarts, flipped bits, a full disk. SEXTANT_EFFORT asks for more rounds."""
 
 import asyncio
 import errno
@@ -35,8 +35,9 @@ from sextant.store.engine import (
 from sextant.store.errors import CorruptLogError, LogFailedError
 from sextant.store.local import FileLog, local_engine
 from sextant.store.log import LogBatch, Row
+from tests.support.effort import scaled
 
-CRASH_ROUNDS = int(os.environ.get("SEXTANT_CRASH_ROUNDS", "10"))
+CRASH_ROUNDS = scaled(10)
 EVERYTHING = RangeRequest(b"\0", b"\0")
 
 WRITER = textwrap.dedent(

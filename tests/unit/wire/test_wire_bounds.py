@@ -3,9 +3,7 @@
 import asyncio
 import gzip
 import socket
-import sys
 import tracemalloc
-from pathlib import Path
 
 import pytest
 import zstandard
@@ -24,10 +22,8 @@ from sextant.wire.http.messages import Response
 from sextant.wire.http.outbound import STALL_BYTES, Outbound
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import H2Limits, Limits
+from tests.support.h2_text import Reader, frame_of
 from tests.support.waits import until
-
-sys.path.insert(0, str(Path(__file__).parent))
-from h2_text import Reader, frame_of
 
 PLAIN = b"abc" * 10_000
 

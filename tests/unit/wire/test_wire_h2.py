@@ -1,7 +1,6 @@
 """The HTTP/2 core without sockets: transcripts people can read, and one line per rule that a peer may break."""
 
 import os
-import sys
 from collections import deque
 from pathlib import Path
 
@@ -11,9 +10,7 @@ from sextant.wire.http.h2.frames import PREFACE
 from sextant.wire.http.h2.stream import keep
 from sextant.wire.http.hpack import encode_plain
 from sextant.wire.limits import H2Limits
-
-sys.path.insert(0, str(Path(__file__).parent))
-from h2_text import Player, frame_of, output
+from tests.support.h2_text import Player, frame_of, output
 
 TRANSCRIPTS = sorted(Path(__file__).parent.joinpath("transcripts").glob("*.txt"))
 REQUEST = ":method=POST :scheme=http :path=/ :authority=a"

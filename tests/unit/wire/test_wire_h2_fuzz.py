@@ -1,13 +1,10 @@
 """Random and mutated frame sequences, cut anywhere: no exception, no leaked stream, no byte beyond a window, bounded memory.
 
-``SEXTANT_FUZZ_EXAMPLES=200000`` asks for as many sequences as a release does; hypothesis builds a hundredth of them frame by
+``SEXTANT_EFFORT=200`` asks for as many sequences as a release does; hypothesis builds a hundredth of them frame by
 frame, so that it can shrink them, and of the others only the seed.
 """
 
-import os
 import random
-import sys
-from pathlib import Path
 
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
@@ -16,11 +13,10 @@ from sextant.wire.http.h2 import events, frames
 from sextant.wire.http.h2.connection import Connection
 from sextant.wire.http.hpack import encode_plain
 from sextant.wire.limits import H2Limits
+from tests.support.effort import scaled
+from tests.support.h2_text import describe
 
-sys.path.insert(0, str(Path(__file__).parent))
-from h2_text import describe
-
-EXAMPLES = int(os.environ.get("SEXTANT_FUZZ_EXAMPLES", "1000"))
+EXAMPLES = scaled(1000)
 SEEDS = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=list(HealthCheck), database=None)
 FUZZ = settings(SEEDS, max_examples=max(EXAMPLES // 100, 200))
 LIMITS = H2Limits(

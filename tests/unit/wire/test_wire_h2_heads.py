@@ -1,16 +1,11 @@
 """HTTP/2 header blocks at their edges: priorities, many frames, lists that are too large, on both sides."""
 
-import sys
-from pathlib import Path
-
 import pytest
 
 from sextant.wire.http.h2 import frames
 from sextant.wire.http.hpack import Decoder, encode_plain
 from sextant.wire.limits import H2Limits
-
-sys.path.insert(0, str(Path(__file__).parent))
-from h2_text import Player, frame_of
+from tests.support.h2_text import Player, frame_of
 
 GET = ":method=GET :scheme=http :path=/ :authority=a"
 BLOCK = frame_of(f"HEADERS 1 | {GET}")[9:].hex()

@@ -1,10 +1,9 @@
 """Requests that two parsers might cut differently: a table of tricks, and a fuzzer that asks a second parser (h11).
 
 What we take, h11 must read as the same requests with the same bodies: then nobody can hide a request from either of us.
-``SEXTANT_FUZZ_EXAMPLES=200000`` asks for as many inputs as a release does.
+``SEXTANT_EFFORT=200`` asks for as many inputs as a release does.
 """
 
-import os
 import random
 
 import h11
@@ -15,8 +14,9 @@ from hypothesis import strategies as st
 from sextant.wire.http.chunked import END, ProtocolError
 from sextant.wire.http.h1 import RequestHead, RequestParser
 from sextant.wire.limits import HeadLimits
+from tests.support.effort import scaled
 
-EXAMPLES = int(os.environ.get("SEXTANT_FUZZ_EXAMPLES", "2000"))
+EXAMPLES = scaled(2000)
 SEEDS = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=list(HealthCheck), database=None)
 HIDDEN = b"GET /hidden HTTP/1.1\r\nHost: a\r\n\r\n"
 

@@ -3,9 +3,7 @@
 import asyncio
 import contextlib
 import random
-import sys
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
@@ -14,9 +12,7 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.http.h2 import frames
 from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
-
-sys.path.insert(0, str(Path(__file__).parent))
-from h2_text import Player, describe, frame_of
+from tests.support.h2_text import Player, describe, frame_of
 
 CLOCK = SystemClock()
 GET = ":method=GET :scheme=http :path=/ :authority=a"

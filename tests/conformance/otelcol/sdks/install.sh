@@ -1,5 +1,5 @@
 #!/bin/sh
-# install.sh DIRECTORY: the SDKs for the clients beside this file; name the directory in SEXTANT_OTEL_SDKS.
+# install.sh DIRECTORY: the SDKs for the clients beside this file; tests look in otel-sdks of the peers' folder.
 set -e
 mkdir -p "$1/node"
 target=$(realpath "$1")

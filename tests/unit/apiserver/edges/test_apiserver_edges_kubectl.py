@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import shutil
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import NamedTuple
@@ -18,8 +17,9 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.local import local_engine
 from sextant.wire.http.server import TCPListener
 from sextant.wire.tls import ServerTLS
+from tests.support.peers import find_peer
 
-KUBECTL = shutil.which("kubectl")
+KUBECTL = find_peer("kubectl")
 pytestmark = [pytest.mark.kubectl, pytest.mark.skipif(KUBECTL is None, reason="kubectl is not installed")]
 
 CRD = """

@@ -1,6 +1,5 @@
 """Upstream's own tests of the language, and the runner that runs them."""
 
-import os
 import subprocess
 import sys
 from pathlib import Path
@@ -9,15 +8,11 @@ import pytest
 
 from sextant.testing.promqltest import run_script
 from sextant.testing.promqltest.script import ScriptError
+from tests.support.peers import shared_files
 
 
 def scripts():
-    roots = [os.environ.get("SEXTANT_SHARED_DATA"), Path(__file__).parents[4].parent / "shared" / "data"]
-    for root in roots:
-        folder = Path(root) / "promqltest" if root else None
-        if folder and folder.is_dir():
-            return sorted(folder.glob("*.test"))
-    return []
+    return shared_files("promqltest", "*.test")
 
 
 @pytest.mark.skipif(not scripts(), reason="test scripts absent: set SEXTANT_SHARED_DATA")

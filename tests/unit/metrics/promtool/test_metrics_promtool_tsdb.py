@@ -2,7 +2,6 @@
 
 import io
 import json
-import shutil
 import subprocess
 
 import numpy as np
@@ -13,8 +12,9 @@ from sextant.foundation.go.floats import format_general
 from sextant.metrics.promtool import tsdb, tsdb_analyze, tsdb_bench, tsdb_blocks
 from sextant.metrics.promtool.tsdb_format import shown_bytes, shown_duration
 from sextant.prometheus.model.labels import labels_of
+from tests.support.peers import find_peer
 
-PROMTOOL = shutil.which("promtool")
+PROMTOOL = find_peer("promtool")
 START = 1_700_000_000
 RULES = """
 groups:

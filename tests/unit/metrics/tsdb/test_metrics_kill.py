@@ -1,6 +1,5 @@
-"""Whenever the process is killed: what was stored is there. SEXTANT_METRICS_KILLS asks for more rounds."""
+"""Whenever the process is killed: what was stored is there. SEXTANT_EFFORT asks for more rounds."""
 
-import os
 import random
 import signal
 import subprocess
@@ -12,11 +11,12 @@ import numpy as np
 
 from sextant.metrics.tsdb.core.errors import Damage
 from sextant.metrics.tsdb.wal.log import TORN
+from tests.support.effort import scaled
 
 from .ingesting import OPTIONS, SERIES
 from .samples import named
 
-ROUNDS = int(os.environ.get("SEXTANT_METRICS_KILLS", "4"))
+ROUNDS = scaled(4)
 
 
 def one_life(directory, seconds):

@@ -1,0 +1,18 @@
+"""How much the tests do: ``SEXTANT_LONG=1`` adds the long tests, ``SEXTANT_EFFORT=N`` multiplies repetitions."""
+
+import os
+
+import pytest
+
+LONG = os.environ.get("SEXTANT_LONG", "") not in ("", "0")
+EFFORT = int(os.environ.get("SEXTANT_EFFORT") or 1)
+if EFFORT < 1:
+    raise pytest.UsageError(f"SEXTANT_EFFORT must be 1 or more, not {EFFORT}")
+
+LONG_REASON = "takes minutes: SEXTANT_LONG=1 runs it"
+long_test = pytest.mark.skipif(not LONG, reason=LONG_REASON)
+
+
+def scaled(default: int) -> int:
+    """Return a number of rounds, seeds, examples or seconds: the default, multiplied by ``SEXTANT_EFFORT``."""
+    return default * EFFORT

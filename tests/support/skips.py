@@ -1,0 +1,60 @@
+"""The pytest option ``--strict-skips``: a skip that ``EXPECTED`` does not list is a failure.
+
+CI uses it, so that a peer that did not install or a release missing from the history cannot pass unnoticed.
+"""
+
+from fnmatch import fnmatchcase
+
+import pytest
+
+from tests.support.effort import LONG_REASON
+
+# (test file, reason), both as glob patterns
+EXPECTED = [
+    # CI has no time for these.
+    ("*", LONG_REASON),
+    # Peers that `make peers` leaves out, because each takes minutes to build or download.
+    ("*", "otelcol is not installed"),
+    ("*/test_sdks.py", "telemetrygen is not installed"),
+    ("*/test_sdks.py", "the OpenTelemetry SDKs are not installed*"),
+    ("*/test_metrics_peers.py", "amtool is not installed"),
+    ("*/test_e2e_csi.py", "hostpathplugin is not installed"),
+    ("*/test_inference_server.py", "tritonclient is not installed*"),
+    ("*", "the WebAssembly module * is not installed*"),
+    # Outside data that CI does not have.
+    ("*/test_apiserver_beside_the_original.py", "no CustomResourceDefinitions in *"),
+    # What depends on the kernel or the file system, which no package supplies.
+    ("*/test_runtime_plugins.py", "needs crun, and cgroups that are not hybrid"),
+    ("*/test_e2e_pod_features.py", "this kernel has no idmapped overlayfs"),
+    ("*/test_e2e_pod_features.py", "the kernel module br_netfilter is not loaded"),
+    ("*/test_e2e_machines.py", "this kernel has no VXLAN"),
+    ("*/test_foundation_aio.py", "this system has no such writes: *"),
+    ("*/test_foundation_aio.py", "the file system of * has no direct writes: *"),
+    ("*/test_store_appending.py", "the system does not write by itself under *"),
+    # Covered by another test, or by the same test in the run on the sources.
+    ("*/test_docs_demos.py", "today's page shows the same, and is run"),
+    ("*/test_store_work.py", "compiled code cannot be traced"),
+]
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--strict-skips", action="store_true", help="fail on skips not listed in tests/support/skips.py")
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(item: pytest.Item):
+    return fail_if_unexpected((yield), item.config)
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_make_collect_report(collector: pytest.Collector):
+    return fail_if_unexpected((yield), collector.config)
+
+
+def fail_if_unexpected(report: pytest.TestReport | pytest.CollectReport, config: pytest.Config):
+    if report.skipped and config.getoption("strict_skips") and not hasattr(report, "wasxfail"):
+        file, reason = report.nodeid.partition("::")[0], report.longrepr[2].removeprefix("Skipped: ")
+        if not any(fnmatchcase(file, files) and fnmatchcase(reason, reasons) for files, reasons in EXPECTED):
+            report.outcome = "failed"
+            report.longrepr = f"unexpected skip: {reason} (run `make peers`, or list it in tests/support/skips.py)"
+    return report
