@@ -49,6 +49,12 @@ pytestmark = [
 ]
 
 
+async def help_text():
+    """Return the original's help, which lists its feature gates. It refuses to start with one it does not know."""
+    process = await asyncio.create_subprocess_exec(ORIGINAL, "--help", stdout=asyncio.subprocess.PIPE)
+    return (await process.communicate())[0]
+
+
 @asynccontextmanager
 async def beside_the_original(nodes, directory, strategy, prepare=None):
     controllers = (*OPTIONS.controllers, *BINDING)
@@ -71,12 +77,9 @@ async def beside_the_original(nodes, directory, strategy, prepare=None):
             "profiles": [{"pluginConfig": [{"name": "NodeResourcesFit", "args": {"scoringStrategy": strategy}}]}],
         }
         path.write_text(yamlio.dump(file))
-        flags = (
-            f"--config={path}",
-            "--leader-elect=false",
-            "--secure-port=0",
-            "--feature-gates=OpportunisticBatching=false",
-        )
+        flags = [f"--config={path}", "--leader-elect=false", "--secure-port=0"]
+        if b"OpportunisticBatching" in await help_text():
+            flags.append("--feature-gates=OpportunisticBatching=false")
         process = await asyncio.create_subprocess_exec(ORIGINAL, *flags)
         try:
             async with picture_of(client, SchedulerConfig(configuration=read_configuration(path))) as picture:
