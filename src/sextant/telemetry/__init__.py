@@ -1,4 +1,4 @@
-"""The telemetry pipeline, in the role of the OpenTelemetry Collector: its configuration files, its guarantees, components in Python.
+"""The telemetry pipeline: an OpenTelemetry Collector that reads otelcol's configuration, with Python components.
 
-``component`` says what a component is and how to write one; ``pdata.payload`` what travels between them.
+``component`` explains how to write a component, and ``pdata.payload`` describes the data passed between them.
 """

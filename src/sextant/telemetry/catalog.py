@@ -1,4 +1,4 @@
-"""The components that there are, found by their names in any spelling."""
+"""Lookup of component factories by type name, ignoring case and underscores."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -25,7 +25,7 @@ SECTIONS: Final = {
 
 
 class UnknownTypeError(ValueError):
-    """No component of that kind has the type."""
+    """A configuration names a component type that does not exist."""
 
 
 class Catalog:
@@ -36,10 +36,10 @@ class Catalog:
         self._folded = {(kind, _fold(type_)): type_ for kind in SECTIONS.values() for type_ in registry.types(kind)}
 
     def find(self, kind: str, id_: ComponentID) -> TelemetryFactory:
-        """Return the factory for ``id_``, whichever of its names it is called by.
+        """Return the factory for ``id_``, accepting aliases.
 
         Raises:
-            UnknownTypeError: there is none; the text lists those there are.
+            UnknownTypeError: there is none; the message lists the valid types.
 
         """
         type_ = self._folded.get((kind, _fold(id_.type)))
@@ -67,5 +67,5 @@ class Catalog:
 
 
 def _fold(type_: str) -> str:
-    """``otlp_http`` and ``otlphttp`` are one name."""
+    """Normalize a type name, so that ``otlp_http`` equals ``otlphttp``."""
     return type_.replace("_", "").lower()

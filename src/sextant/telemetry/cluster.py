@@ -1,4 +1,4 @@
-"""The one door from telemetry to a Kubernetes API server: components name how to get in, and use what is exported here."""
+"""Kubernetes API access for telemetry components, which import the client only through this module."""
 
 import os
 from collections.abc import Mapping
@@ -73,23 +73,26 @@ _AGENT: Final = "sextant-otelcol"
 
 
 class ClusterAccess(Config, frozen=True):
-    """``kubeConfig`` is the file named here, or ``$KUBECONFIG``, or the one in the home directory; ``serviceAccount`` is the pod's own."""
+    """Kubernetes API settings. ``auth_type`` ``serviceAccount`` uses the pod's credentials.
+
+    ``kubeConfig`` uses the file named here, else ``$KUBECONFIG``, else the one in the home directory.
+    """
 
     auth_type: Literal["none", "serviceAccount", "kubeConfig", "tls"] = "serviceAccount"
     context: str = ""
     kube_config_path: str = ""
 
     def client(self, clock: Clock, environ: Mapping[str, str] | None = None) -> RestClient:
-        """Return a client; nothing is sent before its first request.
+        """Return an API client, which connects on its first request.
 
         Raises:
-            KubeconfigError: this is no pod, or there is no such context.
+            KubeconfigError: the process is not in a pod, or the context does not exist.
 
         """
         return connect(self.access(environ), user_agent=_AGENT, clock=clock)
 
     def access(self, environ: Mapping[str, str] | None = None) -> ClientConfig:
-        """Return the server's address and who asks.
+        """Return the API server's address and the credentials.
 
         Raises:
             KubeconfigError: as in ``client``.

@@ -1,4 +1,4 @@
-"""A running collector: its extensions, its pipelines, its measurements, and the change to another configuration."""
+"""The running collector: its extensions, pipelines and self-metrics, and configuration reloads."""
 
 import logging
 from collections.abc import Callable, Mapping
@@ -24,7 +24,7 @@ VERSION = "0.166.0"
 
 
 class Collector:
-    """Starts as what ``apply`` is given first, and becomes what it is given later, without losing telemetry."""
+    """A collector. The first ``apply`` starts it, and later calls reload it without losing telemetry."""
 
     def __init__(
         self,
@@ -47,10 +47,10 @@ class Collector:
         self.pipelines = Pipelines(self._settings, self._host, self._logger)
 
     async def apply(self, config: CollectorConfig) -> None:
-        """Become what ``config`` says.
+        """Start or reload with ``config``.
 
         Raises:
-            SextantError: that is not possible; the collector goes on as before.
+            SextantError: the configuration cannot be applied; the previous one keeps running.
 
         """
         before = dict(self._extensions)
@@ -75,10 +75,10 @@ class Collector:
         self._tell_watchers(is_ready=True)
 
     async def stop(self) -> None:
-        """Stop in order: receivers first, extensions last.
+        """Shut down gracefully: receivers first, extensions last.
 
         Raises:
-            ExceptionGroup: components did not stop as they should.
+            ExceptionGroup: some components failed to stop.
 
         """
         self._tell_watchers(is_ready=False)
@@ -94,7 +94,7 @@ class Collector:
         return self._extensions[id_].component
 
     def overview(self) -> Overview:
-        """Tell how the collector is."""
+        """Return a snapshot of the collector's pipelines and component statuses."""
         plan = self.pipelines.plan
         feeding = {name: [node.id for node, names in plan.outlets.items() if name in names] for name in plan.pipelines}
         members = self.pipelines.members
@@ -114,7 +114,7 @@ class Collector:
         )
 
     def _changed_extensions(self, config: CollectorConfig) -> frozenset[str]:
-        """Return those that run and will not run on as they are."""
+        """Return the running extensions that the new configuration changes or removes."""
         wanted = {str(id_): config.components["extensions"][id_] for id_ in config.service.extensions}
         return frozenset(id_ for id_, running in self._extensions.items() if wanted.get(id_) != running.configured)
 
@@ -155,7 +155,7 @@ class Collector:
     def settings(
         self, kind: str, id_: ComponentID, signals: frozenset[Signal] = frozenset(), pipeline: str = ""
     ) -> Settings:
-        """Return what a component of that kind and id is made with."""
+        """Return the ``Settings`` for creating a component."""
         return Settings(
             id=id_,
             logger=logging.getLogger(f"sextant.telemetry.{kind}.{id_}"),
@@ -171,10 +171,10 @@ class Collector:
 
 
 async def dry_run(config: CollectorConfig) -> None:
-    """Make the components of all pipelines and start none.
+    """Create the components of all pipelines without starting them.
 
     Raises:
-        StartError: one cannot be made, or not for its pipeline's signal.
+        StartError: a component cannot be created, or does not support its pipeline's signal.
 
     """
     Collector(SystemClock(), lambda _: None, Instruments()).pipelines.prepare(config)

@@ -84,7 +84,7 @@ E = TypeVar("E")
 
 
 class _Done:
-    """Something to await that is over."""
+    """An awaitable that is already complete."""
 
     __slots__ = ()
 
@@ -93,24 +93,24 @@ class _Done:
 
 
 DONE: Final[Awaitable[None]] = _Done()
-"""What ``consume`` may return, written as a plain ``def``, when it has taken the payload already: no receiver needs a task then."""
+"""A completed awaitable that a non-async ``consume`` can return, which saves the receiver a task."""
 
 
 class Consumer(Protocol):
-    """Whatever takes payloads."""
+    """A consumer of payloads."""
 
     @property
     def mutates(self) -> bool:
-        """Whether it changes messages; then it gets none that others read."""
+        """Whether it mutates data. If so, it never gets a message that others are reading."""
         ...
 
     @property
     def needs(self) -> Level:
-        """How deep it looks into payloads."""
+        """How deeply it decodes payloads."""
         ...
 
     def consume(self, payload: Payload) -> Awaitable[None]:
-        """Take the payload, or raise why not. Components write it as ``async def``."""
+        """Accept the payload, or raise an error. Components usually implement this as ``async def``."""
         ...
 
 
@@ -119,7 +119,7 @@ class Stage(Component, Consumer, Protocol):
 
 
 class Outlets(Consumer, Protocol):
-    """What follows a connector: ``consume`` goes to all its pipelines, ``to`` to some."""
+    """The pipelines downstream of a connector. ``consume`` sends to all of them, ``to`` selects some."""
 
     @property
     def pipelines(self) -> tuple[str, ...]:
@@ -127,7 +127,7 @@ class Outlets(Consumer, Protocol):
         ...
 
     def to(self, *pipelines: str) -> Consumer:
-        """Return what leads to these pipelines alone.
+        """Return a consumer that sends only to these pipelines.
 
         Raises:
             ValueError: one of them does not have the connector as a receiver.
@@ -144,7 +144,7 @@ class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tr
 
 
 class NoConfig(Config, frozen=True):
-    """Of components that have nothing to configure."""
+    """The configuration of a component that has no settings."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,10 +156,10 @@ class ComponentID:
 
     @classmethod
     def parse(cls, text: str) -> "ComponentID":
-        """Read ``type[/name]``.
+        """Parse ``type[/name]``.
 
         Raises:
-            ValueError: one of the two is empty.
+            ValueError: the type or the name is empty.
 
         """
         type_, slash, name = (part.strip() for part in text.partition("/"))
@@ -179,10 +179,10 @@ class Extensions(Protocol):
     """The running extensions."""
 
     def get(self, id_: str, kind: type[E]) -> E:
-        """Return the extension of that id, which must offer what the (runtime-checkable) protocol or class ``kind`` says.
+        """Return the extension with this ID, which must implement the runtime-checkable protocol or class ``kind``.
 
         Raises:
-            ConfigError: there is none, or it is something else.
+            ConfigError: it does not exist, or has another type.
 
         """
         ...
@@ -190,7 +190,7 @@ class Extensions(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What a component gets besides its configuration. Extensions are there from ``start`` on."""
+    """The dependencies of a component, besides its configuration. Extensions are available from ``start`` on."""
 
     id: ComponentID
     logger: logging.Logger
@@ -198,19 +198,19 @@ class Settings:
     meter: Meter
     extensions: Extensions
     signals: frozenset[Signal] = frozenset()
-    """What the pipelines that use the component carry."""
+    """The signals of the pipelines that use the component."""
     kept: Kept = field(default_factory=Kept)
-    """Sockets and queues that outlive the component when the configuration is read again."""
+    """Sockets and queues that survive a configuration reload."""
     overview: Callable[[], Overview] = Overview
-    """Tells of the whole collector."""
+    """Returns a snapshot of the whole collector."""
     pipeline: str = ""
     """The pipeline of a processor, ``traces/archive``; other components may serve several."""
     find_factory: "Callable[[str, ComponentID], TelemetryFactory] | None" = None
-    """By kind and id, for components that make others."""
+    """Looks up a factory by kind and ID, for components that create other components."""
 
 
 class Processor:
-    """The base of simple processors: nothing to start, nothing to stop, payloads go to ``self.next``."""
+    """Base class for simple processors, with empty ``start`` and ``stop``. Payloads go on to ``next``."""
 
     needs: Level = Level.FULL
     mutates: bool = True
@@ -219,10 +219,10 @@ class Processor:
         self.next = next_
 
     async def start(self, host: Host) -> None:
-        """Begin; nothing has arrived yet, and what follows is running."""
+        """Start the component. Downstream components are already running, and no data has arrived yet."""
 
     async def stop(self) -> None:
-        """End; nothing arrives any more, and what follows still runs."""
+        """Stop the component. No more data arrives, and downstream components are still running."""
 
     def consume(self, payload: Payload) -> Awaitable[None]:
         raise NotImplementedError
@@ -230,15 +230,15 @@ class Processor:
 
 @dataclass(frozen=True, slots=True)
 class TelemetryFactory(Factory[Any, Any]):
-    """A registered factory that also says which signals it serves; made by the functions below.
+    """A component factory with the signals that it supports. Create one with the functions below.
 
-    ``create`` wants the arguments of ``build`` besides the configuration, by name, as its dependencies.
+    ``create`` takes the arguments of ``build``, other than the configuration, as named dependencies.
     """
 
     signals: Mapping[Any, Stability] = field(default_factory=dict)
-    """By signal; by (from, to) for connectors; empty for extensions."""
+    """Stability by signal, or by (from, to) pair for connectors. Empty for extensions."""
     aliases: tuple[str, ...] = ()
-    """Other names of the type. Spellings that differ by underscores alone are understood without."""
+    """Aliases of the type name. Spellings that differ only in underscores need no alias."""
 
     @property
     def config(self) -> type[Config]:
@@ -258,7 +258,7 @@ def receiver(
     *,
     aliases: tuple[str, ...] = (),
 ) -> TelemetryFactory:
-    """Register a receiver: ``build`` is called once, with what leads to its pipelines for each signal that has any."""
+    """Declare a receiver. ``build`` is called once, with the next consumer of each signal in use."""
 
     def create(values: C, given: Mapping[str, Any]) -> Component:
         return build(values, given["settings"], given["next"])
@@ -290,7 +290,7 @@ def exporter(
     *,
     aliases: tuple[str, ...] = (),
 ) -> TelemetryFactory:
-    """Register an exporter: ``build`` is called once; payloads say of which signal they are, and ``settings.signals`` which will come."""
+    """Declare an exporter. ``build`` is called once for all signals, which ``settings.signals`` lists."""
 
     def create(values: C, given: Mapping[str, Any]) -> Stage:
         return build(values, given["settings"])

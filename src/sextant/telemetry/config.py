@@ -15,11 +15,11 @@ from sextant.telemetry.pdata.signal import Signal
 
 
 class CollectorConfigError(SextantError):
-    """A configuration cannot be used; the text is in otelcol's words."""
+    """The collector configuration is invalid. The message follows otelcol's."""
 
 
 class LogProcessing(Config, frozen=True):
-    """Where records of the collector's own log are sent; times are milliseconds."""
+    """Export settings for the collector's own logs. Times are in milliseconds."""
 
     exporter: dict[str, Any] = msgspec.field(default_factory=dict)
     schedule_delay: int = 1000
@@ -34,7 +34,7 @@ class LogProcessing(Config, frozen=True):
 
 
 class LogProcessor(Config, frozen=True):
-    """One of the two; both send in batches."""
+    """A processor for the collector's own logs. Both kinds export in batches."""
 
     batch: LogProcessing | None = None
     simple: LogProcessing | None = None
@@ -62,7 +62,7 @@ class LogsConfig(Config, frozen=True):
 
 
 class PrometheusReader(Config, frozen=True):
-    """Where the collector's measurements can be read in Prometheus' text format."""
+    """The address where the collector's self-metrics are served in Prometheus' text format."""
 
     host: str = "localhost"
     port: int = 8888
@@ -74,19 +74,19 @@ class PrometheusReader(Config, frozen=True):
 
 
 class PullExporter(Config, frozen=True):
-    """What serves measurements."""
+    """The exporter of a pull metric reader."""
 
     prometheus: PrometheusReader | None = None
 
 
 class PullReader(Config, frozen=True):
-    """Measurements that others fetch."""
+    """A metric reader that is scraped."""
 
     exporter: PullExporter = PullExporter()
 
 
 class PeriodicReader(Config, frozen=True):
-    """Measurements that are sent in intervals."""
+    """A metric reader that pushes at an interval."""
 
     exporter: dict[str, Any] = msgspec.field(default_factory=dict)
     interval: int = 60000
@@ -94,7 +94,7 @@ class PeriodicReader(Config, frozen=True):
 
 
 class Reader(Config, frozen=True):
-    """One way out for the collector's measurements."""
+    """One item of ``service::telemetry::metrics::readers``."""
 
     pull: PullReader | None = None
     periodic: PeriodicReader | None = None
@@ -110,7 +110,7 @@ DEFAULT_READER: Final = Reader(
 
 
 class MetricsConfig(Config, frozen=True):
-    """What the collector measures of itself."""
+    """``service::telemetry::metrics``: the collector's self-metrics."""
 
     level: str = "Normal"
     readers: list[Reader] = msgspec.field(default_factory=lambda: [DEFAULT_READER])
@@ -128,7 +128,7 @@ class MetricsConfig(Config, frozen=True):
 
 
 class TelemetryConfig(Config, frozen=True):
-    """The collector's telemetry of itself."""
+    """``service::telemetry``: the collector's internal telemetry."""
 
     logs: LogsConfig = LogsConfig()
     metrics: MetricsConfig = MetricsConfig()
@@ -137,7 +137,7 @@ class TelemetryConfig(Config, frozen=True):
 
     @property
     def without_effect(self) -> list[str]:
-        """The keys that are given and change nothing."""
+        """The keys that are set but have no effect."""
         given = {
             "traces": self.traces,
             "metrics::views": self.metrics.views,
@@ -147,7 +147,7 @@ class TelemetryConfig(Config, frozen=True):
 
 
 class PipelineConfig(Config, frozen=True):
-    """One way of telemetry through the collector."""
+    """The receivers, processors and exporters of one pipeline."""
 
     receivers: list[ComponentID] = msgspec.field(default_factory=list)
     processors: list[ComponentID] = msgspec.field(default_factory=list)
@@ -164,7 +164,7 @@ class PipelineConfig(Config, frozen=True):
 
 
 class ServiceConfig(Config, frozen=True):
-    """What of the configured components is used, and how."""
+    """``service``: the enabled extensions, the pipelines and the internal telemetry."""
 
     telemetry: TelemetryConfig = TelemetryConfig()
     extensions: list[ComponentID] = msgspec.field(default_factory=list)
@@ -215,7 +215,7 @@ Components = Mapping[ComponentID, Configured]
 
 @dataclass(frozen=True, slots=True)
 class CollectorConfig:
-    """A configuration that has been read and holds together."""
+    """A parsed and validated collector configuration."""
 
     components: Mapping[str, Components]
     """By section: ``receivers``, ``processors``, …"""
@@ -232,10 +232,10 @@ class CollectorConfig:
 
 
 def read_config(raw: Mapping[str, Any], catalog: Catalog, *, allows_no_pipelines: bool = False) -> CollectorConfig:
-    """Read what a resolver returned.
+    """Decode and validate a resolved configuration map.
 
     Raises:
-        CollectorConfigError: keys are unknown, values do not fit, or parts refer to what is not there.
+        CollectorConfigError: a key is unknown, a value is invalid, or a reference is undefined.
 
     """
     reader = _Reader(catalog)
@@ -253,7 +253,7 @@ def read_config(raw: Mapping[str, Any], catalog: Catalog, *, allows_no_pipelines
 
 
 class _Reader:
-    """Reads section by section and collects what is wrong."""
+    """Decodes a configuration section by section, collecting all errors."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
@@ -323,7 +323,7 @@ class _Reader:
 
 
 def _mistakes(config: CollectorConfig, *, allows_no_pipelines: bool) -> Iterator[str]:
-    """Yield what does not hold together."""
+    """Yield the validation errors that involve several sections."""
     parts = config.components
     if not any(parts.values()):
         yield "empty configuration file"

@@ -1,4 +1,4 @@
-"""From the places of a configuration to one that has been read and planned."""
+"""Loads a collector configuration from its URIs, and validates its pipeline graph."""
 
 import logging
 from collections.abc import Mapping, Sequence
@@ -27,10 +27,10 @@ async def load_config(
     environ: Mapping[str, str] | None = None,
     is_planned: bool = True,
 ) -> CollectorConfig:
-    """Read the configuration at ``uris`` and connect its pipelines to see whether that is possible.
+    """Load the configuration at ``uris`` and check that its pipelines can be connected.
 
     Raises:
-        SextantError: it cannot be used; the text says why in otelcol's words.
+        SextantError: it is invalid; the message follows otelcol's.
 
     """
     try:
@@ -48,7 +48,7 @@ async def load_config(
 
 
 def _batching(exporter: Configured) -> Configured:
-    """Give the exporter's queue the default batches if it has none."""
+    """Enable default batching on the exporter's queue if it has no batch settings."""
     queue = getattr(exporter.config, "sending_queue", None)
     if not isinstance(queue, QueueConfig) or queue.batch is not None:
         return exporter
@@ -59,10 +59,10 @@ def _batching(exporter: Configured) -> Configured:
 
 
 def check_plan(config: CollectorConfig) -> None:
-    """Connect the pipelines without making components.
+    """Check the pipeline graph without creating components.
 
     Raises:
-        CollectorConfigError: that is not possible.
+        CollectorConfigError: the graph is invalid.
 
     """
     try:

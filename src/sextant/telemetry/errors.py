@@ -1,20 +1,23 @@
-"""How ``consume`` refuses: for now, until a time, or for good."""
+"""Consumer errors: retryable, throttled and permanent."""
 
 from sextant.foundation.errors import SextantError
 
 
 class NotTakenError(SextantError):
-    """``code`` is the gRPC status of the back-end that refused, if one did: a sender that waits is told the same."""
+    """Base class of consumer errors.
+
+    ``code`` is the backend's gRPC status, if any, which is passed on to the sender.
+    """
 
     code: int | None = None
 
 
 class RefusedError(NotTakenError):
-    """The payload was not taken; the sender may try again."""
+    """A retryable error: the payload was not accepted, and the sender may try again."""
 
 
 class ThrottledError(RefusedError):
-    """The payload was not taken, and trying again before ``retry_after`` seconds have passed is of no use."""
+    """A retryable error that asks the sender to wait ``retry_after`` seconds first."""
 
     def __init__(self, message: str, retry_after: float) -> None:
         super().__init__(message)
@@ -22,19 +25,19 @@ class ThrottledError(RefusedError):
 
 
 class PermanentError(NotTakenError):
-    """The payload will never be taken: trying again does not help."""
+    """A permanent error: the payload must not be retried."""
 
 
 class PoisonError(PermanentError):
-    """The payload was refused for something in it: what came together with the culprit may be taken alone."""
+    """A permanent error caused by part of a payload. The other requests in its batch may succeed on their own."""
 
 
 class OversizedError(PoisonError):
-    """The payload was refused for its size: in pieces it may be taken."""
+    """The payload was rejected as too large. It may succeed when split."""
 
 
 def is_permanent(error: BaseException) -> bool:
-    """Whether trying again cannot help; of several errors in a group all must be so."""
+    """Whether an error is permanent. An exception group is permanent only if all its errors are."""
     if isinstance(error, BaseExceptionGroup):
         return all(is_permanent(inner) for inner in error.exceptions)
     return isinstance(error, PermanentError)

@@ -16,7 +16,7 @@ class ExtensionError(SextantError):
 
 
 class RunningExtension:
-    """An extension with what it was made from."""
+    """A running extension with its configuration."""
 
     def __init__(self, configured: Configured, component: Component, host: ComponentHost) -> None:
         self.configured = configured
@@ -25,17 +25,17 @@ class RunningExtension:
 
 
 class ExtensionView:
-    """What one component sees of the extensions; ``used`` are those it asked for."""
+    """One component's access to the extensions. ``used`` records those it has looked up."""
 
     def __init__(self, running: Mapping[str, RunningExtension]) -> None:
         self._running = running
         self.used: frozenset[str] = frozenset()
 
     def get(self, id_: str, kind: type[E]) -> E:
-        """Return the extension ``id_`` if it offers what ``kind`` says.
+        """Return the extension ``id_``, which must implement ``kind``.
 
         Raises:
-            ExtensionError: it does not, or there is none.
+            ExtensionError: it does not exist, or has another type.
 
         """
         found = self._running.get(id_)

@@ -1,4 +1,4 @@
-"""What extensions offer to other components, which find them by ``settings.extensions.get(id, Interface)``."""
+"""The interfaces that extensions offer. Components look them up with ``settings.extensions.get(id, Interface)``."""
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
@@ -9,12 +9,12 @@ from sextant.wire.http.messages import Headers
 
 
 class UnauthenticatedError(SextantError):
-    """A request does not say who sends it, or says it wrongly."""
+    """A request has missing or invalid credentials."""
 
 
 @runtime_checkable
 class ServerAuthenticator(Protocol):
-    """Checks requests that arrive."""
+    """Authenticates incoming requests."""
 
     async def authenticate(self, headers: Headers) -> Mapping[str, Any]:
         """Return what is known of the sender, for ``payload.client.auth``.
@@ -28,20 +28,20 @@ class ServerAuthenticator(Protocol):
 
 @runtime_checkable
 class ClientAuthenticator(Protocol):
-    """Adds to requests that are sent."""
+    """Adds credentials to outgoing requests."""
 
     async def credentials(self) -> Sequence[tuple[str, str]]:
-        """Return header fields that say who sends."""
+        """Return the authentication headers."""
         ...
 
 
 @runtime_checkable
 class Storage(Protocol):
-    """Gives components a place for what must survive the process."""
+    """A storage extension, which gives components a directory for persistent state."""
 
     @property
     def is_durable(self) -> bool:
-        """Whether what is kept must survive the loss of power too."""
+        """Whether writes must be synced, so that they survive a power failure."""
         ...
 
     def directory(self, kind: str, id_: str, name: str = "") -> Path:
@@ -51,7 +51,7 @@ class Storage(Protocol):
 
 @runtime_checkable
 class PipelineWatcher(Protocol):
-    """Is told whether the collector takes telemetry."""
+    """An extension that is notified when the pipelines become ready or stop."""
 
     def pipelines_ready(self) -> None: ...
 
@@ -60,7 +60,7 @@ class PipelineWatcher(Protocol):
 
 @runtime_checkable
 class Leadership(Protocol):
-    """Lets one of several collectors do what must be done once."""
+    """Leader election, for work that only one of several collectors should do."""
 
     async def while_leading(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run ``work`` while this collector leads: it is cancelled when another takes over, and begun again afterwards."""
@@ -68,7 +68,7 @@ class Leadership(Protocol):
 
 
 Endpoint = Mapping[str, Any]
-"""Something to collect from, as the variables that rules may use; ``id``, ``type`` and ``endpoint`` are always among them."""
+"""A discovered endpoint, as the variables available to rules. ``id``, ``type`` and ``endpoint`` are always set."""
 
 
 @runtime_checkable
@@ -76,5 +76,5 @@ class Observer(Protocol):
     """Finds endpoints that come and go."""
 
     def endpoints(self) -> AsyncIterator[Sequence[Endpoint]]:
-        """Yield all that there are, now and after changes."""
+        """Yield the full list of endpoints, at once and after every change."""
         ...

@@ -1,4 +1,4 @@
-"""What a collector tells of itself to its extensions: pages for people, checks for machines."""
+"""Read-only views of the running collector, for extensions such as zPages and health checks."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -19,7 +19,7 @@ class PipelineView:
 
 @dataclass(frozen=True, slots=True)
 class Overview:
-    """A collector at one moment."""
+    """A snapshot of the collector's pipelines and components."""
 
     name: str = "otelcol"
     version: str = ""
@@ -28,4 +28,4 @@ class Overview:
     extensions: tuple[str, ...] = ()
     gates: Mapping[str, bool] = field(default_factory=dict)
     statuses: Mapping[tuple[str, str], tuple[Status, str, float]] = field(default_factory=dict)
-    """By kind and id: status, reason, and when it became that."""
+    """Status, reason and time of the last change, by component kind and ID."""

@@ -1,4 +1,4 @@
-"""The collector's measurements of itself: counters, gauges and histograms with attributes.
+"""The collector's self-metrics: counters, gauges and histograms with attributes.
 
 Names and attributes are otelcol's: ``otelcol_receiver_accepted_spans{receiver="otlp", transport="grpc"}``.
 """
@@ -17,7 +17,7 @@ SIZE_BOUNDS: Final = (10, 25, 50, 75, 100, 250, 500, 750, 1000, 2000, 3000, 4000
 
 @dataclass(slots=True)
 class Series:
-    """One instrument with one set of attributes; callers keep it and count without a look-up."""
+    """One instrument with one attribute set. Callers keep it, so that updates need no lookup."""
 
     value: float = 0.0
     callback: Callable[[], float] | None = None
@@ -58,7 +58,7 @@ class Instrument:
 
 
 class Instruments:
-    """All measurements of one collector; they outlive a reload."""
+    """All self-metrics of one collector. They survive a reload."""
 
     def __init__(self) -> None:
         self.by_name: dict[str, Instrument] = {}
@@ -78,17 +78,17 @@ class Meter:
         self._attributes = dict(attributes)
 
     def with_attributes(self, **attributes: str) -> "Meter":
-        """Return the meter of a part of the component."""
+        """Return a meter with additional attributes."""
         return Meter(self._instruments, self._attributes | attributes)
 
     def counter(self, name: str, text: str = "", unit: str = "1", **attributes: str) -> Series:
-        """Return what counts up: ``.add(amount)``."""
+        """Return a counter. Update it with ``.add(amount)``."""
         return self._series("counter", name, text, unit, attributes)
 
     def gauge(
         self, name: str, text: str = "", unit: str = "1", callback: Callable[[], float] | None = None, **attributes: str
     ) -> Series:
-        """Return what goes up and down: ``.set(value)``; or what ``callback`` tells when somebody reads."""
+        """Return a gauge. Update it with ``.set(value)``, or pass a ``callback`` that is called on collection."""
         series = self._series("gauge", name, text, unit, attributes)
         if callback is not None:
             series.callback = callback
@@ -97,7 +97,7 @@ class Meter:
     def histogram(
         self, name: str, text: str = "", unit: str = "1", bounds: Sequence[float] = SIZE_BOUNDS, **attributes: str
     ) -> Distribution:
-        """Return what sorts observations by size: ``.record(value)``."""
+        """Return a histogram. Update it with ``.record(value)``."""
         instrument = self._instrument("histogram", name, text, unit)
         labels = self._labels(attributes)
         if labels not in instrument.distributions:

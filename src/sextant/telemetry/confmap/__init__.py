@@ -1,1 +1,1 @@
-"""Configuration as the Collector reads it: from several places, merged, with references filled in, decoded into typed structs."""
+"""The Collector's ``confmap``: retrieves and merges configuration, expands ``${...}``, and decodes it into structs."""

@@ -1,8 +1,9 @@
-"""From maps to typed configurations and back, with otelcol's words for what does not fit.
+"""Decodes maps into typed configurations and back, with otelcol's error messages.
 
-Understood as types of fields: structs, ``bool``, ``int``, ``float``, ``str``, ``Any``, lists, tuples, dicts, ``Literal``, enums, ``X | None``,
-``Section[X]``, and every class with a class method ``parse(text)`` that raises ``ValueError``. A struct may have a class method
-``prepared(raw)`` that returns the mapping its fields are read from, for older spellings. A struct that may be None is switched by ``enabled``.
+Supported field types: structs, ``bool``, ``int``, ``float``, ``str``, ``Any``, lists, tuples, dicts, ``Literal``,
+enums, ``X | None``, ``Section[X]``, and any class with a class method ``parse(text)`` that raises ``ValueError``. A
+struct's class method ``prepared(raw)`` may rewrite the mapping first, to support deprecated keys. An optional struct is
+switched on or off by ``enabled``.
 """
 
 import types
@@ -38,7 +39,7 @@ class DecodingError(SextantError):
 
 
 class InvalidError(SextantError):
-    """A configuration has the right form, but its values make no sense; ``path`` says where."""
+    """A configuration is well-formed but fails validation. ``path`` locates the error."""
 
     def __init__(self, problems: Iterable[tuple[tuple[str, ...], str]]) -> None:
         self.problems = list(problems)
@@ -69,7 +70,7 @@ def _hints(struct: type[msgspec.Struct]) -> dict[str, Any]:
 
 
 class _Decoder:
-    """Collects problems while it reads on."""
+    """A decoder that continues after errors and collects them."""
 
     def __init__(self) -> None:
         self.problems: list[str] = []
@@ -130,7 +131,7 @@ class _Decoder:
         return self._read(raw, fitting[0], path, default)
 
     def _switched(self, raw: dict[str, Any], kind: Any, path: tuple[str, ...], default: Any) -> Any:
-        """Read an optional struct; one that is switched off needs the right form, but no values that make sense."""
+        """Decode an optional struct. A disabled one must be well-formed, but is not validated."""
         before = len(self.invalid)
         value = self._read({key: inner for key, inner in raw.items() if key != "enabled"}, kind, path, default)
         if self.value(raw.get("enabled"), bool, (*path, "enabled"), default=True):
@@ -240,7 +241,7 @@ def _go(value: Any) -> str:
 
 
 def encode(value: Any, *, reveals_secrets: bool = False) -> Any:
-    """Return what ``decode`` reads ``value`` from; secrets are hidden unless asked for."""
+    """Encode a configuration as plain data, the inverse of ``decode``. Secrets are redacted unless requested."""
     if isinstance(value, msgspec.Struct):
         fields = {field.encode_name: getattr(value, field.name) for field in msgspec.structs.fields(value)}
         return {

@@ -13,12 +13,12 @@ _WORDS: Final = frozenset(["y", "n", "yes", "no", "on", "off"])
 
 
 class ConfmapError(SextantError):
-    """A configuration cannot be read, or refers to what is not there."""
+    """A configuration cannot be retrieved, or contains an unresolvable reference."""
 
 
 @dataclass(frozen=True, slots=True)
 class Expanded:
-    """What a reference was replaced by: its value, and the text it was read from for places that want text."""
+    """The result of expanding a ``${...}`` reference: the parsed value, and the original text for string fields."""
 
     value: Any
     text: str
@@ -26,7 +26,7 @@ class Expanded:
 
 @dataclass(frozen=True, slots=True)
 class Retrieved:
-    """What a provider found: a value, and its text unless it has none; ``problem`` says why a text is not YAML."""
+    """A provider's result: a value and, if available, its text. ``problem`` is the YAML error, if any."""
 
     value: Any
     text: str | None = None
@@ -41,7 +41,7 @@ def _resolve(text: str, tag: str | None, *, is_plain: bool) -> Any:
 
 
 def read_document(text: str) -> Retrieved:
-    """Read YAML; text that is none, or a single word, stays as it is."""
+    """Parse YAML. Text that is invalid YAML, or a single word, is kept as a string."""
     try:
         value, *others = [document for document in yamlio.load_all(text, resolve=_resolve) if document is not None] or [
             None
@@ -54,10 +54,10 @@ def read_document(text: str) -> Retrieved:
 
 
 def as_map(found: Retrieved) -> dict[str, Any]:
-    """Return a whole configuration, its joined keys taken apart.
+    """Return a retrieved configuration as a map, with ``::`` keys split.
 
     Raises:
-        ConfmapError: it is something else than a mapping.
+        ConfmapError: it is not a mapping.
 
     """
     if found.value is None:
@@ -82,7 +82,7 @@ def split_keys(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def merge(into: dict[str, Any], given: Mapping[str, Any]) -> None:
-    """Lay ``given`` over ``into``: mappings are joined, everything else is replaced."""
+    """Merge ``given`` into ``into``. Mappings are merged recursively, and other values are replaced."""
     for key, value in given.items():
         known = into.get(key)
         if isinstance(known, dict) and isinstance(value, dict):
@@ -92,7 +92,7 @@ def merge(into: dict[str, Any], given: Mapping[str, Any]) -> None:
 
 
 def merge_appending(into: dict[str, Any], given: dict[str, Any]) -> None:
-    """Do the same, but join the lists of extensions, receivers and exporters of the service."""
+    """Like ``merge``, but append to the service's lists of extensions, receivers and exporters."""
     service, more = into.get("service"), given.get("service")
     if isinstance(service, dict) and isinstance(more, dict):
         _append(service, more, is_pipeline=False)
@@ -110,7 +110,7 @@ def _append(into: Mapping[str, Any], given: dict[str, Any], *, is_pipeline: bool
 
 
 def plain(value: Any) -> Any:
-    """Return ``value`` without references' texts."""
+    """Return ``value`` with every ``Expanded`` replaced by its plain value."""
     if isinstance(value, Expanded):
         return plain(value.value)
     if isinstance(value, dict):

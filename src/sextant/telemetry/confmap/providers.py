@@ -1,4 +1,4 @@
-"""Where configurations come from: files, the environment, the command line, web servers."""
+"""Configuration providers: ``file``, ``env``, ``yaml``, ``http`` and ``https``."""
 
 import codecs
 import logging

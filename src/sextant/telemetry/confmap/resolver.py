@@ -1,7 +1,7 @@
-"""From the places of a configuration to one map: retrieved, merged, references filled in.
+"""The configuration resolver: retrieves URIs, merges them and expands references.
 
-A reference is ``${scheme:value}``; ``${NAME}`` is ``${env:NAME}``. Where it is a whole scalar its value may be of any type, inside a text
-it is text. ``$$`` is a dollar sign.
+A reference is ``${scheme:value}``, and ``${NAME}`` means ``${env:NAME}``. As a whole scalar it may have any type;
+inside a string it is a string. ``$$`` is a dollar sign.
 """
 
 import re
@@ -18,7 +18,7 @@ from sextant.telemetry.confmap.documents import (
 )
 
 Provider = Callable[[str], Awaitable[Retrieved]]
-"""Finds what a URI names; it is given the part after the scheme."""
+"""Retrieves a configuration URI, given the part after the scheme."""
 
 MOST_EXPANSIONS: Final = 1000
 MOST_CHARACTERS: Final = 16 << 20
@@ -27,7 +27,10 @@ _DRIVE: Final = re.compile(r"[A-z]:")
 
 
 class Resolver:
-    """Reads the configuration at ``uris``, later ones laid over earlier ones. A URI without scheme is a file."""
+    """Resolves the configuration at ``uris``, where later ones override earlier ones.
+
+    The default scheme is ``file``.
+    """
 
     def __init__(
         self,
@@ -51,10 +54,10 @@ class Resolver:
         return scheme, value
 
     async def resolve(self) -> dict[str, Any]:
-        """Return the configuration; values that came from references are ``Expanded``.
+        """Return the merged configuration. Values that came from references are ``Expanded``.
 
         Raises:
-            ConfmapError: something cannot be retrieved, or refers to what is not there.
+            ConfmapError: a URI or reference cannot be retrieved.
 
         """
         merged: dict[str, Any] = {}
@@ -67,16 +70,16 @@ class Resolver:
         return await self.expand(merged)
 
     async def expand(self, given: Mapping[str, Any]) -> dict[str, Any]:
-        """Return a map with its references filled in.
+        """Return a map with its references expanded.
 
         Raises:
-            ConfmapError: one refers to what is not there.
+            ConfmapError: a reference cannot be retrieved.
 
         """
         return {key: _unescaped(await self._expanded(value)) for key, value in given.items()}
 
     async def _expanded(self, value: Any) -> Any:
-        """Expand what a value refers to, then what came of it, until nothing changes."""
+        """Expand references repeatedly until none is left."""
         if isinstance(value, dict):
             return {key: await self._expanded(inner) for key, inner in value.items()}
         if isinstance(value, list):

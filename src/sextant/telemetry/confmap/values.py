@@ -1,4 +1,4 @@
-"""Types for the fields of configurations that YAML has no words for."""
+"""Configuration field types that YAML lacks: durations, secrets and optional sections."""
 
 from typing import Annotated, Final, TypeVar
 
@@ -10,7 +10,7 @@ SECTION: Final = "section"
 REDACTED: Final = "[REDACTED]"
 
 Section = Annotated[T | None, SECTION]
-"""A part of a configuration that is off unless its key is there; with nothing below the key it has its defaults."""
+"""An optional section that is enabled by the presence of its key. An empty one has the defaults."""
 
 
 class Duration(float):
@@ -34,7 +34,7 @@ class Duration(float):
 
 
 class Secret(str):
-    """A text that is never printed."""
+    """A string that is redacted when printed."""
 
     __slots__ = ()
 

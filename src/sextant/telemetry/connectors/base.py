@@ -5,7 +5,7 @@ from sextant.telemetry.component import Level, Outlets, Payload
 
 
 class Connector:
-    """Looks at all of a payload, and leaves it as it is."""
+    """Base class for connectors that decode payloads fully and do not mutate them."""
 
     needs: Level = Level.FULL
     mutates: bool = False
@@ -14,10 +14,10 @@ class Connector:
         self.next = next_
 
     async def start(self, host: Host) -> None:
-        """Begin; nothing has arrived yet, and what follows is running."""
+        """Start the connector. Downstream components are already running, and no data has arrived yet."""
 
     async def stop(self) -> None:
-        """End; nothing arrives any more, and what follows still runs."""
+        """Stop the connector. No more data arrives, and downstream components are still running."""
 
     async def consume(self, payload: Payload) -> None:
         raise NotImplementedError

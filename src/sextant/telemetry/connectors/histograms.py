@@ -1,4 +1,4 @@
-"""Histograms that connectors fill, and the sums beside them."""
+"""Explicit and exponential histograms for connectors that produce metrics."""
 
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
@@ -10,19 +10,19 @@ FINEST_SCALE: Final = 20
 
 
 class Histogram(Protocol):
-    """Counts values."""
+    """A histogram that accumulates observations."""
 
     def observe(self, value: float, times: int = 1) -> None:
         """Count a value."""
         ...
 
     def write(self, point: Any) -> None:
-        """Give a data point what was counted."""
+        """Write the accumulated values to a data point."""
         ...
 
 
 class ExplicitHistogram:
-    """Fixed bounds; a bound belongs to the bucket below it."""
+    """A histogram with explicit, inclusive upper bounds."""
 
     field: Final = "histogram"
 
@@ -43,7 +43,7 @@ class ExplicitHistogram:
 
 
 class ExponentialHistogram:
-    """As fine as ``most`` buckets allow."""
+    """An exponential histogram with the finest scale that fits its bucket limit."""
 
     field: Final = "exponential_histogram"
 
@@ -94,7 +94,7 @@ class ExponentialHistogram:
 def histogram_maker(
     bounds: Sequence[float] | None, most: int
 ) -> Callable[[], ExplicitHistogram | ExponentialHistogram]:
-    """Return what makes histograms with ``bounds``, or exponential ones without."""
+    """Return a factory of histograms with these ``bounds``, or of exponential histograms if they are None."""
     if bounds is None:
         return lambda: ExponentialHistogram(most)
     return lambda: ExplicitHistogram(bounds)

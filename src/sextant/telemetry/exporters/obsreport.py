@@ -1,4 +1,4 @@
-"""What exporters without a queue count, under the same names as those with one."""
+"""Self-metrics for exporters without a sending queue, under the same names as for those with one."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -15,7 +15,7 @@ class ExportCounters:
 
     @contextmanager
     def exporting(self, payload: Payload) -> Iterator[None]:
-        """Count the payload by how the block ends."""
+        """Count the payload's items as sent, or as failed if the block raises."""
         counters, items = self._by_signal[payload.signal], payload.item_count
         try:
             yield

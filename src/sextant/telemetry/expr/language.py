@@ -47,10 +47,10 @@ _ORDER: Final[dict[str, Callable[[Any, Any], Any]]] = {
 
 
 def compile_expression(text: str, names: Sequence[str] = ()) -> Evaluate:
-    """Return what computes an expression; with ``names`` given others are refused.
+    """Compile an expression to a function. If ``names`` is given, other variables are rejected.
 
     Raises:
-        ExprError: it is none. Calling what is returned raises it for data that does not fit.
+        ExprError: the expression is invalid. The function raises it too, for data of the wrong type.
 
     """
     parser = _Parser(text, names)
@@ -60,7 +60,7 @@ def compile_expression(text: str, names: Sequence[str] = ()) -> Evaluate:
 
 
 def compile_condition(text: str, names: Sequence[str] = ()) -> Callable[[Environment], bool]:
-    """Return the same for an expression that has to be true or false."""
+    """Compile an expression that must evaluate to a boolean."""
     evaluate = compile_expression(text, names)
 
     def run(environment: Environment) -> bool:
@@ -284,7 +284,7 @@ def _negated(value: Evaluate) -> Evaluate:
 
 
 def _member(value: Evaluate, key: Evaluate) -> Evaluate:
-    """Return an element; of what does not exist all elements are nil."""
+    """Compile a member access. Any member of nil is nil."""
 
     def run(env: Environment) -> Any:
         whole, wanted = value(env), key(env)

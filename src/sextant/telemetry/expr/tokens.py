@@ -1,11 +1,11 @@
-"""From text to tokens."""
+"""The lexer of the expression language."""
 
 from dataclasses import dataclass
 from typing import Final
 
 
 class ExprError(ValueError):
-    """An expression is none, or cannot work with its data."""
+    """An expression is invalid, or its evaluation failed."""
 
 
 @dataclass(frozen=True, slots=True)

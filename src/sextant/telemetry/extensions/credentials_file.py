@@ -1,10 +1,10 @@
-"""Secrets in files that others replace."""
+"""Credentials files that are reread when they change."""
 
 from pathlib import Path
 
 
 class WatchedFile:
-    """The text of a file without space around it, read again when it has changed; ``default`` where there is no file."""
+    """A file's content, stripped of whitespace and reread on change. ``default`` is used if no path is set."""
 
     def __init__(self, path: str, default: str = "") -> None:
         self._path = Path(path) if path else None

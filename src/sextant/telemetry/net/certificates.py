@@ -1,4 +1,4 @@
-"""A client's certificate, read again while the client runs."""
+"""Periodic reloading of TLS client certificates."""
 
 import ssl
 from dataclasses import replace
@@ -10,7 +10,7 @@ from sextant.wire.tls import ClientTLS
 
 
 def renewed_tls(config: ClientTLSConfig, host: Host) -> ClientTLS:
-    """Return TLS whose new connections show the certificate that was in the files at the last ``reload_interval``."""
+    """Return client TLS settings whose certificate is reloaded from its files every ``reload_interval``."""
     if config.reload_interval <= 0 or not (config.cert_file and config.key_file):
         return config.made()
     contexts: WeakSet[ssl.SSLContext] = WeakSet()

@@ -1,4 +1,4 @@
-"""Bodies of HTTP requests, packed and unpacked; unpacking stops at a limit, whatever the sender packed."""
+"""Compression of HTTP request bodies, and decompression with a size limit."""
 
 from collections.abc import Callable
 from typing import Any, Final
@@ -16,11 +16,11 @@ _ZLIB_WINDOW: Final = 15
 
 
 class TooLargeError(ValueError):
-    """A body is larger than allowed when it is unpacked."""
+    """A body exceeds the size limit when decompressed."""
 
 
 def compress(encoding: str, data: bytes, level: int = 0) -> bytes:
-    """Pack a body; level 0 is the fast one of each encoding."""
+    """Compress a body. Level 0 selects each encoding's fast setting."""
     if encoding == "gzip":
         return isal_zlib.compress(data, min(max(level, 1), 3), 31)
     if encoding in ("zlib", "deflate"):
@@ -37,11 +37,11 @@ def compress(encoding: str, data: bytes, level: int = 0) -> bytes:
 
 
 def decompress(encoding: str, data: bytes, limit: int) -> bytes:
-    """Unpack a body.
+    """Decompress a body.
 
     Raises:
-        TooLargeError: it has more than ``limit`` bytes; about as many were made.
-        ValueError: it is broken, or the encoding is unknown.
+        TooLargeError: it exceeds ``limit`` bytes; decompression stops at about that size.
+        ValueError: it is corrupt, or the encoding is unknown.
 
     """
     unpack = _UNPACKERS.get(encoding)

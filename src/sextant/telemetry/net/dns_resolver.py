@@ -1,4 +1,4 @@
-"""All addresses of a name, for clients that spread their requests."""
+"""DNS resolution of all addresses of a host, for client-side load balancing."""
 
 import asyncio
 import socket

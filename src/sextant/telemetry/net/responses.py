@@ -1,4 +1,4 @@
-"""What a server's answer to telemetry means for the sender: taken, in part, to be tried again, or never."""
+"""Interprets OTLP export responses: success, partial success, retryable or permanent error."""
 
 import logging
 from datetime import UTC, datetime
@@ -45,7 +45,7 @@ _RETRYABLE: Final = frozenset(
 
 
 def tell_partial_success(signal: Signal, reply: bytes, logger: logging.Logger, *, is_json: bool = False) -> None:
-    """Log what a server that took a request dropped of it; it must not be sent again."""
+    """Log the items that a partial success response rejected. They must not be retried."""
     if reply in _WHOLE:
         return
     kind, rejected, dropped = _RESPONSES[signal]
@@ -61,7 +61,7 @@ def tell_partial_success(signal: Signal, reply: bytes, logger: logging.Logger, *
 
 
 def error_of_grpc(error: GrpcError) -> Exception:
-    """Say what a failed call means."""
+    """Convert a gRPC error to a retryable or permanent consumer error."""
     refusal = _grpc_refusal(error)
     refusal.code = error.code
     return refusal
@@ -78,7 +78,7 @@ def _grpc_refusal(error: GrpcError) -> NotTakenError:
 
 
 def error_of_http(url: str, reply: ClientResponse, clock: Clock) -> Exception:
-    """Say what an answer other than 2xx means."""
+    """Convert a non-2xx response to a retryable or permanent consumer error."""
     refusal = _http_refusal(url, reply, clock)
     refusal.code = code_of_http(reply.status)
     return refusal
@@ -96,7 +96,7 @@ def _http_refusal(url: str, reply: ClientResponse, clock: Clock) -> NotTakenErro
 
 
 def _retry_after(value: str, clock: Clock) -> float | None:
-    """Read seconds or a date."""
+    """Parse a ``Retry-After`` header, given as seconds or as a date."""
     if value.isdecimal():
         return min(float(value), _LONGEST_DELAY)
     try:

@@ -1,4 +1,4 @@
-"""``google.rpc.Status``, the form in which OTLP tells of errors over gRPC and HTTP, and what follows from it."""
+"""``google.rpc.Status``, OTLP's error format over gRPC and HTTP, and the mapping between status codes."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -77,7 +77,7 @@ def code_of_http(status: int) -> Status:
 
 
 def grpc_error(error: Exception) -> GrpcError:
-    """Tell a sender why its telemetry was not taken: whether, and when, to try again."""
+    """Convert a consumer error to a gRPC error that tells the client whether and when to retry."""
     if isinstance(error, GrpcError):
         return error
     text = one_sentence(error)
@@ -107,7 +107,7 @@ def encode_status_json(code: Status, message: str) -> bytes:
 
 
 def retry_delay(details: bytes) -> float | None:
-    """Return after how many seconds a server wants another attempt; None if it does not say that one may succeed."""
+    """Return the ``RetryInfo`` delay in seconds, or None if the status has none."""
     try:
         for detail in _STATUS.FromString(details).details:
             if detail.type_url == _RETRY_INFO:

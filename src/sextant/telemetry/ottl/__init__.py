@@ -1,4 +1,4 @@
-"""The OpenTelemetry Transformation Language: statements compiled to closures over OTLP messages.
+"""The OpenTelemetry Transformation Language (OTTL): statements compiled to closures over OTLP messages.
 
-Pure: no clock, no randomness, no input or output. What a function needs of these comes with the ``Environment``.
+The package does no I/O. Functions get the clock and randomness from the ``Environment``.
 """

@@ -1,4 +1,4 @@
-"""How two values compare: never an error, false where there is no order."""
+"""OTTL's comparison rules. Comparing never fails, and unordered values compare as false."""
 
 import operator
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""From trees to closures."""
+"""Compiles OTTL syntax trees to closures."""
 
 from collections.abc import Callable, Sequence
 from typing import Final, NoReturn
@@ -247,7 +247,7 @@ class Compiler:
 
 
 class BoundLambda:
-    """A lambda with the places of its parameters."""
+    """A compiled lambda with the storage slots of its parameters."""
 
     __slots__ = ("_body", "_cells")
 
@@ -298,7 +298,7 @@ def _plain(name: str) -> str:
 
 
 def _folded(parts: Sequence[Expression], whole: Expression) -> Expression:
-    """Compute ``whole`` now if all its parts are known and the result may be shared."""
+    """Constant-fold ``whole`` if all its parts are constant and the result can be shared."""
     if not all(part.is_constant for part in parts):
         return whole
     try:

@@ -1,4 +1,4 @@
-"""Conditions of one context, as several components have them in their configuration."""
+"""Compiles the lists of OTTL conditions in components' configurations."""
 
 import logging
 from collections.abc import Sequence
@@ -16,10 +16,10 @@ def read_conditions(
     logger: logging.Logger,
     functions: Functions = CONVERTERS,
 ) -> ConditionSequence:
-    """Return conditions of which one has to hold.
+    """Compile conditions that are ORed together.
 
     Raises:
-        ParseError: one of them is wrong; all that are wrong are told.
+        ParseError: some are invalid; the message lists them all.
 
     """
     return ConditionSequence(Parser(context, functions, environment).conditions(texts), mode, logger)

@@ -1,4 +1,4 @@
-"""What a statement runs on: one item of telemetry with all that is around it."""
+"""The OTTL transform context: one telemetry item with its scope and resource."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -8,10 +8,10 @@ from sextant.telemetry.ottl.values import Map, Value
 
 
 class Context:
-    """Messages by their role. Those that a context does not have are never asked for: its paths do not name them.
+    """The messages that a statement runs on. Those that its context does not have are never accessed.
 
-    ``resource_holder`` and ``scope_holder`` are the messages around resource and scope, ``metrics`` is the list that holds
-    ``metric``; ``cache`` comes to be when a statement uses it.
+    ``resource_holder`` and ``scope_holder`` are the messages that contain the resource and the scope, and ``metrics``
+    is the list that contains ``metric``. ``cache`` is created on first use.
     """
 
     __slots__ = (
@@ -72,7 +72,7 @@ Setter: TypeAlias = Callable[[Context, Value], None]
 
 
 class _Unknown:
-    """The value of what is only known when a statement runs."""
+    """Marks an expression whose value is not known at compile time."""
 
 
 UNKNOWN: Final = _Unknown()
@@ -80,7 +80,7 @@ UNKNOWN: Final = _Unknown()
 
 @dataclass(frozen=True, slots=True)
 class Expression:
-    """Something compiled: how to get its value, and, for paths, how to change it. Literals know their ``constant``."""
+    """A compiled expression: a getter and, for paths, a setter. Literals also have a ``constant``."""
 
     get: Getter
     set: Setter | None = None

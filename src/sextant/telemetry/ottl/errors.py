@@ -1,4 +1,4 @@
-"""What may be wrong with a statement, and with the data that it meets."""
+"""OTTL parse and evaluation errors."""
 
 
 class OttlError(Exception):
@@ -6,7 +6,7 @@ class OttlError(Exception):
 
 
 class ParseError(OttlError, ValueError):
-    """A statement is not one: ``str()`` starts with the line and the column where that shows."""
+    """A statement is invalid. The message starts with the line and column."""
 
     def __init__(self, message: str, text: str = "", offset: int | None = None) -> None:
         self.message = message
@@ -15,11 +15,11 @@ class ParseError(OttlError, ValueError):
 
 
 class EvalError(OttlError):
-    """A statement met data that it cannot work with."""
+    """Executing a statement failed on the given data."""
 
 
 class GrammarError(OttlError):
-    """The place of an error within a statement, before it is known what the statement is part of."""
+    """An error with its offset in a statement, before it is converted to a ``ParseError``."""
 
     def __init__(self, message: str, offset: int, *, is_syntax: bool = False) -> None:
         super().__init__(message)

@@ -1,4 +1,4 @@
-"""Which context a group of texts needs, seen from the paths, functions and enums in it."""
+"""OTTL context inference from the paths, functions and enums that statements use."""
 
 from collections.abc import Callable, Sequence
 from typing import Final

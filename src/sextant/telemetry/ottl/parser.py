@@ -1,4 +1,4 @@
-"""From tokens to trees: recursive descent over the grammar, with the place of every mistake."""
+"""The recursive descent parser for OTTL."""
 
 from typing import Final
 

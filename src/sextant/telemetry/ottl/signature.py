@@ -24,7 +24,7 @@ from sextant.telemetry.ottl.values import (
 
 
 class Form(Enum):
-    """What an argument has to be in the text."""
+    """The syntactic form that an argument must have."""
 
     VALUE = auto()
     PATH = auto()
@@ -34,9 +34,9 @@ class Form(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Type:
-    """How a value becomes what the function takes.
+    """A parameter type, with the conversion of values to it.
 
-    A constant that a strict type refuses is an error of the statement; other types refuse it when the statement runs.
+    A strict type rejects an invalid constant at compile time. Other types reject it when the statement runs.
     """
 
     convert: Callable[[Value], Value]
@@ -57,7 +57,7 @@ class Parameter:
 
 @dataclass(frozen=True, slots=True)
 class Environment:
-    """What functions need of the world: the wall clock in nanoseconds and random bytes."""
+    """The external dependencies of OTTL functions: the wall clock in nanoseconds, and random bytes."""
 
     now: Callable[[], int]
     random: Callable[[int], bytes]
@@ -68,7 +68,7 @@ Build: TypeAlias = Callable[..., Getter]
 
 @dataclass(frozen=True, slots=True)
 class Function:
-    """``build`` gets the environment and one expression a parameter, already converted."""
+    """An OTTL function. ``build`` gets the environment and one type-converted expression per parameter."""
 
     name: str
     parameters: tuple[Parameter, ...]
@@ -82,7 +82,7 @@ Functions: TypeAlias = dict[str, Function]
 def declare(
     registry: Functions, name: str, *parameters: "tuple[str, Type] | tuple[str, Type, Value]"
 ) -> Callable[[Callable[..., Value]], Callable[..., Value]]:
-    """Register a function of plain values, whose result depends on nothing else."""
+    """Register a pure function of plain values."""
 
     def register(function: Callable[..., Value]) -> Callable[..., Value]:
         def build(_: Environment, *arguments: Expression) -> Getter:

@@ -1,4 +1,4 @@
-"""What components use: statements, conditions and values, alone or in sequences with an error mode."""
+"""The public API of OTTL: statements, conditions and value expressions, and sequences with an error mode."""
 
 import logging
 from collections.abc import Callable, Iterable, Sequence
@@ -19,7 +19,7 @@ _DATA_ERRORS = (EvalError, ValueError, OverflowError)
 
 
 class ErrorMode(Enum):
-    """What becomes of data that a statement cannot work with."""
+    """``error_mode``: what happens when a statement fails."""
 
     IGNORE = "ignore"
     SILENT = "silent"
@@ -54,7 +54,7 @@ class Condition:
 
 
 class Parser:
-    """Reads the texts of one context."""
+    """Parses and compiles statements, conditions and expressions for one context."""
 
     def __init__(
         self, context: str, functions: Functions, environment: Environment, *, needs_context_names: bool = False
@@ -88,11 +88,11 @@ class Parser:
             raise explain(error, "expression", text) from error
 
     def statements(self, texts: Iterable[str]) -> list[Statement]:
-        """Read all ``texts``; the error tells of each that is wrong."""
+        """Parse all ``texts``. The error lists every invalid one."""
         return _all(texts, self.statement, "statement")
 
     def conditions(self, texts: Iterable[str]) -> list[Condition]:
-        """Read all ``texts``; the error tells of each that is wrong."""
+        """Parse all ``texts``. The error lists every invalid one."""
         return _all(texts, self.condition, "condition")
 
     def _compiler(self) -> Compiler:
@@ -139,7 +139,7 @@ class StatementSequence:
 
 
 class ConditionSequence:
-    """Conditions of which one has to be true; an error makes its condition false, or ends all with ``PROPAGATE``."""
+    """Conditions that are ORed. An error makes its condition false, or is raised with ``PROPAGATE``."""
 
     __slots__ = ("_conditions", "_logger", "_mode")
 

@@ -1,4 +1,4 @@
-"""From text to tokens."""
+"""The OTTL lexer."""
 
 from collections.abc import Callable
 from dataclasses import dataclass

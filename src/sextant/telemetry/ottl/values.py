@@ -1,7 +1,7 @@
-"""The values that statements compute with, and how they stand in OTLP messages.
+"""OTTL's runtime values, and their representation in OTLP messages.
 
-A value is None, a bool, an int, a float, a str, bytes, a ``Time``, a ``Duration``, an ``Identifier``, a ``Map`` or ``Slice`` that
-looks into a message, a dict or list that a function made, or a whole message.
+A value is None, a bool, an int, a float, a str, bytes, a ``Time``, a ``Duration``, an ``Identifier``, a ``Map`` or
+``Slice`` view into a message, a dict or list returned by a function, or a whole message.
 """
 
 import base64
@@ -33,7 +33,7 @@ class Duration:
 
 @dataclass(frozen=True, slots=True)
 class Time:
-    """An instant with the zone in which its parts are told."""
+    """A point in time with a time zone."""
 
     nanoseconds: int
     zone: tzinfo = UTC
@@ -62,7 +62,7 @@ class Identifier:
 
 
 class Map:
-    """A map within a message: what is done to it is done to the message."""
+    """A mutable view of a map inside a message."""
 
     __slots__ = ("pairs",)
 
@@ -86,7 +86,7 @@ class Map:
         return None if found is None else get_value(found)
 
     def entry(self, key: str) -> AnyValue:
-        """Return what stands at ``key``, added without a value where there was none."""
+        """Return the value at ``key``, adding an empty one if it is missing."""
         found = self.find(key)
         return self.pairs.add(key=key).value if found is None else found
 
@@ -113,7 +113,7 @@ class Map:
 
 
 class Slice:
-    """A list within a message: what is done to it is done to the message."""
+    """A mutable view of a list inside a message."""
 
     __slots__ = ("values",)
 
@@ -164,7 +164,7 @@ def set_value(target: AnyValue, value: Value, depth: int = 0) -> None:
 
 
 def _compound(value: "Map | Slice | dict[str, Value] | list[Value]", depth: int) -> AnyValue:
-    """Build apart what may be part of its own target."""
+    """Build a map or list value separately, since the source may be part of the target."""
     if depth > MAX_DEPTH:
         raise EvalError(f"value is nested deeper than {MAX_DEPTH} levels")
     made = AnyValue()

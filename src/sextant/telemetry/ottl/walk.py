@@ -1,4 +1,4 @@
-"""Going through a decoded message, one context after the other."""
+"""Iterates over the OTTL contexts of a decoded message."""
 
 from collections.abc import Callable, Iterator
 from typing import Any, Final

@@ -1,1 +1,1 @@
-"""Telemetry data as the bytes that arrived, decoded only as deep as somebody looks."""
+"""The pipeline data model (pdata): encoded OTLP that is decoded lazily, only as deeply as needed."""

@@ -1,4 +1,4 @@
-"""Many payloads as one, and one as several. Requests are joined as bytes; only a cut inside a request decodes its outer structure."""
+"""Merging and splitting of payloads. Merging concatenates bytes, and only splitting a request decodes it."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -9,7 +9,7 @@ from sextant.telemetry.pdata.signal import Signal
 
 
 def merged(payloads: Sequence[Payload], client: Client = NOBODY) -> Payload:
-    """Return payloads of one signal as one, the borders of their requests kept."""
+    """Merge payloads of one signal, keeping their request boundaries."""
     if len(payloads) == 1:
         return payloads[0] if client is NOBODY else payloads[0].with_client(client)
     parts = [part for payload in payloads for part in payload.parts]

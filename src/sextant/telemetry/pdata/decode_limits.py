@@ -1,4 +1,4 @@
-"""Whether a request would fill the memory when decoded: two bytes on the wire are a whole span there."""
+"""Protection against requests that expand hugely when decoded: two bytes on the wire can be a whole span."""
 
 from functools import cache
 from typing import Any, Final
@@ -19,12 +19,12 @@ def _allowed(data: bytes) -> int:
 
 
 def json_explodes(data: bytes) -> bool:
-    """Whether it has more objects than any telemetry of its size."""
+    """Whether a JSON request has implausibly many objects for its size."""
     return (data.count(b"{") + data.count(b"[")) * _JSON_OBJECT > _allowed(data)
 
 
 def explodes(descriptor: Any, data: bytes) -> bool:
-    """Whether its messages are estimated beyond what is allowed. Only large and dense requests are walked to find out."""
+    """Whether a request's estimated decoded size exceeds the limit. Only large, dense requests are inspected."""
     room = _allowed(data)
     most = room // _LARGEST_MESSAGE
     if len(data) // 2 <= most or len(data.translate(None, _NO_MESSAGE_TAGS)) <= most:

@@ -1,4 +1,4 @@
-"""What makes two resources, scopes or series the same."""
+"""Identity hashes of resources, scopes and series."""
 
 from collections.abc import Iterable
 from hashlib import blake2b
@@ -6,7 +6,7 @@ from typing import Any
 
 
 def identity(attributes: Iterable[Any], *others: str | int) -> bytes:
-    """Return 16 bytes that are the same for the same attributes, in whatever order they come, and the same other values."""
+    """Return a 16-byte hash of attributes, regardless of their order, and of the other values given."""
     digest = blake2b(digest_size=16)
     parts = sorted(pair.SerializeToString(deterministic=True) for pair in attributes)
     for part in [*parts, *(f"{type(other).__name__}{other}".encode() for other in others)]:

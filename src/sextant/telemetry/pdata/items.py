@@ -60,7 +60,7 @@ def write_value(value: Any, given: AttributeValue) -> None:
 
 
 class Attributes(MutableMapping[str, AttributeValue]):
-    """The attributes of something, as a mapping that writes through."""
+    """A mutable mapping view of OTLP attributes."""
 
     __slots__ = ("_pairs",)
 
@@ -101,7 +101,7 @@ class Attributes(MutableMapping[str, AttributeValue]):
 
 
 class Scope:
-    """The library that made an item, and the resource it ran in: a service, a host, a pod."""
+    """An item's instrumentation scope and resource."""
 
     __slots__ = ("_resource", "_scope")
 
@@ -128,7 +128,7 @@ class Scope:
 
 
 class Item:
-    """What all of them have. ``message`` is the OTLP message itself, for what has no property here."""
+    """Base class of span, data point and log record views. ``message`` is the underlying OTLP message."""
 
     __slots__ = ("message", "scope")
 
@@ -146,7 +146,7 @@ class Item:
 
 
 class Span(Item):
-    """One operation; times are nanoseconds since 1970."""
+    """A view of a span. Times are Unix nanoseconds."""
 
     __slots__ = ()
 
@@ -185,7 +185,7 @@ class Span(Item):
 
     @property
     def seconds(self) -> float:
-        """How long it took."""
+        """The span's duration, in seconds."""
         return (self.end - self.start) / 1e9
 
     @property
@@ -199,7 +199,7 @@ class Span(Item):
 
 
 class Point(Item):
-    """One value of a metric, of whatever type; ``metric`` is the OTLP message around it."""
+    """A view of a data point of any type. ``metric`` is the OTLP metric that contains it."""
 
     __slots__ = ("metric",)
 
@@ -245,7 +245,7 @@ class Point(Item):
 
 
 class Record(Item):
-    """One line of a log, or one event."""
+    """A view of a log record."""
 
     __slots__ = ()
 

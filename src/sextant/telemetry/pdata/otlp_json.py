@@ -49,7 +49,7 @@ def from_json(signal: Signal, data: bytes) -> bytes:
 
 
 def _document(data: bytes) -> Any:
-    """Read JSON; broken characters are replaced, such as those that JavaScript leaves where it shortens a text."""
+    """Parse JSON, replacing invalid characters such as the lone surrogates that JavaScript's truncation leaves."""
     try:
         return orjson.loads(data)
     except orjson.JSONDecodeError:

@@ -1,9 +1,10 @@
-"""What travels through pipelines: encoded telemetry that is decoded when somebody looks, at most once for all of them.
+"""Payloads, the unit of data in pipelines: encoded telemetry that is decoded on demand, at most once.
 
 Reading::
 
     for resource in payload.message().resource_spans: ...        # FULL: the whole message, shared, read only
-    for entry in payload.resources().resources: ...              # RESOURCE: entry.resource.attributes; entry.scopes stay bytes
+    for entry in payload.resources().resources: ...              # RESOURCE: entry.resource.attributes; entry.scopes
+      stay bytes
     payload.item_count, payload.size                             # COUNT: spans, data points or records; bytes
 
 Changing: take a message that is yours alone, change it, wrap it in the payload that follows::
@@ -38,7 +39,7 @@ MESSAGE_TYPES: Final[Mapping[Signal, Any]] = {
 
 @dataclass(frozen=True, slots=True)
 class Client:
-    """Who sent a payload: address, request metadata (lower-case names) and what an authenticator found out.
+    """The client that sent a payload: its address, request metadata (lowercase names) and authentication data.
 
     Metadata is there only if the receiver's ``include_metadata`` is on.
     """
@@ -49,7 +50,7 @@ class Client:
 
     @property
     def host(self) -> str:
-        """The address without its port; that of IPv4 also where it came through a socket of IPv6."""
+        """The client's address without its port. IPv4-mapped IPv6 addresses are given as IPv4."""
         has_port = self.address.startswith("[") or self.address.count(":") == 1
         host = self.address.rpartition(":")[0].strip("[]") if has_port else self.address
         return host.removeprefix("::ffff:") if "." in host else host
@@ -59,10 +60,10 @@ NOBODY: Final = Client()
 
 
 class Payload:
-    """Some telemetry of one signal. Its content never changes; a change makes a new one.
+    """An immutable batch of telemetry of one signal.
 
-    ``parts`` are the encoded requests it consists of: joined they are one OTLP message. Their borders are kept, so that one bad request
-    can be told from its neighbours.
+    ``parts`` are the encoded requests that it consists of; concatenated, they form one OTLP message. Their boundaries
+    are kept, so that one bad request can be separated from the others.
     """
 
     __slots__ = ("_counts", "_is_lent", "_is_shared", "_message", "_parts", "_resources", "client", "signal")
@@ -133,16 +134,16 @@ class Payload:
         return sum(self.counts)
 
     def message(self) -> Any:
-        """Return the decoded message to read, never to change; it is good until the payload is passed on.
+        """Return the decoded message, read-only. It is valid until the payload is passed on.
 
-        Whoever keeps it for longer keeps a payload that was ``shared()``.
+        To keep it longer, call ``shared()`` first.
         """
         if self._message is None:
             self._message = self._decoded()
         return self._message
 
     def editable(self) -> Any:
-        """Return the decoded message as one's own, to be changed."""
+        """Return a decoded message that the caller owns and may mutate."""
         message = self._taken(self._message)
         if message is None:
             return self._decoded()
@@ -156,7 +157,7 @@ class Payload:
         return self._resources
 
     def editable_resources(self) -> Any:
-        """Return the same as one's own, to be changed."""
+        """Like ``resources``, but the caller owns the result and may mutate it."""
         message = self._taken(self._resources)
         if message is None:
             return ResourcesData.FromString(self.data)
@@ -164,23 +165,26 @@ class Payload:
         return message
 
     def replaced(self, message: Any) -> "Payload":
-        """Return what follows this payload after a change; ``message`` is from ``editable`` or ``editable_resources``, or a new one.
+        """Return a payload for a changed message, which comes from ``editable`` or ``editable_resources``, or is new.
 
-        The payload returned is passed on once: the next component may go on with the same message.
+        Pass the result on only once: the next component may reuse the same message.
         """
         return Payload(self.signal, None, self.client, message=message, is_lent=True)
 
     def with_client(self, client: Client) -> "Payload":
-        """Return the same telemetry as from somebody else."""
+        """Return the same telemetry with another client."""
         return Payload(self.signal, self.parts, client, counts=self._counts)
 
     def shared(self) -> "Payload":
-        """Return this payload, from now on safe to be read by many and at any time: nobody gets its messages to change."""
+        """Mark this payload as shared and return it. Its decoded messages are then never handed out for mutation."""
         self._is_shared = True
         return self
 
     def _taken(self, message: Any) -> Any:
-        """Return ``message`` if the caller may have it; the payload keeps its bytes, except one that is passed on only once."""
+        """Return ``message`` if its ownership can pass to the caller.
+
+        A reusable payload first saves its encoded form.
+        """
         if message is None or self._is_shared:
             return None
         if not self._is_lent:

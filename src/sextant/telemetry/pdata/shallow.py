@@ -1,8 +1,8 @@
-"""Message types that decode OTLP only in part: what is not declared in them stays bytes, or is skipped.
+"""Message types that decode OTLP only partly. Undeclared fields stay as bytes or are skipped.
 
-They are made here from descriptors and live in protobuf's common pool below ``sextant.telemetry``, so that the ``Resource`` in them is the
-class of ``opentelemetry.proto.resource.v1.resource_pb2``. Encoding such a message gives the bytes that a full one would give, fields of newer
-versions of OTLP included.
+They are made here from descriptors and live in protobuf's common pool below ``sextant.telemetry``, so that the
+``Resource`` in them is the class of ``opentelemetry.proto.resource.v1.resource_pb2``. Encoding such a message gives the
+bytes that a full one would give, fields of newer versions of OTLP included.
 """
 
 from typing import Any, Final

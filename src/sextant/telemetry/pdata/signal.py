@@ -1,10 +1,10 @@
-"""The kinds of telemetry, and how deep a component looks into them."""
+"""Signals (traces, metrics and logs), and the levels to which components decode payloads."""
 
 from enum import IntEnum, StrEnum
 
 
 class Signal(StrEnum):
-    """What a pipeline carries; the values are the names of pipelines in configuration files."""
+    """A signal type. The values are the pipeline types of configuration files."""
 
     TRACES = "traces"
     METRICS = "metrics"
@@ -12,13 +12,13 @@ class Signal(StrEnum):
 
 
 class Level(IntEnum):
-    """How deep a component looks into its payloads; each level includes those before it."""
+    """How deeply a component decodes payloads. Each level includes the previous ones."""
 
     RAW = 0
     """Bytes: nothing is decoded."""
     COUNT = 1
     """How many spans, data points or records there are."""
     RESOURCE = 2
-    """Resources with their attributes; what they sent stays bytes."""
+    """Resources and their attributes. Scopes and items stay encoded."""
     FULL = 3
     """Everything."""

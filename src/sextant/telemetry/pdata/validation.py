@@ -1,7 +1,7 @@
-"""Whether received bytes are telemetry. What passes can be joined with other requests: nobody's bad bytes spoil a batch.
+"""Validation of received OTLP requests, so that one client's malformed data cannot corrupt a merged batch.
 
-The check is a full decode; the bytes stay as they are. Text that is not UTF-8, which the Collector lets pass and strict readers do not,
-is repaired: what cannot be read becomes U+FFFD.
+Validation decodes the request fully, but keeps the original bytes. Invalid UTF-8, which the Collector passes on but
+strict parsers reject, is replaced with U+FFFD.
 """
 
 import re
@@ -27,14 +27,14 @@ _USUAL: Final = re.compile(rb"(?:\x0a\x10.{16}\x12\x08.{8})*", re.DOTALL)
 
 
 class MalformedError(SextantError):
-    """The bytes are no telemetry of their signal."""
+    """A request is not valid OTLP for its signal."""
 
 
 def received(signal: Signal, data: bytes, client: Client = NOBODY, *, keeps_message: bool = False) -> Payload:
-    """Check a request and wrap it; with ``keeps_message`` what was decoded stays for those who look into it.
+    """Validate a request and wrap it in a payload. ``keeps_message`` caches the decoded message for later use.
 
     Raises:
-        MalformedError: it is no telemetry of that signal.
+        MalformedError: the request is not valid OTLP for this signal.
 
     """
     kind = MESSAGE_TYPES[signal]
@@ -88,7 +88,7 @@ def _checked_count(signal: Signal, message: Any, data: bytes) -> int:
 
 
 def _repaired(signal: Signal, data: bytes, error: DecodeError) -> bytes:
-    """Return the request with readable texts, if nothing else is wrong with it."""
+    """Return the request with invalid UTF-8 replaced, if that is its only error."""
     try:
         message = _lenient(MESSAGE_TYPES[signal].DESCRIPTOR.full_name).FromString(data)
     except DecodeError:

@@ -1,1 +1,1 @@
-"""From pipelines in a configuration to running components that hand payloads to each other."""
+"""Builds and runs the component graph of the configured pipelines."""

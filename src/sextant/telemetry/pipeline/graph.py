@@ -1,7 +1,7 @@
-"""The running pipelines, and how they become others without losing anything.
+"""The running pipeline graph, and reloading it without data loss.
 
-A new configuration is planned and its components are made before anything changes. Components that stay the same go on running and are
-led elsewhere; the others are started behind the old ones, which end when nothing leads to them any more.
+A new configuration is planned and its components are created before anything changes. Unchanged components keep running
+and are rewired. New ones are started first, and old ones are stopped once nothing sends to them.
 """
 
 import asyncio
@@ -67,10 +67,11 @@ class Pipelines:
         return self._state.members
 
     def prepare(self, config: CollectorConfig, changed_extensions: frozenset[str] = frozenset()) -> State:
-        """Make what ``config`` wants and is not there yet, without starting it.
+        """Create the new components that ``config`` needs, without starting them.
 
         Raises:
-            PlanError, StartError: that is not possible; nothing has changed.
+            PlanError: the graph is invalid; nothing has changed.
+            StartError: a component cannot be created; nothing has changed.
 
         """
         state = State(plan_of(config))
@@ -112,10 +113,10 @@ class Pipelines:
         return member
 
     async def exchange(self, state: State) -> list[Exception]:
-        """Start what is new in ``state``, lead everything there, stop what is left over; return what went wrong in stopping.
+        """Start the new components of ``state``, rewire, and stop the obsolete ones. Return the shutdown errors.
 
         Raises:
-            StartError: a component did not start; everything is as it was before.
+            StartError: a component failed to start; the previous graph keeps running.
 
         """
         before = self._state
@@ -154,7 +155,7 @@ class Pipelines:
             raise StartError(f'failed to start "{member.node.id}" {member.node.kind}: {one_sentence(error)}') from error
 
     async def _stop(self, members: Sequence[Member]) -> list[Exception]:
-        """Stop members that were started, those that send before those that they send to; receivers together, exporters too."""
+        """Stop the started members, upstream before downstream. Receivers stop concurrently, as do exporters."""
         errors: list[Exception] = []
         for kind, group in groupby(reversed(members), key=lambda member: member.node.kind):
             stopping = [_stopped(member, errors) for member in group]

@@ -1,4 +1,4 @@
-"""What a component of the collector gets as its host: tasks of its own, and a place to report to."""
+"""The host of a collector component: its background tasks and status reporting."""
 
 import asyncio
 import logging
@@ -16,7 +16,7 @@ STOP_SECONDS: Final = 10.0
 
 @dataclass(slots=True)
 class StatusBoard:
-    """What components report of themselves, by ``(kind, id)``, with the time of the last change."""
+    """The reported status of each component, by ``(kind, id)``, with the time of the last change."""
 
     clock: Clock
     statuses: dict[tuple[str, str], tuple[Status, str, float]] = field(default_factory=dict)
@@ -29,7 +29,7 @@ class StatusBoard:
 
 
 class ComponentHost:
-    """The surroundings of one component; ``on_crash`` is told when one of its tasks fails."""
+    """The host of one component. ``on_crash`` is called when one of its tasks fails."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class ComponentHost:
         self._board.report(self._key, status, reason)
 
     async def start(self, component: Component) -> None:
-        """Start the component; what it raises leaves nothing of it running."""
+        """Start the component. If that raises, its tasks are cancelled."""
         self.report(Status.STARTING)
         try:
             await component.start(self)

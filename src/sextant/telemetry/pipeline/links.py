@@ -1,4 +1,4 @@
-"""What components send to: links that can be led elsewhere while payloads flow, and fan-out to several."""
+"""Links between components, which can be redirected while data flows, and fan-out to several consumers."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
@@ -10,7 +10,7 @@ Count = Callable[[Payload], None]
 
 
 class Link:
-    """Leads from one component to what follows. ``needs`` and ``mutates`` are those of all that follows."""
+    """A redirectable link to the next consumer. ``needs`` and ``mutates`` cover everything downstream."""
 
     __slots__ = ("_count", "mutates", "needs", "target")
 
@@ -27,7 +27,7 @@ class Link:
         self.mutates = mutates
 
     def follow(self, consumers: Sequence[Consumer], count: Count | None = None) -> None:
-        """Send payloads to all of ``consumers`` from now on; ``count`` is told of each."""
+        """Send payloads to all of ``consumers`` from now on, calling ``count`` for each payload."""
         target = joined(consumers)
         self.lead_to(target, needs=target.needs, mutates=target.mutates)
         self._count = count
@@ -50,9 +50,9 @@ class Link:
 
 
 class Fanout:
-    """Sends each payload to all consumers, one after the other; those that change messages get their own.
+    """Sends each payload to all consumers in turn. Those that mutate data get their own copy.
 
-    One that fails does not keep the others from theirs; the errors are raised together.
+    A failing consumer does not stop delivery to the others; the errors are raised together.
     """
 
     def __init__(self, consumers: Sequence[Consumer]) -> None:
@@ -76,12 +76,12 @@ class Fanout:
 
 
 def joined(consumers: Sequence[Consumer]) -> Consumer:
-    """Return what leads to all of ``consumers``."""
+    """Return a consumer that sends to all of ``consumers``."""
     return consumers[0] if len(consumers) == 1 else Fanout(consumers)
 
 
 class Router:
-    """The outlets of a connector: to all its pipelines, or to some by name."""
+    """A connector's router, which sends to all its pipelines or to some by name."""
 
     def __init__(self, pipelines: Sequence[str]) -> None:
         self.pipelines = tuple(pipelines)
@@ -90,7 +90,7 @@ class Router:
         self._some: dict[tuple[str, ...], Link] = {}
 
     def lead_to(self, entries: Mapping[str, Consumer]) -> None:
-        """Send payloads to these pipelines from now on, what ``to`` has returned too."""
+        """Redirect to these pipelines, including the consumers that ``to`` has already returned."""
         self._entries = dict(entries)
         self._all.follow(list(entries.values()))
         for names, link in self._some.items():

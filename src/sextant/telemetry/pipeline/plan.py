@@ -1,7 +1,7 @@
-"""Which components there must be and what follows what, without making any. Pure: names in, names out.
+"""Plans the pipeline graph: which component instances exist and how they connect, without creating any.
 
-A receiver and an exporter exist once, a processor once per pipeline, a connector once per pair of signals it connects. Between the
-receivers and the first processor of a pipeline stands its entry.
+Receivers and exporters have one instance, processors one per pipeline, and connectors one per pair of signals. Each
+pipeline has an entry point between its receivers and its first processor.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -30,7 +30,7 @@ P = TypeVar("P", bound=PipelineName)
 
 
 class Used(Protocol):
-    """The components of a pipeline, by id."""
+    """The component IDs of one pipeline."""
 
     @property
     def receivers(self) -> Sequence[object]: ...
@@ -60,7 +60,7 @@ class Node:
 
 @dataclass(slots=True)
 class Plan:
-    """The components and their order: whoever takes payloads comes before whoever sends them."""
+    """The pipeline graph, with components in topological order: consumers before their producers."""
 
     order: list[Node] = field(default_factory=list)
     pipelines: dict[str, Signal] = field(default_factory=dict)
@@ -72,7 +72,7 @@ class Plan:
     """The pipelines that each receiver and connector feeds."""
 
     def signals(self, node: Node) -> frozenset[Signal]:
-        """What arrives at an exporter or leaves a receiver."""
+        """The signals that an exporter receives or a receiver emits."""
         names = self.outlets.get(node) or [name for name, ends in self.ends.items() if node in ends]
         return frozenset(self.pipelines[name] for name in names)
 
@@ -163,7 +163,7 @@ def _ordered(plan: Plan) -> list[Node]:
 
 
 def _cycle(nodes: list[Node]) -> str:
-    """Tell a cycle in the direction of the data, from a connector on."""
+    """Describe a cycle in the direction of data flow, starting at a connector."""
     ring = nodes[:0:-1]
     start = next(number for number, node in enumerate(ring) if node.kind == "connector")
     ring = ring[start:] + ring[:start]

@@ -1,4 +1,4 @@
-"""Leading every component's links to what follows it in a plan."""
+"""Wires each component to its next consumers, according to a plan."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -16,7 +16,7 @@ from sextant.telemetry.pipeline.plan import Node, Plan
 
 @dataclass(slots=True)
 class Member:
-    """A component in place: what it was made from, and what it sends to."""
+    """A component instance in the graph, with its configuration and outgoing links."""
 
     node: Node
     configured: Configured
@@ -30,14 +30,14 @@ class Member:
 
 @dataclass(slots=True)
 class State:
-    """A plan with its members, those who are sent to before those who send."""
+    """A plan with its component instances, consumers before their producers."""
 
     plan: Plan = field(default_factory=Plan)
     members: dict[Node, Member] = field(default_factory=dict)
 
 
 class Wiring:
-    """The ways between the members of a state; nothing changes before ``lead``."""
+    """The connections between the components of a graph. They take effect only when ``lead`` is called."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -52,12 +52,12 @@ class Wiring:
         self._entries = {name: self._way(self._firsts(name), None) for name in state.plan.pipelines}
 
     def lead_all(self) -> None:
-        """Lead every member: from now on payloads flow as the plan says."""
+        """Connect every component, so that payloads flow according to the plan."""
         for member in self._state.members.values():
             self.lead(member)
 
     def lead(self, member: Member) -> None:
-        """Lead one member to what follows it."""
+        """Connect one component to its next consumers."""
         names = self._plan.outlets.get(member.node, [])
         if member.router is not None:
             member.router.lead_to({name: self._entries[name] for name in names})
@@ -78,7 +78,7 @@ class Wiring:
         return chain[chain.index(node) + 1 :][:1] or self._plan.ends[node.pipeline]
 
     def _way(self, nodes: Sequence[Node], sender: Member | None) -> Link:
-        """Return a link to ``nodes`` that counts what processors get and give."""
+        """Return a link to ``nodes`` that counts processors' incoming and outgoing items."""
         consumers: list[Consumer] = []
         for node in nodes:
             needs, mutates = self._reach[node]

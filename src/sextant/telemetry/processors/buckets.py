@@ -36,7 +36,7 @@ class Buckets:
         return Buckets(self.offset + filled[0], self.counts[filled[0] : filled[-1] + 1])
 
     def coarser(self, steps: int) -> "Buckets":
-        """Return the same with a scale that is smaller by ``steps``."""
+        """Return the buckets with their scale reduced by ``steps``."""
         if not steps or not self.counts:
             return Buckets(self.offset >> steps, self.counts)
         first = self.offset >> steps
@@ -46,7 +46,7 @@ class Buckets:
         return Buckets(first, tuple(counts))
 
     def above(self, index: int) -> tuple[int, "Buckets"]:
-        """Return how much lies up to the bucket ``index``, and the rest."""
+        """Return the total count up to bucket ``index``, and the remaining buckets."""
         cut = max(0, min(index + 1 - self.offset, len(self.counts)))
         return sum(self.counts[:cut]), Buckets(self.offset + cut, self.counts[cut:])
 

@@ -1,4 +1,4 @@
-"""Metrics put together from several: equal resources, scopes and metrics once."""
+"""Builds one metrics message from many, merging identical resources, scopes and metrics."""
 
 from typing import Any, Final
 
@@ -10,7 +10,7 @@ _SETTINGS: Final = ("aggregation_temporality", "is_monotonic")
 
 
 def add_empty_copy(metrics: Any, metric: Any) -> Any:
-    """Add to a list what describes a metric, without its data points."""
+    """Append a copy of a metric, without its data points, to a list."""
     copy = metrics.add(name=metric.name, description=metric.description, unit=metric.unit)
     copy.metadata.extend(metric.metadata)
     kind = metric.WhichOneof("data")
@@ -24,7 +24,7 @@ def add_empty_copy(metrics: Any, metric: Any) -> Any:
 
 
 class MetricGroups:
-    """Builds ``message``; keys say what is equal."""
+    """Builds ``message``, deduplicating resources, scopes and metrics by their identity keys."""
 
     def __init__(self) -> None:
         self.message = MetricsData()

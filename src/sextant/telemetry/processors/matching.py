@@ -1,4 +1,4 @@
-"""Telemetry chosen by lists of properties: the keys ``include`` and ``exclude`` of several components."""
+"""The ``include`` and ``exclude`` matching that several processors share."""
 
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Literal
@@ -26,7 +26,7 @@ _FIELDS: Final = {
 
 
 class RegexpOptions(Config, frozen=True):
-    """Options of upstream's cache of matches: patterns are fast without it."""
+    """Upstream's regular expression cache options, which are accepted but not needed."""
 
     cacheenabled: bool = False
     cachemaxnumentries: int = 0
@@ -40,7 +40,7 @@ class AttributeMatch(Config, frozen=True):
 
 
 class LibraryMatch(Config, frozen=True):
-    """An instrumentation scope; without a version any will do, an empty one means none."""
+    """An instrumentation scope to match. An omitted version matches any, and an empty one only a missing version."""
 
     name: str
     version: str | None = None
@@ -54,7 +54,7 @@ class SeverityMatch(Config, frozen=True):
 
 
 class MatchProperties(Config, frozen=True):
-    """All lists that are given have to match; each does so by one of its elements, attributes by all."""
+    """Match properties. Every list that is set must match: by any element, or for attributes by all."""
 
     match_type: MatchType
     regexp: RegexpOptions | None = None
@@ -70,10 +70,10 @@ class MatchProperties(Config, frozen=True):
     libraries: list[LibraryMatch] = msgspec.field(default_factory=list)
 
     def check(self, signal: Signal) -> None:
-        """Refuse properties that items of ``signal`` do not have.
+        """Check that the properties apply to ``signal``.
 
         Raises:
-            ValueError: there are such, or none at all.
+            ValueError: one does not, or none is set.
 
         """
         given = [name for names in _FIELDS.values() for name in names if getattr(self, name)]
@@ -91,10 +91,10 @@ class MatchProperties(Config, frozen=True):
 
 
 def text_test(texts: Sequence[str], match_type: str) -> Callable[[str], bool]:
-    """Return whether a text is one of ``texts``, or has a place that one of them as a pattern matches.
+    """Return a predicate that matches strings against ``texts``, exactly or as unanchored regular expressions.
 
     Raises:
-        ValueError: a pattern is none.
+        ValueError: a regular expression is invalid.
 
     """
     if match_type == "strict":
@@ -107,7 +107,7 @@ def text_test(texts: Sequence[str], match_type: str) -> Callable[[str], bool]:
 
 
 def attributes_test(wanted: Iterable[AttributeMatch], match_type: str) -> Callable[[Any], bool]:
-    """Return whether a list of attributes has all that are wanted."""
+    """Return a predicate that is true if an attribute list has all the wanted attributes."""
     tests: list[tuple[str, Callable[[Any], bool]]] = []
     for matcher in wanted:
         if not matcher.key:
@@ -141,7 +141,7 @@ def _as_text(test: Callable[[str], bool]) -> Callable[[Any], bool]:
 
 
 def item_test(properties: MatchProperties, signal: Signal) -> Predicate:
-    """Return whether a span, metric or log record has the properties."""
+    """Return a predicate that is true if a span, metric or log record has the properties."""
     kind = properties.match_type
     tests: list[Predicate] = []
     for names, read in (
@@ -196,7 +196,7 @@ def _severity_test(wanted: SeverityMatch) -> Predicate:
 
 
 def chosen(include: MatchProperties | None, exclude: MatchProperties | None, signal: Signal) -> Predicate | None:
-    """Return whether an item is included and not excluded; None if all are."""
+    """Return a predicate for items that are included and not excluded, or None if that is all of them."""
     if include is None and exclude is None:
         return None
     wanted = None if include is None else item_test(include, signal)

@@ -1,4 +1,4 @@
-"""What the functions of OTTL need of the world: a clock and random bytes."""
+"""The OTTL environment of processors: the clock and random bytes."""
 
 import os
 from typing import Final

@@ -53,7 +53,7 @@ class Found:
         self._place_of = first[order] - np.append(0, ends)[self._source_of]
 
     def origins(self, numbers: NDArray[np.intp]) -> Iterator[tuple[Source, NDArray[np.intp], Refs]]:
-        """Return for each source the places in ``numbers`` of the series that it knows best, and which they are there."""
+        """Yield each source with the indexes in ``numbers`` whose labels it provides, and their references."""
         source_of = self._source_of[numbers]
         for number in np.unique(source_of).tolist():
             at = np.flatnonzero(source_of == number)

@@ -1,4 +1,4 @@
-"""What ``count`` may be told: by kind of item, metrics by their names."""
+"""Configuration of the ``count`` connector: metric definitions by item type."""
 
 from typing import Any, Final
 
@@ -22,14 +22,14 @@ CONTEXTS: Final = {
 
 
 class Attribute(Config, frozen=True):
-    """An attribute of the item, its scope or its resource, by which is counted apart; items without it have the default."""
+    """An item, scope or resource attribute to group counts by, with a default for items that lack it."""
 
     key: str = ""
     default_value: Any = None
 
 
 class MetricInfo(Config, frozen=True):
-    """What is counted: items that meet one of the conditions and have all attributes."""
+    """A count metric. It counts the items that match any of the conditions and have all the attributes."""
 
     description: str = ""
     conditions: list[str] = msgspec.field(default_factory=list)
@@ -50,7 +50,7 @@ def _default(name: str, description: str) -> Any:
 
 
 class CountConfig(Config, frozen=True):
-    """Metrics that are given for a kind take the place of its default one. ``profiles`` are accepted: there are no pipelines of them."""
+    """Custom metrics for an item type replace its default metric. ``profiles`` is accepted but has no effect."""
 
     spans: dict[str, MetricInfo] = _default("trace.span.count", "The number of spans observed.")
     spanevents: dict[str, MetricInfo] = _default("trace.span.event.count", "The number of span events observed.")

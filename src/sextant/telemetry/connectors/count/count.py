@@ -37,7 +37,7 @@ _ITEMS: Final = {"spans": "span", "spanevents": "event", "metrics": "metric", "d
 
 
 class Definition:
-    """One metric: what it counts."""
+    """A compiled count metric definition."""
 
     def __init__(self, name: str, info: MetricInfo, context: str, surroundings: Environment) -> None:
         self.name = name
@@ -46,7 +46,7 @@ class Definition:
         self._conditions = info.read(context, surroundings)
 
     def attributes(self, item: Any, context: Context) -> dict[str, Value] | None:
-        """Return the attributes by which an item counts, None if it lacks one or meets no condition."""
+        """Return the attributes to count an item under, or None if it lacks one or matches no condition."""
         found: dict[str, Value] = {}
         for wanted in self._attributes:
             owners = (item.attributes, context.scope.attributes, context.resource.attributes)
@@ -62,7 +62,7 @@ class Definition:
 
 @dataclass(slots=True)
 class Counts:
-    """Data points of a resource and one kind of items, by metric and attributes; and when the items were."""
+    """The counts of one resource and item type, by metric and attributes, with the items' time range."""
 
     points: dict[str, dict[bytes, Any]] = field(default_factory=dict)
     first: int = 0
@@ -82,7 +82,7 @@ class Counts:
 
 
 class Count(Connector):
-    """Sends, for every payload, sums of what is in it."""
+    """The ``count`` connector, which emits counts of the items in each payload."""
 
     def __init__(self, signal: Signal, config: CountConfig, settings: Settings, next_: Outlets) -> None:
         super().__init__(next_)

@@ -1,1 +1,1 @@
-"""Leads one pipeline into another."""
+"""The ``forward`` connector, which passes data from one pipeline to others."""

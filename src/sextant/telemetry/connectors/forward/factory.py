@@ -7,7 +7,7 @@ from sextant.telemetry.component import Level, NoConfig, Outlets, Payload, Setti
 
 
 class Forward:
-    """Sends what it gets to all pipelines it leads to."""
+    """Forwards each payload to all downstream pipelines."""
 
     needs = Level.RAW
     mutates = False

@@ -1,1 +1,1 @@
-"""Leads telemetry to pipelines by conditions."""
+"""The ``routing`` connector, which routes telemetry to pipelines by OTTL conditions."""

@@ -18,7 +18,7 @@ _REQUEST: Final = Regex(r'request\["([^"]+)"\]\s*(==|!=)\s*("(?:[^"\\]|\\.)*")')
 
 
 class Route(Config, frozen=True):
-    """Pipelines and what leads there: all by the same ``condition``, or a statement ``route() where ...``."""
+    """A routing table entry: target pipelines, and either a ``condition`` or a ``route() where ...`` statement."""
 
     context: str = ""
     statement: str = ""
@@ -65,7 +65,7 @@ class Route(Config, frozen=True):
 
 
 class RoutingConfig(Config, frozen=True):
-    """Routes are tried in their order; what no route took goes to ``default_pipelines``."""
+    """Routes are evaluated in order. Unmatched data goes to ``default_pipelines``."""
 
     error_mode: ErrorMode = ErrorMode.IGNORE
     default_pipelines: list[str] = msgspec.field(default_factory=list)

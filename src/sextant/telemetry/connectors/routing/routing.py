@@ -18,12 +18,12 @@ from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.processors.ottl_environment import environment
 
 _NOTHING: Final = Context(ResourceSpans())
-"""Statements about the sender look at no telemetry."""
+"""The empty context for conditions on request metadata, which read no telemetry."""
 
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """A route that can be taken; ``target`` are its pipelines."""
+    """A compiled route. ``target`` identifies its pipelines."""
 
     context: str
     statement: Statement
@@ -32,7 +32,7 @@ class Way:
 
 
 class Routing(Connector):
-    """Sends to every set of pipelines once."""
+    """The ``routing`` connector. It sends one payload to each distinct set of pipelines."""
 
     mutates = True
 
@@ -98,7 +98,7 @@ class Routing(Connector):
             groups[target] = found
 
     def _taken(self, way: Way, message: Any) -> Any:
-        """Return what takes this way: ``message`` itself, or another with parts of it."""
+        """Return the data that matches a route: ``message`` itself, or a new message with parts of it."""
         if way.context != "otelcol":
             return self._sorter.taken(
                 message, way.context, lambda context: self._matches(way, context), is_copy=way.is_copy

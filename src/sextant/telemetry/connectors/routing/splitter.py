@@ -1,4 +1,4 @@
-"""Taking out of a message what meets a test, with the resource and scope around it."""
+"""Extracts the matching items from a message, together with their resource and scope."""
 
 from collections.abc import Callable
 from typing import Any, Final
@@ -14,13 +14,13 @@ _ROLES: Final = {Signal.TRACES: "span", Signal.METRICS: "metric", Signal.LOGS: "
 
 
 class Sorter:
-    """Sorts messages of one signal."""
+    """Splits messages of one signal by a predicate."""
 
     def __init__(self, signal: Signal) -> None:
         self._signal = signal
 
     def taken(self, message: Any, context: str, test: Test, *, is_copy: bool) -> Any:
-        """Return a message with what meets ``test``; unless it is to be copied, ``message`` does not have it any more."""
+        """Return a message with the items that match ``test``, removing them from ``message`` unless ``is_copy``."""
         target = MESSAGE_TYPES[self._signal]()
         holders = getattr(message, RESOURCES[self._signal])
         found = getattr(target, RESOURCES[self._signal])
@@ -41,7 +41,7 @@ class Sorter:
         return take
 
     def _scopes_taker(self, found: Any, context: str, test: Test, *, is_copy: bool) -> Callable[[Any], bool]:
-        """Return what takes items out of a resource, and says whether nothing is left of it."""
+        """Return a function that extracts matching items from a resource, and reports whether it is now empty."""
         scopes, items = SCOPES[self._signal], ITEMS[self._signal]
 
         def take(holder: Any) -> bool:

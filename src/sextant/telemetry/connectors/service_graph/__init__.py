@@ -1,1 +1,1 @@
-"""Finds out which services call each other, from the spans on both sides."""
+"""The ``service_graph`` connector, which derives service-to-service call metrics from client and server spans."""

@@ -11,7 +11,7 @@ _PEERS: Final = ("peer.service.name", "peer.service", "db.name", "db.namespace",
 
 
 class Store(Config, frozen=True):
-    """Spans that wait for the other side."""
+    """Limits of the store for spans that are waiting for their counterpart."""
 
     max_items: int = 1000
     ttl: Duration = Duration(2)

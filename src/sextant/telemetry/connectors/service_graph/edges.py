@@ -1,10 +1,10 @@
-"""Calls of which one side is known, until the other comes or it is too late."""
+"""The store of incomplete service graph edges, which wait for their other span until they expire."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
 EdgeKey = tuple[bytes, ...]
-"""Trace and span of the client; for a consumer of a message its own, followed by those of the producer."""
+"""The client's trace and span ID. For a messaging consumer: its own IDs, followed by the producer's."""
 
 
 class FullError(Exception):
@@ -13,7 +13,7 @@ class FullError(Exception):
 
 @dataclass(slots=True)
 class Edge:
-    """One call."""
+    """A service graph edge: one call from a client to a server."""
 
     key: EdgeKey
     expires_at: float
@@ -47,7 +47,7 @@ class Edge:
 
 
 class Edges:
-    """At most ``most`` edges, each for ``ttl`` seconds."""
+    """A bounded store of incomplete edges, each of which expires after ``ttl`` seconds."""
 
     def __init__(
         self, most: int, ttl: float, on_complete: Callable[[Edge], None], on_expire: Callable[[Edge], None]
@@ -60,10 +60,10 @@ class Edges:
         self._waiting: dict[EdgeKey, dict[EdgeKey, None]] = {}
 
     def put(self, key: EdgeKey, update: Callable[[Edge], None], now: float) -> bool:
-        """Add what one span says of an edge; return whether the edge is new.
+        """Update an edge with one span's data, and return whether the edge is new.
 
         Raises:
-            FullError: it is new, and there is no room.
+            FullError: the edge is new and the store is full.
 
         """
         known = self._edges.get(key)

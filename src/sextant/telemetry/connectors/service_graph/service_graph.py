@@ -27,7 +27,7 @@ _STALE_SECONDS: Final = 900.0
 
 @dataclass(slots=True)
 class Calls:
-    """What was counted between two services."""
+    """The request counts and latency histograms for one pair of services."""
 
     attributes: list[KeyValue]
     client: ExplicitHistogram | ExponentialHistogram
@@ -38,7 +38,7 @@ class Calls:
 
 
 class ServiceGraph(Connector):
-    """Sends, in intervals, counts and histograms for every pair of services."""
+    """The ``service_graph`` connector, which periodically emits counts and histograms for each pair of services."""
 
     def __init__(self, config: ServiceGraphConfig, settings: Settings, next_: Outlets) -> None:
         super().__init__(next_)
@@ -138,7 +138,7 @@ class ServiceGraph(Connector):
         self._edges.expire(self._clock.monotonic())
 
     def _expire(self, edge: Edge) -> None:
-        """Count a call of which one side stayed unknown: it has no spans, or they are lost."""
+        """Handle an expired edge, whose other side is uninstrumented or whose span was lost."""
         if not edge.is_matched:
             self._expired.add()
         peers = self._config.virtual_node_peer_attributes

@@ -1,1 +1,1 @@
-"""Makes metrics of spans: how many calls there are, and how long they take."""
+"""The ``span_metrics`` connector, which derives call counts and duration histograms from spans."""

@@ -13,7 +13,7 @@ _MOST_BUCKETS: Final = 160
 
 
 class Exponential(Config, frozen=True):
-    """How many buckets there may be."""
+    """Exponential histogram settings: the maximum number of buckets."""
 
     max_size: int = 0
 
@@ -36,7 +36,7 @@ class HistogramConfig(Config, frozen=True):
 
     @property
     def nanoseconds(self) -> int:
-        """The unit."""
+        """The histogram's unit, in nanoseconds."""
         return 1_000_000 if self.unit == "ms" else 1_000_000_000
 
     @property
@@ -54,7 +54,7 @@ class HistogramConfig(Config, frozen=True):
 
 
 class Exemplars(Config, frozen=True):
-    """Whether data points name some of their spans."""
+    """Whether to attach spans to data points as exemplars."""
 
     enabled: bool = False
     max_per_data_point: int = 5
@@ -96,7 +96,7 @@ class SpanMetricsConfig(Config, frozen=True):
 
     @property
     def timestamps(self) -> int:
-        """How many series have their last time remembered, for deltas to follow each other without a gap."""
+        """The size of the cache of last timestamps, which keeps successive delta points contiguous."""
         if self.metric_timestamp_cache_size is not None:
             return self.metric_timestamp_cache_size
         return max(1000, self.resource_metrics_cache_size * 10)

@@ -1,4 +1,4 @@
-"""Attributes of spans, events and resources by which is counted apart."""
+"""Dimensions: the span, event and resource attributes that span metrics are grouped by."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
@@ -13,7 +13,7 @@ OWN: Final = ("service.name", "span.kind", "status.code", "span.name", "collecto
 
 
 class Dimension(Config, frozen=True):
-    """One attribute, with a value for what does not have it; or all whose names match ``glob``."""
+    """A dimension: one attribute with an optional default, or all attributes whose names match ``glob``."""
 
     name: str = ""
     default: str | None = None
@@ -94,7 +94,7 @@ class Dimensions:
         return bool(self._named or self._globs)
 
     def read(self, *owners: Any) -> Iterator[tuple[str, AnyValue]]:
-        """Return names and values; an attribute counts in the first of ``owners`` that has it."""
+        """Yield each dimension's name and value, taken from the first of ``owners`` that has the attribute."""
         for name, default in self._named:
             values = (Map(owner).find(name) for owner in owners)
             value = next((value for value in values if value is not None), default)

@@ -1,11 +1,11 @@
-"""The time of spans in which none of their children ran."""
+"""Span self time: the part of a span's duration during which no child was running."""
 
 from collections import defaultdict
 from typing import Any
 
 
 def self_times(message: Any) -> dict[bytes, int]:
-    """Return nanoseconds by span id. A trace with spans missing between others says nothing."""
+    """Return self times in nanoseconds by span ID. Traces with missing intermediate spans are skipped."""
     traces: defaultdict[bytes, list[Any]] = defaultdict(list)
     for holder in message.resource_spans:
         for scope in holder.scope_spans:

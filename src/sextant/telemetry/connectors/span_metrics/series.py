@@ -1,4 +1,4 @@
-"""Series of counts and of histograms, with limits and exemplars."""
+"""The series of span metrics, with cardinality limits and exemplars."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -32,11 +32,11 @@ class Series(Generic[V]):
     seen_at: float
     exemplars: list[Exemplar] = field(default_factory=list)
     is_new: bool = True
-    """Whether it was never told of."""
+    """Whether the series has not been exported yet."""
 
 
 class Table(Generic[V]):
-    """The series of one metric. ``limit`` 0 is none; beyond it all others are one series."""
+    """The series of one metric. Those beyond ``limit`` are merged into one overflow series; 0 means no limit."""
 
     def __init__(self, make: Callable[[], V], limit: int, most_exemplars: int) -> None:
         self.make = make
@@ -45,7 +45,7 @@ class Table(Generic[V]):
         self._series: dict[Key, Series[V]] = {}
 
     def get(self, key: Key, attributes: Callable[[], list[KeyValue]], now: float, span: Any, value: float) -> V:
-        """Return what counts for ``key``; ``span`` becomes an exemplar if there is room."""
+        """Return the aggregate for ``key``, adding ``span`` as an exemplar if there is room."""
         series = self._series.get(key)
         is_overflow = series is None and 0 < self._limit <= len(self._series)
         if is_overflow:
@@ -65,7 +65,7 @@ class Table(Generic[V]):
         return iter(self._series.items())
 
     def finish(self, now: float, expiration: float) -> None:
-        """Forget exemplars that were told, and series that are silent for too long."""
+        """After a flush, clear the exported exemplars and drop expired series."""
         for key, series in list(self._series.items()):
             if series.is_new:
                 series.is_new = False

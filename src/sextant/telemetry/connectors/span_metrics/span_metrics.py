@@ -52,7 +52,7 @@ class ResourceSeries:
 
 
 class SpanMetrics(Connector):
-    """Counts what it gets, and sends the metrics in intervals."""
+    """The ``span_metrics`` connector, which aggregates spans and flushes metrics at an interval."""
 
     def __init__(
         self, config: SpanMetricsConfig, settings: Settings, next_: Outlets, rng: random.Random | None = None
@@ -75,7 +75,7 @@ class SpanMetrics(Connector):
         host.spawn(self._flush_on(), name="span metrics")
 
     async def stop(self) -> None:
-        """Send what was counted since the last interval: a reload loses no calls."""
+        """Flush the current interval, so that a reload loses no counts."""
         if not self._is_over:
             self._is_over = True
             await self._flush()
@@ -131,7 +131,7 @@ class SpanMetrics(Connector):
                 series.events.get(*about(self._of_events, event), now, span, taken).value += times
 
     def _adjusted(self, span: Any) -> tuple[int, bool]:
-        """Return how many spans this one stands for, as its sampler wrote; fractions are rounded by chance."""
+        """Return a span's adjusted count from its sampling threshold. Fractions are rounded randomly."""
         if "ot=" not in span.trace_state:
             return 1, False
         try:
@@ -146,7 +146,7 @@ class SpanMetrics(Connector):
     def _described(
         self, around: "_Span", dimensions: Dimensions, event: Any, *, is_adjusted: bool
     ) -> tuple[Key, Callable[[], list[KeyValue]]]:
-        """Return the key of a series, and what makes its attributes."""
+        """Return a series' key, and a function that builds its attributes."""
         excluded = self._config.exclude_dimensions
         own = [(name, value) for name, value in around.own() if name not in excluded]
         if "collector.instance.id" not in excluded:
@@ -253,7 +253,7 @@ class SpanMetrics(Connector):
 
 
 class _Span:
-    """A span with what is around it."""
+    """A span with its resource and scope."""
 
     __slots__ = ("resource", "scope", "service", "span")
 

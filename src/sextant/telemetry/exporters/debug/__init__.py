@@ -1,1 +1,1 @@
-"""Shows telemetry to people."""
+"""The ``debug`` exporter, which prints telemetry in human-readable form."""

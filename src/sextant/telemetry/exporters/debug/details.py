@@ -1,4 +1,4 @@
-"""Everything there is of each span, point and record: the verbosity ``detailed``."""
+"""The ``detailed`` verbosity: every field of each span, data point and log record."""
 
 import math
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""The exporter ``debug``: a line for each payload, or all there is, in the log or in files."""
+"""The ``debug`` exporter: writes a summary or the full content of each payload to the log or to files."""
 
 import logging
 import sys
@@ -39,7 +39,7 @@ class DebugConfig(Config, frozen=True):
 
 
 class DebugExporter:
-    """Writes to the log: the first line of a payload as a record, what follows as it is, below the log's lines."""
+    """Logs each payload's summary line as a log record, followed by the details as raw lines."""
 
     mutates = False
 

@@ -17,7 +17,7 @@ _EXPIRY_SECONDS: Final = 60
 
 
 class Explorer:
-    """Acknowledges a payload once it can be found."""
+    """The ``explorer`` exporter. It acknowledges a payload once it is stored and searchable."""
 
     needs = Level.RAW
     mutates = False

@@ -1,4 +1,4 @@
-"""What the pages ask of the store. Times and durations are in nanoseconds."""
+"""The store queries behind the explorer's API. Times and durations are in nanoseconds."""
 
 from sqlite3 import Connection, Cursor
 from typing import Final
@@ -82,7 +82,7 @@ def _summary(store: Connection, trace_id: str) -> JSONObject:
 
 
 def _documents(rows: Cursor) -> list[JSONObject]:
-    """Return as many rows as fit an answer."""
+    """Convert rows to JSON objects, up to the response size limit."""
     documents, size = [], 0
     for row in rows:
         documents.append({key: orjson.loads(cell) if key in _JSON_COLUMNS else cell for key, cell in dict(row).items()})

@@ -1,4 +1,4 @@
-"""What a request searches for, as an SQL condition. Users' text reaches SQL only as bound values."""
+"""Translates search parameters to an SQL condition. User input reaches SQL only as bound values."""
 
 import re
 from collections.abc import Mapping

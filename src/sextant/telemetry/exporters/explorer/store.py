@@ -47,7 +47,7 @@ class StoreError(SextantError):
 
 
 class Store:
-    """Keeps what arrived last. Every method blocks, may be called from any thread, and raises ``StoreError``."""
+    """The SQLite store of recent spans and logs. Methods block, are thread-safe, and raise ``StoreError``."""
 
     def __init__(self, directory: Path, max_bytes: int, logger: logging.Logger) -> None:
         self._path = directory / "explorer.db"

@@ -7,7 +7,7 @@ from sextant.telemetry.sending.config import QueueConfig
 
 
 class RotationConfig(Config, frozen=True):
-    """When a file is full, and how many full ones are kept for how long."""
+    """File rotation: the maximum size, and the number and age of backups."""
 
     max_megabytes: int = 100
     max_days: int = 0

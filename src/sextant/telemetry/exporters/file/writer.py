@@ -1,4 +1,4 @@
-"""A file that is exchanged when it is full."""
+"""File rotation by size."""
 
 import re
 from collections.abc import Callable
@@ -13,7 +13,7 @@ _BUFFER: Final = 256 * 1024
 
 
 class RotatingFile:
-    """Appends whole pieces; a full file gets a time into its name and a new one its place."""
+    """Appends records without splitting them. A full file is renamed with a timestamp, and a new one is started."""
 
     def __init__(self, path: Path, rotation: RotationConfig | None, now: Callable[[], float], *, appends: bool) -> None:
         self._path = path

@@ -1,1 +1,1 @@
-"""Spreads telemetry over several collectors, what belongs together to the same one."""
+"""The ``loadbalancing`` exporter, which spreads telemetry over backends and keeps related data together."""

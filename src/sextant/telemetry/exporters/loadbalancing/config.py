@@ -15,13 +15,13 @@ class BackendConfig(OTLPExporterConfig, frozen=True):
 
 
 class ProtocolConfig(Config, frozen=True):
-    """How to speak with the back ends."""
+    """The protocol settings for the backends."""
 
     otlp: BackendConfig = BackendConfig()
 
 
 class StaticConfig(Config, frozen=True):
-    """A list that does not change."""
+    """The static resolver: a fixed list of backends."""
 
     hostnames: list[str] = msgspec.field(default_factory=list)
 
@@ -31,7 +31,7 @@ class StaticConfig(Config, frozen=True):
 
 
 class DNSConfig(Config, frozen=True):
-    """All addresses of a name, asked for again and again."""
+    """The DNS resolver: all addresses of a host name, refreshed periodically."""
 
     hostname: str = ""
     port: str | int = "4317"
@@ -57,7 +57,7 @@ class KubernetesConfig(Config, frozen=True):
 
 
 class ResolverConfig(Config, frozen=True):
-    """One of these says where the back ends are."""
+    """The backend resolver. Exactly one must be set."""
 
     static: Section[StaticConfig] = None
     dns: Section[DNSConfig] = None
@@ -65,7 +65,7 @@ class ResolverConfig(Config, frozen=True):
 
 
 class LoadBalancingConfig(Config, frozen=True):
-    """Back ends, and what decides which one gets what: the trace, or for metrics the service."""
+    """The backends and the routing key, which defaults to the trace ID, or the service for metrics."""
 
     protocol: ProtocolConfig = ProtocolConfig()
     resolver: ResolverConfig = ResolverConfig()

@@ -1,4 +1,4 @@
-"""One OTLP exporter for each back end, made and ended as back ends come and go."""
+"""The load balancer, which starts and stops one OTLP exporter per backend as the resolver's result changes."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -18,7 +18,7 @@ from sextant.telemetry.sending.exporter import SendingExporter
 
 
 class LoadBalancer:
-    """Parts payloads by key and gives each piece to the back end it belongs to."""
+    """Splits payloads by routing key and sends each piece to its backend."""
 
     def __init__(self, config: LoadBalancingConfig, settings: Settings) -> None:
         self._config = config
@@ -93,6 +93,6 @@ class LoadBalancer:
 
 
 def build(config: LoadBalancingConfig, settings: Settings) -> SendingExporter:
-    """Return the exporter. What its own queue tries again is balanced anew, so it outlives a back end."""
+    """Build the exporter. Its own queue's retries are balanced again, so data survives the loss of a backend."""
     balancer = LoadBalancer(config, settings)
     return SendingExporter(balancer, settings, config.sending_queue, config.retry_on_failure, config.timeout)

@@ -1,4 +1,4 @@
-"""Which of several back ends a key belongs to."""
+"""The consistent hash ring that assigns routing keys to backends."""
 
 import zlib
 from bisect import bisect_left
@@ -22,6 +22,6 @@ class Ring:
         self.endpoints = frozenset(endpoints)
 
     def endpoint_for(self, key: bytes) -> str:
-        """Return whose the key is."""
+        """Return the backend that owns a key."""
         place = bisect_left(self._places, zlib.crc32(key) % _POSITIONS)
         return self._owners[place % len(self._owners)]

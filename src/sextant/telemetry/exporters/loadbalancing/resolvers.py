@@ -1,4 +1,4 @@
-"""Where the back ends are: each resolver yields all of them, at once and whenever they may have changed."""
+"""Backend resolvers. Each yields the full list at the start, and again whenever it may have changed."""
 
 import asyncio
 import os
@@ -68,7 +68,7 @@ async def _follow(factory: InformerFactory) -> None:
 
 
 def _ready_hosts(endpoint_slice: JSONMapping, domain: str) -> Iterator[str]:
-    """Yield addresses, or with a ``domain`` the names below it."""
+    """Yield the ready endpoints' addresses or, given a ``domain``, their host names in it."""
     for endpoint in endpoint_slice.get("endpoints") or ():
         if (endpoint.get("conditions") or {}).get("ready") is False:
             continue

@@ -1,4 +1,4 @@
-"""A payload taken apart by what decides where each piece goes."""
+"""Splits a payload by routing key."""
 
 import os
 from collections.abc import Mapping, Sequence

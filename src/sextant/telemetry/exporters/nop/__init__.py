@@ -1,1 +1,1 @@
-"""Takes everything and forgets it."""
+"""The ``nop`` exporter, which discards all data."""

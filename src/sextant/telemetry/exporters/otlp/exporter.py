@@ -29,7 +29,7 @@ USER_AGENT: Final = "sextant-otelcol"
 
 
 class OTLPExporterConfig(GRPCClientConfig, frozen=True):
-    """Where to send, and how."""
+    """Configuration of the OTLP/gRPC exporter."""
 
     timeout: Duration = Duration(5)
     sending_queue: QueueConfig | None = QueueConfig()
@@ -44,7 +44,7 @@ class OTLPExporterConfig(GRPCClientConfig, frozen=True):
 
 
 class OTLPClient:
-    """Sends requests as the bytes they arrived as."""
+    """The OTLP/gRPC client. It forwards the encoded requests without re-encoding them."""
 
     def __init__(self, config: OTLPExporterConfig, settings: Settings) -> None:
         self._config = config

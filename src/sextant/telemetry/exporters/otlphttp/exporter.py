@@ -17,7 +17,7 @@ _TYPES: Final = {"proto": "application/x-protobuf", "json": "application/json"}
 
 
 class OTLPHTTPExporterConfig(HTTPClientConfig, frozen=True):
-    """Where to send, and how. Signals may have endpoints of their own, which are whole URLs."""
+    """Configuration of the OTLP/HTTP exporter. Per-signal endpoints are complete URLs."""
 
     timeout: Duration = Duration(30)
     sending_queue: QueueConfig | None = QueueConfig()
@@ -48,7 +48,7 @@ class OTLPHTTPExporterConfig(HTTPClientConfig, frozen=True):
 
 
 class OTLPHTTPClient:
-    """Sends requests as the bytes they arrived as, or as JSON."""
+    """The OTLP/HTTP client. It forwards the encoded requests unchanged, or converts them to JSON."""
 
     def __init__(self, config: OTLPHTTPExporterConfig, settings: Settings) -> None:
         self._config = config

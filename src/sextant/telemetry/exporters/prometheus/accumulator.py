@@ -1,4 +1,4 @@
-"""The last data point of every series, which deltas are added to. Pure."""
+"""The accumulator: keeps the latest data point of each series, and sums delta points into it."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -17,7 +17,7 @@ _NO_VALUE: Final = DataPointFlags.DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """Where series come from: attributes of the resource, and the instrumentation scope."""
+    """The resource attributes and instrumentation scope of a series."""
 
     resource: Mapping[str, str]
     scope: Any
@@ -44,7 +44,7 @@ class Accumulator:
         self._series: dict[bytes, Series] = {}
 
     def add(self, resources: Iterable[Any], now: float) -> None:
-        """Take over all the data points."""
+        """Accumulate all data points."""
         for resource in resources:
             attributes = texts(resource.resource.attributes)
             more = self._resource_labels.chosen(attributes)
@@ -58,12 +58,12 @@ class Accumulator:
                     self._add_metric(metric, origin, key, more, now)
 
     def series(self, now: float) -> Iterable[Series]:
-        """Return what has not expired, the longest unchanged first."""
+        """Return the unexpired series, least recently updated first."""
         self.expire(now)
         return self._series.values()
 
     def expire(self, now: float) -> None:
-        """Forget series that had no data point for too long; those that had one last stand at the end."""
+        """Drop the series that have had no data point within the expiration time."""
         limit = now - self._expiration
         while self._series:
             key, oldest = next(iter(self._series.items()))
@@ -107,7 +107,7 @@ def _description(metric: Any, kind: str) -> Any:
 
 
 def _following(kind: str, known: Any, point: Any, temporality: int | None) -> Any:
-    """Return what a series stands at after a data point; None if the point changes nothing."""
+    """Return a series' accumulated point after a new data point, or None if the point is ignored."""
     is_histogram = kind.endswith("histogram")
     if known is None or (temporality != _DELTA and not (is_histogram and temporality == _UNSPECIFIED)):
         return None if known is not None and point.time_unix_nano < known.time_unix_nano else _copied(point)

@@ -9,7 +9,7 @@ from sextant.telemetry.sending.config import QueueConfig
 
 
 class PrometheusExporterConfig(HTTPServerConfig, frozen=True):
-    """Where Prometheus asks, and what it is answered. ``add_metric_suffixes`` and ``sending_queue`` are accepted without effect."""
+    """Configuration of the ``prometheus`` exporter. ``add_metric_suffixes`` and ``sending_queue`` have no effect."""
 
     namespace: str = ""
     const_labels: dict[str, str] = msgspec.field(default_factory=dict)

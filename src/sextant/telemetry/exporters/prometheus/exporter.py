@@ -23,7 +23,7 @@ _NOT_FOUND: Final = b"404 page not found\n"
 
 
 class MetricsPage:
-    """The client of a ``SendingExporter`` that sends nothing: it is asked."""
+    """Serves the accumulated metrics for scraping. It takes the place of the client in a ``SendingExporter``."""
 
     def __init__(self, config: PrometheusExporterConfig, settings: Settings) -> None:
         if not config.endpoint.strip():
@@ -63,7 +63,7 @@ class MetricsPage:
         return Response(200, headers, body)
 
     def _form(self, accept: str) -> tuple[str, str]:
-        """Return the media type to answer with, and how names beyond the old alphabet are written."""
+        """Negotiate the response's media type and name escaping scheme."""
         for wanted in sorted(accept.split(","), key=_weight, reverse=True):
             media_type, *parameters = (part.strip() for part in wanted.split(";"))
             given = dict(part.split("=", 1) for part in parameters if "=" in part)

@@ -1,4 +1,4 @@
-"""Series as the families that Prometheus reads; a name has one type and one description. Pure."""
+"""Converts accumulated series to Prometheus metric families, with one type and help text per name."""
 
 import logging
 from collections.abc import Iterable, Mapping
@@ -23,7 +23,7 @@ _MOST_REMEMBERED: Final = 100_000
 
 
 class Families:
-    """Makes families; the type and the description that a name had first stay until nobody has used them for some time."""
+    """Builds metric families. A name keeps its first type and help text until it has been unused for a while."""
 
     def __init__(self, config: PrometheusExporterConfig, logger: logging.Logger) -> None:
         self._config = config

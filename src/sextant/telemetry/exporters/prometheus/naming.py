@@ -1,4 +1,4 @@
-"""Names and labels that Prometheus knows metrics of OpenTelemetry by. Pure."""
+"""Prometheus metric names and labels for OpenTelemetry metrics."""
 
 import fnmatch
 import re
@@ -60,10 +60,10 @@ def _matches(name: str, patterns: list[str]) -> bool:
 
 
 def chosen_labels(conversion: ResourceLabels, constant: ResourceLabels) -> ResourceLabels:
-    """Return the one of two settings that is used; the first is the older one.
+    """Return whichever of the two settings is in use; ``conversion`` is the deprecated one.
 
     Raises:
-        ValueError: both are used, or the newer one has keys of the older.
+        ValueError: both are set, or the new one uses keys of the old.
 
     """
     if constant.enabled or constant.exclude_service_attributes:
@@ -80,7 +80,7 @@ def chosen_labels(conversion: ResourceLabels, constant: ResourceLabels) -> Resou
 
 
 class Names:
-    """Makes names as one strategy wants them."""
+    """Translates metric and label names according to one translation strategy."""
 
     def __init__(self, strategy: Strategy, namespace: str = "") -> None:
         escapes = strategy not in ("NoUTF8EscapingWithSuffixes", "NoTranslation")
@@ -122,7 +122,7 @@ class Names:
         return labels
 
     def scope_labels(self, scope: Any, schema_url: str) -> dict[str, str]:
-        """Return what tells of the instrumentation scope; see ``metric``."""
+        """Return the ``otel_scope_*`` labels of an instrumentation scope."""
         labels = {
             self.label(f"otel_scope_{key}"): value
             for key, value in texts(scope.attributes).items()

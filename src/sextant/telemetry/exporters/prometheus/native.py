@@ -1,4 +1,4 @@
-"""Buckets of exponential histograms as Prometheus' native histograms have them: runs of buckets, and counts as differences. Pure."""
+"""Converts exponential histogram buckets to native histogram spans and deltas."""
 
 from dataclasses import dataclass, field
 from typing import Final
@@ -8,12 +8,12 @@ from sextant.telemetry.processors.buckets import Buckets
 LEAST_SCALE: Final = -4
 MOST_SCALE: Final = 8
 _MOST_EMPTY: Final = 2
-"""So many empty buckets are written out rather than begin another run."""
+"""Up to this many empty buckets are written out instead of starting a new span."""
 
 
 @dataclass(slots=True)
 class Spans:
-    """Runs as their distance from the one before and their length; each count less the one before it."""
+    """Bucket spans as (offset, length), and counts as deltas from the previous bucket."""
 
     spans: list[tuple[int, int]] = field(default_factory=list)
     deltas: list[int] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""Data points as metrics of Prometheus' protobuf form. Pure."""
+"""Converts data points to metrics in Prometheus' protobuf exposition format."""
 
 from collections.abc import Iterable
 from typing import Any, Final

@@ -16,7 +16,7 @@ Pairs = Sequence[tuple[str, str]]
 
 
 class TextForm:
-    """Writes families. Names beyond the old alphabet are quoted if ``is_utf8``, else their characters are replaced."""
+    """Writes metric families as text. Non-legacy names are quoted if ``is_utf8``, and escaped otherwise."""
 
     def __init__(self, *, is_openmetrics: bool, is_utf8: bool) -> None:
         self._is_openmetrics = is_openmetrics

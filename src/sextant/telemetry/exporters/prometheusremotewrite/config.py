@@ -23,7 +23,7 @@ class RemoteClientConfig(HTTPClientConfig, frozen=True):
 
 
 class RemoteWriteQueue(Config, frozen=True):
-    """What waits to be sent."""
+    """``remote_write_queue``: the exporter's sending queue."""
 
     enabled: bool = True
     queue_size: int = 10_000
@@ -37,7 +37,7 @@ class TargetInfo(Config, frozen=True):
 
 
 class PrometheusRemoteWriteConfig(RemoteClientConfig, frozen=True):
-    """Where to write, and what. The keys of the HTTP client may stand in ``http`` instead, which comes first."""
+    """Configuration of the remote write exporter. HTTP client keys in ``http`` take precedence over top-level ones."""
 
     retry_on_failure: RetryConfig = RetryConfig(initial_interval=Duration(0.05))
     namespace: str = ""
@@ -91,7 +91,7 @@ class PrometheusRemoteWriteConfig(RemoteClientConfig, frozen=True):
 
     @property
     def client(self) -> RemoteClientConfig:
-        """The keys of the HTTP client, wherever they stand."""
+        """The effective HTTP client settings."""
         return self if self.http is None else self.http
 
     @property

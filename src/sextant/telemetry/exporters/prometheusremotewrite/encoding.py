@@ -1,4 +1,4 @@
-"""Series as requests of remote write, none of them much larger than allowed. Pure."""
+"""Encodes series as remote write requests of about the maximum size."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -76,7 +76,7 @@ def _metadata(series: AllSeries, most_bytes: int) -> Iterator[bytes]:
 
 
 class _Symbols:
-    """Texts by their numbers; the empty one is the first."""
+    """The symbol table of a remote write 2.0 request. The empty string comes first."""
 
     def __init__(self) -> None:
         self.numbers = {"": 0}

@@ -1,4 +1,4 @@
-"""Sends requests of remote write, several at once, each again until it is taken."""
+"""The remote write exporter: sends requests concurrently and retries each one separately."""
 
 import asyncio
 from typing import Final
@@ -22,7 +22,7 @@ _SERVER_ERRORS: Final = range(500, 600)
 
 
 class RemoteWriter:
-    """The client of a ``SendingExporter``; it tries again by itself, request by request."""
+    """The remote write client of a ``SendingExporter``. It does its own retries, per request."""
 
     def __init__(self, config: PrometheusRemoteWriteConfig, settings: Settings) -> None:
         self._config = config
@@ -50,7 +50,7 @@ class RemoteWriter:
             await self._client.close()
 
     def stop_trying(self) -> None:
-        """Let every request have the attempt it is in, and no other."""
+        """Let in-flight requests finish their current attempt, and stop retrying."""
         self._is_stopping = True
         for attempts in self._running:
             attempts.stop()
@@ -85,7 +85,7 @@ class RemoteWriter:
             raise PermanentError(text) if any(map(is_permanent, failed)) else RefusedError(text)
 
     async def _send(self, request: bytes, payload: Payload) -> None:
-        """Send one request until it is taken; see ``Attempts.send``."""
+        """Send one request, with retries."""
         body = compress("snappy", request)
         attempts = Attempts(
             lambda given: self._post(body, given.client),
@@ -118,7 +118,7 @@ class RemoteWriter:
 
 
 class RemoteWriteExporter(SendingExporter):
-    """Gives up waiting for better times when it is to stop."""
+    """A ``SendingExporter`` that stops its client's retries on shutdown."""
 
     def __init__(self, config: PrometheusRemoteWriteConfig, settings: Settings) -> None:
         queue = config.remote_write_queue

@@ -1,4 +1,4 @@
-"""What is written, before it is encoded. Pure."""
+"""The remote write exporter's series model, before encoding."""
 
 import struct
 from collections.abc import Mapping
@@ -9,7 +9,7 @@ Labels = tuple[tuple[str, str], ...]
 
 STALE_BITS: Final = 0x7FF0000000000002
 STALE: Final[float] = struct.unpack("<d", STALE_BITS.to_bytes(8, "little"))[0]
-"""The value that ends a series."""
+"""The stale marker."""
 
 TYPES: Final = {"counter": 1, "gauge": 2, "histogram": 3, "summary": 5}
 """Types of metrics by their numbers on the wire; 0 is unknown."""
@@ -17,7 +17,7 @@ TYPES: Final = {"counter": 1, "gauge": 2, "histogram": 3, "summary": 5}
 
 @dataclass(frozen=True, slots=True)
 class Description:
-    """What is told of a metric."""
+    """The metadata of a metric."""
 
     name: str
     type: int
@@ -27,7 +27,7 @@ class Description:
 
 @dataclass(frozen=True, slots=True)
 class NativeHistogram:
-    """Buckets as runs (distance, length) and differences between counts; ``bounds`` only with the schema of custom buckets."""
+    """A native histogram as spans and deltas. ``bounds`` is set only for custom buckets."""
 
     schema: int
     count: int
@@ -41,7 +41,7 @@ class NativeHistogram:
 
 @dataclass(frozen=True, slots=True)
 class Exemplar:
-    """An example of what was counted; times are milliseconds."""
+    """An exemplar. Times are in milliseconds."""
 
     labels: Labels
     value: float
@@ -50,7 +50,7 @@ class Exemplar:
 
 @dataclass(slots=True)
 class Series:
-    """Samples of the same labels, each with its time and the time it began to be counted, both in milliseconds."""
+    """The samples of one label set, each with its timestamp and start timestamp in milliseconds."""
 
     description: Description
     samples: list[tuple[int, float, int]] = field(default_factory=list)

@@ -36,7 +36,7 @@ class _Origin:
 
 
 class Translator:
-    """Makes series; ``errors`` are about metrics that Prometheus cannot have."""
+    """Translates OTLP metrics to series, and reports the metrics that Prometheus cannot represent."""
 
     def __init__(self, config: PrometheusRemoteWriteConfig) -> None:
         self._config = config

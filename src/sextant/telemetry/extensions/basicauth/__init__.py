@@ -1,1 +1,1 @@
-"""Names and passwords, checked and sent."""
+"""The ``basicauth`` extension: HTTP basic authentication for servers and clients."""

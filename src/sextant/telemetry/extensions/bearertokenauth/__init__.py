@@ -1,1 +1,1 @@
-"""Bearer tokens, checked and sent."""
+"""The ``bearertokenauth`` extension: bearer token authentication for servers and clients."""

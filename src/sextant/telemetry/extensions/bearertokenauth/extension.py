@@ -14,7 +14,7 @@ from sextant.wire.http.messages import Headers
 
 
 class BearerTokenConfig(Config, frozen=True):
-    """The token, or the file that has it: one a line where several are right."""
+    """The token, or a file with one valid token per line."""
 
     header: str = "Authorization"
     scheme: str = "Bearer"
@@ -30,7 +30,7 @@ class BearerTokenConfig(Config, frozen=True):
 
 
 class BearerToken:
-    """The first token is sent, each of them is taken."""
+    """The bearer token authenticator. Clients send the first token, and servers accept any of them."""
 
     def __init__(self, config: BearerTokenConfig, settings: Settings) -> None:
         del settings

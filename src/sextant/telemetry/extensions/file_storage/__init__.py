@@ -1,1 +1,1 @@
-"""Gives queues and receivers a place on disk."""
+"""The ``file_storage`` extension: persistent storage for queues and receivers."""

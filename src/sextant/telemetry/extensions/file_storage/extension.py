@@ -1,4 +1,4 @@
-"""A directory with one folder for each component that keeps something."""
+"""The ``file_storage`` extension: a directory with a subdirectory per component."""
 
 import re
 from pathlib import Path
@@ -13,7 +13,10 @@ from sextant.telemetry.component import Config, Duration, Settings
 
 
 class FileStorageConfig(Config, frozen=True):
-    """Where to keep things. ``timeout``, ``compaction``, ``recreate`` are the Collector's, whose files are others."""
+    """The storage directory.
+
+    ``timeout``, ``compaction`` and ``recreate`` only apply to the Collector's own file format.
+    """
 
     directory: str = "/var/lib/otelcol/file_storage"
     timeout: Duration = Duration(1)
@@ -29,7 +32,7 @@ class FileStorageError(SextantError):
 
 
 class FileStorage:
-    """Its folders are for the collector's user alone."""
+    """The ``file_storage`` extension. Its directories are accessible only to the collector's user."""
 
     def __init__(self, config: FileStorageConfig, settings: Settings) -> None:
         del settings
@@ -48,10 +51,10 @@ class FileStorage:
             make_dir(self._root)
 
     async def stop(self) -> None:
-        """Do nothing: what is kept belongs to those who keep it."""
+        """Do nothing: components close their own files."""
 
     def directory(self, kind: str, id_: str, name: str = "") -> Path:
-        """Return a component's folder, its name made of what file systems take everywhere."""
+        """Return a component's directory, whose name is escaped to be valid on any file system."""
         parts = [part for part in (kind, id_, name) if part]
         folder = self._root / "_".join(
             re.sub(r"[^A-Za-z0-9.-]", lambda found: f"~{ord(found[0]):x}~", part) for part in parts

@@ -16,14 +16,14 @@ _NEVER: Final = "0001-01-01T00:00:00Z"
 
 
 class BodyConfig(Config, frozen=True):
-    """What is answered instead of the usual JSON."""
+    """Custom response bodies to use instead of the default JSON."""
 
     healthy: str = ""
     unhealthy: str = ""
 
 
 class HealthCheckConfig(HTTPServerConfig, frozen=True):
-    """Where the page is, and what it says."""
+    """The health check's endpoint, path and response."""
 
     endpoint: str = "localhost:13133"
     path: str = "/"
@@ -38,7 +38,7 @@ class HealthCheckConfig(HTTPServerConfig, frozen=True):
 
 
 class HealthCheck:
-    """Is told by the collector when its pipelines are ready and when they end."""
+    """The ``health_check`` extension. The collector notifies it when the pipelines become ready or stop."""
 
     def __init__(self, config: HealthCheckConfig, settings: Settings) -> None:
         self._config = config

@@ -1,1 +1,1 @@
-"""One of several collectors leads, by a lease in the cluster."""
+"""The ``k8s_leader_elector`` extension: leader election among collectors through a Kubernetes Lease."""

@@ -1,4 +1,4 @@
-"""A candidate for a lease: receivers that name this extension work only while it holds it."""
+"""Leader election through a Lease. Receivers that name this extension run only while it is the leader."""
 
 import asyncio
 import socket
@@ -14,7 +14,7 @@ from sextant.telemetry.component import Duration, Settings
 
 
 class LeaderElectorConfig(ClusterAccess, frozen=True):
-    """Which lease, and its times."""
+    """The Lease's name and the election's timing."""
 
     lease_name: str = ""
     lease_namespace: str = ""

@@ -1,4 +1,4 @@
-"""Objects of a cluster as endpoints. Pure."""
+"""Converts Kubernetes objects to observer endpoints."""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,4 +1,4 @@
-"""Follows objects of a cluster and tells of their endpoints."""
+"""The ``k8s_observer`` extension, which watches Kubernetes objects and reports their endpoints."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
@@ -41,7 +41,7 @@ class ObserverConfig(ClusterAccess, frozen=True):
 
 
 class KubernetesObserver:
-    """An ``Observer``; changes that come while a reader is busy are told as one."""
+    """An ``Observer`` of a cluster. Changes that occur while a subscriber is busy are coalesced."""
 
     def __init__(self, config: ObserverConfig, settings: Settings) -> None:
         self._config = config

@@ -1,1 +1,1 @@
-"""Signs an exporter's requests with tokens that it gets by the client credentials of OAuth 2."""
+"""The ``oauth2client`` extension, which authenticates exporters with the OAuth2 client credentials flow."""

@@ -1,1 +1,1 @@
-"""Shows where the collector spends its time."""
+"""The ``pprof`` extension: CPU profiles of the collector."""

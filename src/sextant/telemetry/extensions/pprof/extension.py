@@ -14,7 +14,7 @@ MOST_SECONDS = 300.0
 
 
 class PprofConfig(HTTPServerConfig, frozen=True):
-    """Where the pages are. The other keys are for Go's runtime and mean nothing here."""
+    """The pprof endpoint. The other keys configure Go's runtime and have no effect here."""
 
     endpoint: str = "localhost:1777"
     block_profile_fraction: int = 0

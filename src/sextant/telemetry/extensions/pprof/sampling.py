@@ -1,4 +1,4 @@
-"""Samples of what all threads do, in the form that ``go tool pprof`` reads."""
+"""A sampling profiler for all threads, with output in the format of ``go tool pprof``."""
 
 import gzip
 import sys
@@ -59,7 +59,7 @@ _PROFILE: Final = _profile_type()
 
 
 class Sampler:
-    """Looks at every thread but its own, a hundred times a second, until ``stop``."""
+    """Samples the stacks of all other threads 100 times per second, until ``stop``."""
 
     interval_seconds: Final = 0.01
 

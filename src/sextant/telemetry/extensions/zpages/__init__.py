@@ -1,1 +1,1 @@
-"""Pages about the running collector."""
+"""The ``zpages`` extension: debug pages about the running collector."""

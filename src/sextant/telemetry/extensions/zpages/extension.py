@@ -1,4 +1,4 @@
-"""The pages below ``/debug``: what runs, in which pipelines, and how it is."""
+"""The ``/debug`` pages, which show the components, their pipelines and their status."""
 
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
@@ -25,7 +25,7 @@ _SECURITY: Final = [
 
 
 class ZPagesConfig(HTTPServerConfig, frozen=True):
-    """Where the pages are."""
+    """The zPages endpoint."""
 
     endpoint: str = "localhost:55679"
     expvar: dict[str, Any] = msgspec.field(default_factory=dict)
@@ -36,7 +36,7 @@ class ZPagesConfig(HTTPServerConfig, frozen=True):
 
 
 class ZPages:
-    """Shows the collector as its overview tells it."""
+    """Renders the collector's overview as HTML pages."""
 
     def __init__(self, config: ZPagesConfig, settings: Settings) -> None:
         self._overview = settings.overview

@@ -1,1 +1,1 @@
-"""The functions of statements, one room for each kind."""
+"""OTTL's editors and converters, with one module per category."""

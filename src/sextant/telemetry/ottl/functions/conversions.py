@@ -1,4 +1,4 @@
-"""The converters between types, and those that ask for a type."""
+"""The type conversion and type test converters, such as ``Int`` and ``IsString``."""
 
 import math
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Rows of fields between delimiters, with quotes."""
+"""Parsing of CSV rows and other delimited text with quotes."""
 
 from sextant.telemetry.ottl.errors import EvalError
 

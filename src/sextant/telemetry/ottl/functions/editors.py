@@ -262,7 +262,7 @@ def build_flatten(
 
 
 class _Flat:
-    """A map that takes in the leaves of another one under the names of their way."""
+    """Collects the leaves of a nested map under their flattened path names."""
 
     def __init__(self, depth: int, *, is_resolving: bool) -> None:
         self.result = Map()

@@ -29,7 +29,7 @@ _SPECIAL: Final = frozenset("\\.+*?()|[]{}^$")
 
 @lru_cache(maxsize=1024)
 def glob(pattern: str) -> Regex:
-    """Return a pattern of gobwas/glob, which upstream uses: ``*`` any text, ``?`` one character, ``[a-z]``, ``{a,b}``."""
+    """Compile a glob in upstream's gobwas/glob syntax: ``*``, ``?``, ``[a-z]`` and ``{a,b}``."""
     pieces: list[str] = []
     depth, position = 0, 0
     while position < len(pattern):
@@ -76,7 +76,7 @@ Replace = Callable[[Context, str], str | None]
 
 
 def _whole(pattern: Expression, replacement: Expression, function: Expression, format_: Expression) -> Replace:
-    """Return what a whole text becomes if it matches, None if it does not."""
+    """Return a function that replaces a whole string if it matches, and otherwise returns None."""
     call = function.constant
 
     def replace(context: Context, text: str) -> str | None:
@@ -91,7 +91,7 @@ def _whole(pattern: Expression, replacement: Expression, function: Expression, f
 
 
 def _parts(pattern: Expression, replacement: Expression, function: Expression, format_: Expression) -> Replace:
-    """Return a text with all its matches replaced, None if it has none."""
+    """Return a function that replaces every match in a string, and returns None if there is none."""
     call = function.constant
 
     def replace(context: Context, text: str) -> str | None:

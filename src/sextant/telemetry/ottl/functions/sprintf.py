@@ -1,4 +1,4 @@
-"""Go's ``fmt.Sprintf`` for the values of statements, with its way of telling mistakes."""
+"""Go's ``fmt.Sprintf`` for OTTL values, including its ``%!`` error markers."""
 
 from dataclasses import dataclass, replace
 from typing import Final

@@ -46,7 +46,7 @@ def concat(values: list[Value], delimiter: str) -> str:
 
 @declare(TEXTS, "ToValidUTF8", _TARGET, ("replacement", STRING, "\ufffd"))
 def to_valid_utf8(target: str, replacement: str) -> str:
-    """Replace what was repaired when the text arrived."""
+    """Replace the U+FFFD characters that were substituted for invalid UTF-8 on receipt."""
     return _REPAIRED.replace_each(target, lambda _: replacement)
 
 

@@ -1,4 +1,4 @@
-"""Times as text: the directives of strptime that upstream knows, with nanoseconds."""
+"""Time parsing with the strptime directives that upstream supports, at nanosecond precision."""
 
 from dataclasses import dataclass, field
 from datetime import UTC, date, timedelta, timezone, tzinfo
@@ -94,7 +94,7 @@ class _Parts:
 
 
 def parse_time(text: str, layout: str, zone: tzinfo) -> Time:
-    """Read a time. What the layout leaves out is the start of the year 0; ``zone`` counts where the text names none."""
+    """Parse a time. Omitted fields default to the start of year 0, and the time zone to ``zone``."""
     parts = _Parts(text, layout)
     for directive in directives(layout):
         _read(parts, directive)

@@ -1,1 +1,1 @@
-"""What the paths of each context mean."""
+"""The paths of each OTTL context."""

@@ -1,4 +1,4 @@
-"""Paths to what the collector knows of whoever sent a payload: ``otelcol.client.metadata["X-Tenant"][0]``."""
+"""OTTL paths to client information, such as ``otelcol.client.metadata["X-Tenant"][0]``."""
 
 from collections.abc import Mapping, Sequence
 from contextvars import ContextVar
@@ -10,7 +10,7 @@ from sextant.telemetry.ottl.values import Value
 
 
 class Sender(Protocol):
-    """Address, metadata of the request by names in small letters, and what an authenticator found."""
+    """The client's address, request metadata (with lowercase names) and authentication data."""
 
     @property
     def address(self) -> str: ...
@@ -23,7 +23,7 @@ class Sender(Protocol):
 
 
 SENDER: Final[ContextVar[Sender | None]] = ContextVar("sender", default=None)
-"""Set by whoever runs statements on a payload, before it does."""
+"""The current payload's client. Set it before running statements."""
 
 
 def _metadata() -> dict[str, Value]:

@@ -33,7 +33,7 @@ SCOPE: Final[dict[str, Entry]] = {
 
 @dataclass(frozen=True, slots=True)
 class ContextPaths:
-    """One context: ``around`` are the contexts whose paths it also knows, the inner ones first."""
+    """The paths of one OTTL context. ``around`` lists the enclosing contexts, innermost first."""
 
     name: str
     title: str
@@ -72,7 +72,7 @@ CONTEXTS: Final = {
 
 
 def find(path: Path, context: ContextPaths, compile_key: Callable[[Node], Expression]) -> Expression:
-    """Return what ``path`` means; without the name of a context in front it is a path of ``context`` itself."""
+    """Resolve ``path`` to an expression. A path without a context prefix belongs to ``context``."""
     first = path.segments[0]
     owner = CONTEXTS[first.name] if first.name in context.names and not first.keys else context
     rest = path.segments[1:] if owner.name == first.name and not first.keys else path.segments

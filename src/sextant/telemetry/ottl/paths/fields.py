@@ -16,7 +16,7 @@ _UINT64: Final = (1 << 64) - 1
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One name of a path: what it is by itself, by keys, and what may follow it."""
+    """One path segment: its own value, its indexed form, and its subfields."""
 
     whole: Expression | None = None
     by_keys: Callable[[Sequence[Expression]], Expression] | None = None

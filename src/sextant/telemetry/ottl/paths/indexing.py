@@ -21,7 +21,7 @@ _TYPES = {
 
 
 def indexed_map(pairs_of: Callable[[Context], Any], keys: Sequence[Expression]) -> Expression:
-    """Return what stands at ``keys`` in a map of attributes; the first key and those of inner maps are strings."""
+    """Return the expression that indexes an attribute map by ``keys``. Map keys must be strings."""
     first, rest = keys[0], keys[1:]
     if not rest and isinstance(first.constant, str):
         return _one_key(pairs_of, first.constant)
@@ -48,7 +48,7 @@ def _one_key(pairs_of: Callable[[Context], Any], key: str) -> Expression:
 
 
 def indexed_value(value_of: Callable[[Context], AnyValue], keys: Sequence[Expression]) -> Expression:
-    """Return what stands at ``keys`` in a value that may be a map or a list, such as the body of a log record."""
+    """Return the expression that indexes a map or list value, such as a log body, by ``keys``."""
 
     def get(context: Context) -> Value:
         value = value_of(context)
@@ -66,7 +66,7 @@ def indexed_value(value_of: Callable[[Context], AnyValue], keys: Sequence[Expres
 
 
 def indexed_result(get_whole: Getter, keys: Sequence[Expression]) -> Getter:
-    """Return what stands at ``keys`` in the result of a function or in a parameter of a lambda."""
+    """Return the getter that indexes a function's result or a lambda parameter by ``keys``."""
 
     def get(context: Context) -> Value:
         value = get_whole(context)
@@ -114,7 +114,7 @@ def _get_inner(value: AnyValue, keys: Sequence[Expression], context: Context) ->
 
 
 def _entry_for(value: AnyValue, keys: Sequence[Expression], context: Context) -> AnyValue:
-    """Return the place at ``keys``; maps and lists that are missing on the way come to be."""
+    """Return the value at ``keys``, creating missing maps and lists along the way."""
     for key in keys:
         kind = value.WhichOneof("value")
         if kind == "kvlist_value":

@@ -33,10 +33,10 @@ class Action(Config, frozen=True):
 
 
 def check(actions: Sequence[Action]) -> None:
-    """Refuse actions with settings that are missing or of no use.
+    """Reject actions with missing or unused fields.
 
     Raises:
-        ValueError: with upstream's words and the place of the action.
+        ValueError: with upstream's message and the action's index.
 
     """
     for place, action in enumerate(actions):
@@ -93,7 +93,7 @@ Change = Callable[[Map, Client], None]
 
 
 def compile_actions(actions: Sequence[Action]) -> Change:
-    """Return what applies all actions to one map of attributes, which came from a client."""
+    """Compile actions to a function that applies them to an attribute map, given the payload's client."""
     changes = [_COMPILE[action.action.lower()](action) for action in actions]
 
     def apply(attributes: Map, client: Client) -> None:
@@ -117,7 +117,7 @@ def from_client(key: str, client: Client) -> str | None:
 
 
 def _source(action: Action) -> Callable[[Map, Client], AnyValue | None]:
-    """Return where the new value comes from; ``default_value`` counts where that has none."""
+    """Return a function that gets an action's new value, falling back to ``default_value``."""
     fixed, default = (None if value is None else _value(value) for value in (action.value, action.default_value))
 
     def get(attributes: Map, client: Client) -> AnyValue | None:

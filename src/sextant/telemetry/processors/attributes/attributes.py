@@ -12,7 +12,7 @@ from sextant.telemetry.processors.matching import chosen
 
 
 class Attributes(Processor):
-    """Works on spans, log records, or the data points of metrics."""
+    """The ``attributes`` processor, for spans, log records and data points."""
 
     def __init__(self, signal: Signal, config: AttributesConfig, next_: Consumer) -> None:
         super().__init__(next_)

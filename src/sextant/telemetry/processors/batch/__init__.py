@@ -1,1 +1,1 @@
-"""Joins requests into larger ones."""
+"""The ``batch`` processor, which merges requests into larger batches."""

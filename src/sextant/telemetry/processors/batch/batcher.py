@@ -1,4 +1,4 @@
-"""Payloads collected until there are enough of them, or they have waited long enough."""
+"""The ``batch`` processor: collects payloads until the batch size or the timeout is reached."""
 
 import asyncio
 from collections.abc import Awaitable
@@ -12,7 +12,7 @@ from sextant.telemetry.processors.batch.config import BatchConfig
 
 
 class Lane:
-    """What waits of senders with the same metadata."""
+    """The pending batch of one combination of ``metadata_keys`` values."""
 
     def __init__(self, client: Client) -> None:
         self.client = client
@@ -20,13 +20,13 @@ class Lane:
         self.count = 0
         self.is_timed = False
         self.sending: asyncio.Event | None = None
-        """Set when the batch that is under way has been taken."""
+        """Set when the batch in flight has been consumed."""
 
 
 class Batcher(Processor):
-    """Answers when a payload has joined a batch, as the Collector does.
+    """The ``batch`` processor. As in the Collector, ``consume`` returns once the payload is added to a batch.
 
-    While a full batch is under way the next one may fill up, and whoever comes then waits.
+    The next batch can fill while a full one is in flight. After that, callers wait.
     """
 
     needs = Level.COUNT
@@ -103,7 +103,7 @@ class Batcher(Processor):
             self._begin(lane, host)
 
     def _begin(self, lane: Lane, host: Host) -> None:
-        """Send in a task of the processor's own: a client that leaves must not take the batch with it."""
+        """Send in the processor's own task, so that a disconnecting client cannot cancel the batch."""
         lane.sending = asyncio.Event()
         host.spawn(self._run(lane, host), name="send")
 

@@ -1,1 +1,1 @@
-"""Turns sums since a start into changes since the last point."""
+"""The ``cumulative_to_delta`` processor, which converts cumulative metrics to delta temporality."""

@@ -26,7 +26,7 @@ _CHANGES: Final[dict[str, Callable[[Any, Any], None]]] = {
 
 
 class Converter(Processor):
-    """Passes on what it does not convert."""
+    """The ``cumulative_to_delta`` processor. Metrics that it does not convert pass through unchanged."""
 
     def __init__(self, config: CumulativeToDeltaConfig, settings: Settings, next_: Consumer) -> None:
         super().__init__(next_)
@@ -83,7 +83,7 @@ class Converter(Processor):
         return not data.data_points
 
     def _drops(self, outer: bytes, metric: Any, kind: str, point: Any) -> bool:
-        """Convert a data point; return whether it is to go."""
+        """Convert a data point in place, and return whether it should be dropped."""
         if point.flags & _UNRECORDED:
             return True
         value = point.WhichOneof("value") if kind == "sum" else ""
@@ -131,7 +131,7 @@ def _without_attributes(point: Any) -> Any:
 
 
 def _test(wanted: MatchMetrics, *, default: bool) -> Callable[[str, str], bool]:
-    """Return whether a metric is meant; ``default`` for what is not said."""
+    """Return a predicate on metric name and type. ``default`` applies to criteria that are not set."""
     has_name = text_test(wanted.metrics, wanted.match_type) if wanted.metrics else None
     kinds = {TYPES[kind.lower()] for kind in wanted.metric_types}
 

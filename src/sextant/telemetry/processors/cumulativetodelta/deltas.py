@@ -1,4 +1,4 @@
-"""What changed between two data points of a series. Each function changes the later one, or says why it cannot."""
+"""Delta computation between two cumulative data points. Each function modifies the later point in place."""
 
 import math
 from typing import Any, Final
@@ -11,11 +11,11 @@ _INT64: Final = 1 << 63
 
 
 class DroppedError(Exception):
-    """There is no change to tell of; the text is the reason that is counted."""
+    """No delta can be computed. The message is the reason recorded in the self-metrics."""
 
 
 def number(point: Any, previous: Any) -> None:
-    """Change a point of a sum.
+    """Convert a sum's data point to a delta.
 
     Raises:
         DroppedError: the value went down.
@@ -30,10 +30,10 @@ def number(point: Any, previous: Any) -> None:
 
 
 def histogram(point: Any, previous: Any) -> None:
-    """Change a point of a histogram.
+    """Convert a histogram data point to a delta.
 
     Raises:
-        DroppedError: a count went down, or the buckets are others.
+        DroppedError: a count decreased, or the bucket bounds changed.
 
     """
     counts, before = list(point.bucket_counts), list(previous.bucket_counts)
@@ -47,7 +47,7 @@ def histogram(point: Any, previous: Any) -> None:
 
 
 def exponential_histogram(point: Any, previous: Any) -> None:
-    """Change a point of an exponential histogram.
+    """Convert an exponential histogram data point to a delta.
 
     Raises:
         DroppedError: a count went down, or the buckets became finer.

@@ -1,4 +1,4 @@
-"""What ``filter`` may be told: conditions, and the older lists of names and attributes."""
+"""Configuration of the ``filter`` processor: OTTL conditions, and the legacy ``include`` and ``exclude`` lists."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal
@@ -24,7 +24,7 @@ SEVERITIES: Final = {
 
 
 class Group(Config, frozen=True):
-    """Conditions of which one has to hold; each finds its context by itself, unless it is given."""
+    """A group of ORed conditions. Each one's context is inferred, unless it is given."""
 
     context: str = ""
     conditions: list[str] = msgspec.field(default_factory=list)
@@ -117,7 +117,7 @@ class LogFilters(Config, frozen=True):
 
 
 class FilterConfig(Config, frozen=True):
-    """What is dropped, by signal. Conditions on profiles are accepted: there are no pipelines of them."""
+    """The data to drop, by signal. Conditions on profiles are accepted but have no effect."""
 
     error_mode: ErrorMode = ErrorMode.IGNORE
     trace_conditions: list[Group] = msgspec.field(default_factory=list)
@@ -132,7 +132,7 @@ class FilterConfig(Config, frozen=True):
 
     @staticmethod
     def prepared(raw: Mapping[str, Any]) -> dict[str, Any]:
-        """Make one group of plain conditions."""
+        """Wrap lists of plain conditions in a single group."""
         return {key: _groups(value) if key in _LISTS else value for key, value in raw.items()}
 
     def __post_init__(self) -> None:

@@ -1,4 +1,4 @@
-"""The processor: what meets a condition is taken out, and what is empty after that as well."""
+"""The ``filter`` processor: drops matching items, and any containers left empty."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -22,7 +22,7 @@ _COUNTERS: Final = {
 
 
 class Sieve:
-    """Takes out of a message what meets the conditions of its context."""
+    """Removes the items that match their context's conditions from a message."""
 
     def __init__(self, signal: Signal, tests: Mapping[str, Predicate]) -> None:
         self._signal = signal

@@ -1,4 +1,4 @@
-"""The lists ``include`` and ``exclude`` as tests of what is dropped."""
+"""Compiles the legacy ``include`` and ``exclude`` lists to drop predicates."""
 
 from collections.abc import Iterator, Mapping
 
@@ -22,7 +22,7 @@ from sextant.telemetry.processors.matching import (
 
 
 def unwanted(signal: Signal, config: FilterConfig) -> Iterator[Mapping[str, Predicate]]:
-    """Return tests by context: one that holds means that the thing is dropped."""
+    """Yield predicates by context. An item is dropped if one is true."""
     if signal is Signal.TRACES:
         for properties in (config.spans.include, config.spans.exclude):
             if properties is not None:

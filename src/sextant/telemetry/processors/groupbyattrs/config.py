@@ -6,6 +6,6 @@ from sextant.telemetry.component import Config
 
 
 class GroupByAttrsConfig(Config, frozen=True):
-    """Without keys equal resources are put together all the same."""
+    """The attribute keys to group by. Without keys, identical resources are still merged."""
 
     keys: list[str] = msgspec.field(default_factory=list)

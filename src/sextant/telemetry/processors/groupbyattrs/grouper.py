@@ -16,7 +16,7 @@ _NAMES: Final = {Signal.TRACES: "span", Signal.METRICS: "metric", Signal.LOGS: "
 
 
 class Grouper(Processor):
-    """An attribute of an item wins over the one of its resource."""
+    """The ``groupbyattrs`` processor. An item's attribute overrides the resource's."""
 
     def __init__(self, config: GroupByAttrsConfig, settings: Settings, next_: Consumer) -> None:
         super().__init__(next_)

@@ -17,7 +17,7 @@ _CUMULATIVE: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE
 
 
 class Interval(Processor):
-    """Holds metrics, but for sums that are not monotonic; delta ones are added up."""
+    """The ``interval`` processor. It holds back metrics other than non-monotonic sums, and adds up deltas."""
 
     def __init__(self, config: IntervalConfig, settings: Settings, next_: Consumer) -> None:
         super().__init__(next_)

@@ -1,1 +1,1 @@
-"""Adds to resources what the cluster knows of the pod that sent them."""
+"""The ``k8s_attributes`` processor, which adds the sending pod's Kubernetes metadata to resources."""

@@ -54,7 +54,7 @@ def _pattern(text: str) -> Regex:
 
 
 class Extract(Config, frozen=True):
-    """What is added."""
+    """``extract``: the metadata, labels and annotations to add."""
 
     metadata: list[str] | None = None
     annotations: list[FieldRule] = msgspec.field(default_factory=list)
@@ -89,7 +89,7 @@ class LabelFilter(Config, frozen=True):
 
 
 class PodFilter(Config, frozen=True):
-    """Which pods are looked at."""
+    """``filter``: the pods to watch."""
 
     node: str = ""
     node_from_env_var: str = ""
@@ -111,14 +111,14 @@ class PodFilter(Config, frozen=True):
 
 
 class Source(Config, frozen=True):
-    """What tells the pod: the address of whoever sends, or an attribute of the resource."""
+    """A pod association source: the connection's address, or a resource attribute."""
 
     from_: Literal["connection", "resource_attribute"] = msgspec.field(name="from")
     name: str = ""
 
 
 class Association(Config, frozen=True):
-    """Sources that have to match together."""
+    """A ``pod_association`` rule, all of whose sources must match."""
 
     sources: list[Source] = msgspec.field(default_factory=list)
 
@@ -128,7 +128,7 @@ class Association(Config, frozen=True):
 
 
 class ExcludedPod(Config, frozen=True):
-    """A pattern of names."""
+    """A pattern of pod names to exclude."""
 
     name: str = ""
 
@@ -137,7 +137,7 @@ class ExcludedPod(Config, frozen=True):
 
 
 class Exclude(Config, frozen=True):
-    """Pods that nothing is told of."""
+    """``exclude``: the pods whose metadata is not added."""
 
     pods: list[ExcludedPod] = msgspec.field(
         default_factory=lambda: [ExcludedPod("jaeger-agent"), ExcludedPod("jaeger-collector")]

@@ -1,4 +1,4 @@
-"""What is known of a pod's containers."""
+"""The container attributes that ``k8s_attributes`` adds."""
 
 from collections.abc import Mapping
 from typing import Any, Final

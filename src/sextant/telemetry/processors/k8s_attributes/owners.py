@@ -1,4 +1,4 @@
-"""Objects that pods belong to: what of them is added to resources."""
+"""The attributes taken from a pod's owners and other related objects."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime

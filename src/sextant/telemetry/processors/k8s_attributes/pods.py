@@ -1,4 +1,4 @@
-"""The pods of a cluster, found by what telemetry says of its origin."""
+"""The pod cache of ``k8s_attributes``, indexed by pod association identifiers."""
 
 import os
 from collections import deque
@@ -56,7 +56,7 @@ _IGNORE: Final = "opentelemetry.io/k8s-processor/ignore"
 
 
 class ClusterView:
-    """Follows pods, and those other objects that the configuration needs."""
+    """Watches pods, and the other objects that the configuration needs."""
 
     def __init__(self, config: K8sAttributesConfig, factory: InformerFactory, clock: Clock) -> None:
         self._config = config
@@ -71,7 +71,7 @@ class ClusterView:
         self._registrations = list(self._follow(factory))
 
     async def wait_synced(self) -> None:
-        """Return when what there was at the start is known."""
+        """Wait until the initial lists are cached."""
         for registration in self._registrations:
             await registration.wait_synced()
 
@@ -131,7 +131,7 @@ class ClusterView:
         self._add(new)
 
     def _remove(self, pod: Object, kept: frozenset[Identifier] = frozenset()) -> None:
-        """Let what a pod was found by expire, after a time for late telemetry."""
+        """Expire a pod's identifiers after a grace period for late telemetry."""
         self._expire()
         at = self._clock.monotonic() + self._config.pod_delete_grace_period
         for identifier in set(self._identifiers(pod)) - kept:
@@ -174,7 +174,7 @@ class ClusterView:
         )
 
     def attributes(self, pod: Object) -> dict[str, str]:
-        """Return what is added for a pod, but for its containers."""
+        """Return the attributes to add for a pod, excluding those of its containers."""
         if self.is_ignored(pod):
             return {}
         metadata, status = pod["metadata"], pod.get("status") or {}

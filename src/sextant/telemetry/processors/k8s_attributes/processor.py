@@ -16,7 +16,7 @@ _RELATED = ("deployment", "replicaset", "statefulset", "daemonset", "job", "cron
 
 
 class K8sAttributes(Processor):
-    """Nothing below the resources is decoded."""
+    """The ``k8s_attributes`` processor. It decodes only resources."""
 
     needs = Level.RESOURCE
 
@@ -85,7 +85,7 @@ class K8sAttributes(Processor):
                 add_missing(attributes, "k8s.node.uid", found["metadata"]["uid"])
 
     def _identifier(self, attributes: Map, address: str) -> Identifier:
-        """Return what the first association finds all of; without any the first address that there is."""
+        """Return the identifier of the first fully matching association or, without any rules, the first known IP."""
         if not self._config.pod_association:
             for name in ("k8s.pod.ip", "ip"):
                 if value := _text(attributes, name):

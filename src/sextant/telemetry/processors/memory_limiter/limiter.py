@@ -1,4 +1,4 @@
-"""The limiter: a check in intervals, and a refusal in between."""
+"""The memory limiter: checks memory use at an interval, and rejects data while it is too high."""
 
 from collections.abc import Awaitable, Callable
 from typing import Final
@@ -18,9 +18,9 @@ _ITEMS: Final = {
 
 
 class MemoryLimiter(Processor):
-    """Refuses, for now, what arrives while the process uses more than the limit less the spike limit.
+    """Rejects data with a retryable error while memory use exceeds the soft limit (limit minus spike limit).
 
-    Before it refuses it tries to give memory back, in growing intervals while that does not help.
+    It first tries to free memory, and backs off from doing so while that has no effect.
     """
 
     needs = Level.COUNT
@@ -78,7 +78,7 @@ class MemoryLimiter(Processor):
                 host.report(Status.READY)
 
     def check(self) -> None:
-        """Look at the memory in use, and decide until the next time."""
+        """Measure memory use, and decide whether to reject data until the next check."""
         logger, clock = self._settings.logger, self._settings.clock
         used = self._used()
         if used > self._soft:
@@ -106,7 +106,7 @@ class MemoryLimiter(Processor):
         return config.min_gc_interval_when_hard_limited if is_hard else config.min_gc_interval_when_soft_limited
 
     def _learn(self, *, is_effective: bool) -> None:
-        """Wait longer before memory is given back again if it was of no use."""
+        """Back off garbage collection if it was ineffective."""
         config = self._config
         most = {True: config.max_gc_interval_when_hard_limited, False: config.max_gc_interval_when_soft_limited}
         for is_hard, limit in most.items():
