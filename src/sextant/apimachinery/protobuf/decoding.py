@@ -20,6 +20,7 @@ from sextant.apimachinery.protobuf.fields import (
     resolve,
 )
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire.proto.codec import ProtoError, decode_varint
 
 # Takes what the wire holds: an int for varints, else bytes.
 Decode = Callable[[Any, int], Any]
@@ -76,16 +77,12 @@ def _fields(data: Any) -> Iterator[tuple[int, Any]]:
 
 
 def _varint(data: bytes, position: int) -> tuple[int, int]:
-    value = shift = 0
-    while True:
-        if position >= len(data) or shift > 63:
-            raise ProtobufError("unexpected EOF" if position >= len(data) else "proto: integer overflow")
-        byte = data[position]
-        position += 1
-        value |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return value, position
-        shift += 7
+    if position < len(data) and (byte := data[position]) < 0x80:  # most tags and lengths, without a further call
+        return byte, position + 1
+    try:
+        return decode_varint(data, position, len(data))
+    except ProtoError:
+        raise ProtobufError("proto: integer overflow" if position + 10 < len(data) else "unexpected EOF") from None
 
 
 # ---------------------------------------------------------------------------------------------------- compiled messages

@@ -16,6 +16,7 @@ import orjson
 from sextant.apimachinery import meta
 from sextant.apimachinery.protobuf.fields import MAGIC, Field, fields_of, is_plain_list, message_of, resolve
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire.proto.codec import encode_varint
 
 # From a value that is not None to what stands in the wire behind tag and length.
 Encode = Callable[[Any], bytes]
@@ -47,23 +48,10 @@ def watch_frame(type_: str, document: JSONObject) -> bytes:
 
 
 # ------------------------------------------------------------------------------------------------------ the wire format
-def _varint(value: int) -> bytes:
-    if 0 <= value < 0x80:
-        return _SMALL[value]
-    value &= (1 << 64) - 1
-    found = bytearray()
-    while value >= 0x80:
-        found.append(value & 0x7F | 0x80)
-        value >>= 7
-    found.append(value)
-    return bytes(found)
-
-
-_SMALL = [bytes([value]) for value in range(0x80)]
 
 
 def _delimited(number: int, data: bytes) -> bytes:
-    return b"%b%b%b" % (_varint(number << 3 | 2), _varint(len(data)), data)
+    return b"%b%b%b" % (encode_varint(number << 3 | 2), encode_varint(len(data)), data)
 
 
 # ---------------------------------------------------------------------------------------------------- compiled messages
@@ -115,7 +103,7 @@ def _writer(owner: str, field: Field) -> Callable[[Any], list[bytes]]:
 
 
 def _tagged(number: int, wire: int, contents: bytes) -> bytes:
-    return _delimited(number, contents) if wire == _DELIMITED else _varint(number << 3 | wire) + contents
+    return _delimited(number, contents) if wire == _DELIMITED else encode_varint(number << 3 | wire) + contents
 
 
 def _entry(number: int, key: str, value: bytes) -> bytes:
@@ -125,16 +113,16 @@ def _entry(number: int, key: str, value: bytes) -> bytes:
 _SCALARS: dict[str, tuple[int, Encode]] = {
     "string": (_DELIMITED, lambda value: str(value).encode()),
     "bytes": (_DELIMITED, base64.b64decode),
-    "int32": (_VARINT, lambda value: _varint(int(value))),
-    "int64": (_VARINT, lambda value: _varint(int(value))),
-    "bool": (_VARINT, lambda value: _varint(int(value))),
+    "int32": (_VARINT, lambda value: encode_varint(int(value))),
+    "int64": (_VARINT, lambda value: encode_varint(int(value))),
+    "bool": (_VARINT, lambda value: encode_varint(int(value))),
     "double": (_FIXED64, lambda value: struct.pack("<d", value)),
 }
 
 
 # --------------------------------------------------------------------------------------- messages that are less in JSON
 def _number(number: int, value: int) -> bytes:
-    return _varint(number << 3) + _varint(value)
+    return encode_varint(number << 3) + encode_varint(value)
 
 
 def _time(value: str) -> bytes:

@@ -9,6 +9,8 @@ from typing import Any
 
 import orjson
 
+from sextant.wire.proto.codec import encode_varint
+
 _Field = tuple[int, Callable[[Any], bytes]]
 
 
@@ -17,21 +19,12 @@ def encode_v2(document: Mapping[str, Any]) -> bytes:
     return _DOCUMENT(document)
 
 
-def _varint(value: int) -> bytes:
-    out = bytearray()
-    while value > 0x7F:
-        out.append(value & 0x7F | 0x80)
-        value >>= 7
-    out.append(value)
-    return bytes(out)
-
-
 def _tag(number: int, wire_type: int) -> bytes:
-    return _varint(number << 3 | wire_type)
+    return encode_varint(number << 3 | wire_type)
 
 
 def _delimited(number: int, payload: bytes) -> bytes:
-    return _tag(number, 2) + _varint(len(payload)) + payload
+    return _tag(number, 2) + encode_varint(len(payload)) + payload
 
 
 def _string(number: int) -> _Field:
@@ -47,7 +40,7 @@ def _bool(number: int) -> _Field:
 
 
 def _int(number: int) -> _Field:
-    return number, lambda value: _tag(number, 0) + _varint(int(value) & 0xFFFFFFFFFFFFFFFF)
+    return number, lambda value: _tag(number, 0) + encode_varint(int(value))
 
 
 def _double(number: int) -> _Field:

@@ -4,10 +4,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from sextant.foundation.crc32c import checksum
-from sextant.wire.proto.codec import encode_varint
+from sextant.wire.proto.codec import ProtoError, encode_varint, read_varint
 
 _CHECKSUM_BYTES: Final = 4
-_LONGEST_SIZE: Final = 10
 
 
 class FrameError(ValueError):
@@ -41,9 +40,7 @@ def frames(stream: bytes, largest: int) -> Iterator[bytes]:
 
 
 def _size(stream: bytes, at: int) -> tuple[int, int]:
-    size = 0
-    for shift, byte in enumerate(stream[at : at + _LONGEST_SIZE]):
-        size |= (byte & 0x7F) << 7 * shift
-        if byte < 0x80:
-            return size, at + shift + 1
-    raise FrameError("unexpected EOF")
+    try:
+        return read_varint(stream, at)
+    except ProtoError:
+        raise FrameError("unexpected EOF") from None

@@ -20,8 +20,8 @@ from sextant.metrics.web.responses import ApiError
 from sextant.prometheus.model.histogram import Histogram, ResetHint
 from sextant.prometheus.model.labels import NAME, Labels
 from sextant.prometheus.textparse.protobuf import MESSAGES
-from sextant.wire.grpc.protofields import varint
 from sextant.wire.http.messages import Request, Response
+from sextant.wire.proto.codec import encode_varint
 
 _LEGACY: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _NEW_NAMES: Final = "escaping=allow-utf-8"
@@ -141,7 +141,7 @@ def _protobuf(samples: Iterable[_Sample], *, takes_all: bool) -> Iterator[bytes]
                 _fill_histogram(value, metric.histogram)
             else:
                 metric.untyped.value = value
-        yield varint(family.ByteSize()) + family.SerializeToString()
+        yield encode_varint(family.ByteSize()) + family.SerializeToString()
 
 
 def _fill_histogram(histogram: Histogram, message: Any) -> None:

@@ -11,6 +11,7 @@ from sextant.foundation.jsonio import JSONMapping
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import ClientResponse
+from sextant.wire.proto.codec import length_delimited
 from sextant.wire.tls import ClientTLS
 
 RunCommand = Callable[[list[str]], Awaitable[str]]
@@ -63,8 +64,7 @@ def port_number(port: int | str, container: JSONMapping) -> int:
 async def _grpc_health(action: JSONMapping, address: str) -> str:
     """Ask ``grpc.health.v1.Health``. Its messages have one field each: the service's name, and the state as a number."""
     name = (action.get("service") or "").encode()
-    length = bytes([len(name)]) if len(name) < 128 else bytes([len(name) & 0x7F | 0x80, len(name) >> 7])
-    request = b"\x0a" + length + name if name else b""
+    request = length_delimited(b"\x0a", name) if name else b""
     host = f"[{address}]" if ":" in address else address
     channel = GrpcChannel(f"http://{host}:{action['port']}", user_agent="kube-probe/1.37")
     try:

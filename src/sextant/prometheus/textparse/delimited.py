@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from sextant.prometheus.textparse.columns import ExpositionError
+from sextant.wire.proto.codec import ProtoError, read_varint
 
 WHOLE_BYTES: Final = 2 << 20
 """Maximum bytes decoded at once, and so the size limit of a single metric."""
@@ -42,9 +43,7 @@ def pieces_of(message: memoryview) -> Iterator[memoryview]:
 
 
 def _varint(view: memoryview, at: int) -> tuple[int, int]:
-    number = 0
-    for place, byte in enumerate(view[at : at + 10]):
-        number |= (byte & 0x7F) << 7 * place
-        if byte < 0x80:
-            return number, at + place + 1
-    raise ExpositionError("unexpected EOF in the length of a metric family")
+    try:
+        return read_varint(view, at)
+    except ProtoError:
+        raise ExpositionError("unexpected EOF in the length of a metric family") from None

@@ -7,6 +7,8 @@ import struct
 from collections.abc import Callable
 from typing import Any, Final
 
+from sextant.wire.proto.codec import ProtoError, decode_varint
+
 Fields = dict[int, Any]
 
 _DEEPEST: Final = 32
@@ -176,15 +178,11 @@ class CompactReader:
         return self._data[begin : self._at]
 
     def _varint(self) -> int:
-        number = shift = 0
-        while True:
-            byte = self._byte()
-            number |= (byte & 0x7F) << shift
-            if byte < 0x80:
-                return number
-            shift += 7
-            if shift > 63:
-                raise ThriftError("a number has too many bytes")
+        try:
+            number, self._at = decode_varint(self._data, self._at, len(self._data))
+        except ProtoError as error:
+            raise ThriftError(str(error)) from None
+        return number
 
 
 def _zigzag(number: int) -> int:

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+from sextant.wire.proto.codec import ProtoError, encode_varint, read_varint
+
 _LENGTH_DELIMITED = 2
 _FIXED = {1: 8, 5: 4}
 
@@ -10,21 +12,12 @@ class BrokenMessageError(ValueError):
     """The bytes are no protobuf message."""
 
 
-def varint(value: int) -> bytes:
-    octets = bytearray()
-    while value >= 0x80:
-        octets.append(value & 0x7F | 0x80)
-        value >>= 7
-    octets.append(value)
-    return bytes(octets)
-
-
 def field(number: int, value: bytes | str | int) -> bytes:
     """Encode one field: a number as varint, text and bytes with their length."""
     if isinstance(value, int):
-        return varint(number << 3) + varint(value)
+        return encode_varint(number << 3) + encode_varint(value)
     data = value.encode() if isinstance(value, str) else value
-    return varint(number << 3 | _LENGTH_DELIMITED) + varint(len(data)) + data
+    return encode_varint(number << 3 | _LENGTH_DELIMITED) + encode_varint(len(data)) + data
 
 
 def fields(message: bytes) -> Iterator[tuple[int, bytes | int]]:
@@ -55,12 +48,7 @@ def fields(message: bytes) -> Iterator[tuple[int, bytes | int]]:
 
 
 def _read_varint(message: bytes, position: int) -> tuple[int, int]:
-    value = shift = 0
-    while position < len(message) and shift < 70:
-        octet = message[position]
-        position += 1
-        value |= (octet & 0x7F) << shift
-        if octet < 0x80:
-            return value, position
-        shift += 7
-    raise BrokenMessageError("a number is cut short")
+    try:
+        return read_varint(message, position)
+    except ProtoError:
+        raise BrokenMessageError("a number is cut short") from None

@@ -227,6 +227,13 @@ def decode_varint(data: bytes, at: int, end: int) -> tuple[int, int]:
     raise ProtoError("unexpected end in a number")
 
 
+def read_varint(data: bytes | memoryview, at: int) -> tuple[int, int]:
+    """Like ``decode_varint`` for a view too, which that hot path does not accept when it is compiled."""
+    head = bytes(data[at : at + 10])
+    number, size = decode_varint(head, 0, len(head))
+    return number, at + size
+
+
 def length_delimited(tag: bytes, body: bytes) -> bytes:
     """Return ``body`` as a field: its tag, its length, itself."""
     return b"%b%b%b" % (tag, encode_varint(len(body)), body)

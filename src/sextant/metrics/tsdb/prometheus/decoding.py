@@ -8,6 +8,7 @@ from numpy.typing import NDArray
 
 from sextant.foundation.crc32c import checksum
 from sextant.prometheus.model.labels import Labels
+from sextant.wire.proto import codec
 
 _FLOAT: Final = struct.Struct(">d")
 
@@ -41,17 +42,13 @@ class Decoder:
         return float(_FLOAT.unpack_from(self.data, self.at - 8)[0])
 
     def uvarint(self) -> int:
-        data, at = self.data, self.at
-        byte = data[at]
-        at += 1
-        number = byte & 0x7F
-        shift = 7
-        while byte >= 0x80:
-            byte = data[at]
-            at += 1
-            number |= (byte & 0x7F) << shift
-            shift += 7
-        self.at = at
+        if (number := self.data[self.at]) < 0x80:
+            self.at += 1
+            return number
+        try:
+            number, self.at = codec.read_varint(self.data, self.at)
+        except codec.ProtoError as error:
+            raise IndexError(str(error)) from None
         return number
 
     def varint(self) -> int:
@@ -73,13 +70,8 @@ class Decoder:
         return self.at >= len(self.data)
 
 
-def encode_uvarint(number: int) -> bytes:
-    pieces = bytearray()
-    while number >= 0x80:
-        pieces.append(number & 0x7F | 0x80)
-        number >>= 7
-    pieces.append(number)
-    return bytes(pieces)
+encode_uvarint: Final = codec.encode_varint
+"""Go's name for protobuf's varint; its ``varint`` is the zigzag encoding."""
 
 
 def encode_varint(number: int) -> bytes:

@@ -7,9 +7,10 @@ from typing import Any, Final
 
 from opentelemetry.proto.trace.v1.trace_pb2 import ResourceSpans, ScopeSpans, TracesData
 
+from sextant.wire.proto.codec import length_delimited
+
 _INNER: Final = 2
 """The number of the field ``scope_spans`` of a resource's spans, and of ``spans`` of a scope's."""
-_SEVEN_BITS: Final = 0x7F
 
 
 @dataclass(slots=True)
@@ -68,9 +69,4 @@ def joined(fragments: Iterable[Fragment]) -> Any:
 
 
 def _field(number: int, data: bytes) -> bytes:
-    length, size = bytearray(), len(data)
-    while size > _SEVEN_BITS:
-        length.append(size & _SEVEN_BITS | 0x80)
-        size >>= 7
-    length.append(size)
-    return bytes([number << 3 | 2]) + length + data
+    return length_delimited(bytes([number << 3 | 2]), data)
