@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from isal.isal_zlib import crc32
 
+from sextant.foundation.recordscan import intact_records
 from sextant.store.disk.frame import HEAD_BYTES, Frame, decode_head, is_whole, size_of
 from sextant.store.errors import CorruptLogError
 from sextant.store.log import Row
@@ -192,13 +193,15 @@ class Segment:
     def has_frame_after(self, place: int, number: int) -> bool:
         """Whether a frame can be read that was written after the one with ``number``, which begins, or should, at ``place``."""
         salt, rest = self.header.salt.to_bytes(4, "little"), os.pread(self.file.descriptor, self.size - place, place)
-        at = rest.find(salt, HEAD_BYTES)
-        while at >= 0:
-            # a value may be a copy of earlier writes
-            if any(frame.number > number for frame in self.frames(self.size, place + at - 4)):
-                return True
-            at = rest.find(salt, at + 1)
-        return False
+        frames = intact_records(
+            rest,
+            HEAD_BYTES - 4,
+            salt,
+            lambda at: next(self.frames(self.size, place + at), None),
+            lambda frame: frame.end - place,
+            mark_offset=4,
+        )
+        return any(frame.number > number for frame in frames)  # a value may be a copy of earlier writes
 
 
 class Block:

@@ -8,10 +8,12 @@ import struct
 import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import msgspec
 
+from sextant.foundation.recordscan import intact_records
 from sextant.telemetry.pdata.payload import Client, Payload
 from sextant.telemetry.pdata.signal import Signal
 
@@ -92,22 +94,14 @@ def decode_record(record: bytes, signal: Signal) -> Payload | None:
 
 def scan(data: bytes) -> Iterator[Found | Damage]:
     """Yield the records of a segment in order, and what lies between them if something was damaged."""
-    position = HEAD_BYTES
-    bad = -1
-    while position < len(data):
-        found = _record_at(data, position)
-        if found is None:
-            bad = position if bad < 0 else bad
-            following = data.find(MARK, position + 1)
-            position = following if following >= 0 else len(data)
-            continue
-        if bad >= 0:
-            yield Damage(bad, position - bad)
-            bad = -1
-        yield found
-        position += found.length
-    if bad >= 0:
-        yield Damage(bad, len(data) - bad)
+    end = HEAD_BYTES
+    for record in intact_records(data, end, MARK, partial(_record_at, data), lambda found: found.offset + found.length):
+        if record.offset > end:
+            yield Damage(end, record.offset - end)
+        yield record
+        end = record.offset + record.length
+    if end < len(data):
+        yield Damage(end, len(data) - end)
 
 
 def _record_at(data: bytes, position: int) -> Found | None:

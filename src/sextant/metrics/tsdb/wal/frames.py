@@ -7,10 +7,11 @@ frame is found, and what is missing can be told.
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, cast
 
 from isal.isal_zlib import crc32
 
+from sextant.foundation.recordscan import intact_records
 from sextant.metrics.tsdb.core.errors import DamagedError
 
 MAGIC: Final = b"sxtmlog\0"
@@ -83,15 +84,5 @@ def rescued_salt(data: memoryview) -> int | None:
 
 def frames(data: memoryview, salt: int) -> Iterator[Frame]:
     """Return all frames that are whole, whatever lies between them."""
-    at = HEADER.size
-    mark = salt.to_bytes(4, "little")
-    raw = data.obj
-    while at < len(data):
-        frame = frame_at(data, at, salt)
-        if frame is not None:
-            yield frame
-            at = frame.end
-            continue
-        at = raw.find(mark, at + 1)  # type: ignore[attr-defined]  # bytes or a map of a file
-        if at < 0:
-            return
+    raw, mark = cast("bytes", data.obj), salt.to_bytes(4, "little")  # or a memory map, which is searched alike
+    return intact_records(raw, HEADER.size, mark, lambda at: frame_at(data, at, salt), lambda frame: frame.end)
