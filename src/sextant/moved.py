@@ -487,6 +487,7 @@ RENAMED: dict[str, str] = {
     "sextant.cli.commands.up:join_running": "sextant.cluster.supervision.startup:join_running",
     "sextant.cli.commands.up:run_in_foreground": "sextant.cluster.supervision.startup:supervise",
     "sextant.cli.commands.up:cluster_parts": "sextant.cluster.supervision.startup:parts_of",
+    "sextant.telemetry.extensions.basicauth.extension:MOST_KNOWN": "sextant.wire.http.passwords:MAX_CACHED",
     "sextant.wire.grpc.protofields:varint": "sextant.wire.proto.codec:encode_varint",
 }
 """Old name to new name. The module is given by its current path, or by its old one if it was split or removed.

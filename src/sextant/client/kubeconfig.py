@@ -19,6 +19,7 @@ from sextant.foundation import yamlio
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.basic_auth import basic_header
 
 SERVICE_ACCOUNT_DIR = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
@@ -68,8 +69,7 @@ class ClientConfig:
         """Return the identity headers other than the bearer token."""
         found: list[tuple[str, str]] = []
         if self.username:
-            pair = base64.b64encode(f"{self.username}:{self.password}".encode()).decode()
-            found.append(("authorization", f"Basic {pair}"))
+            found.append(("authorization", basic_header(self.username, self.password)))
         if self.impersonate:
             found.append(("impersonate-user", self.impersonate))
             found += [("impersonate-group", group) for group in self.impersonate_groups]

@@ -17,6 +17,7 @@ import orjson
 from sextant.foundation.clock import Clock
 from sextant.images.errors import ImageError, PermissionDeniedError
 from sextant.images.remote.http import RegistryHttp, RegistryReply
+from sextant.wire.http.basic_auth import basic_header
 
 BEARER, BASIC = "bearer", "basic"
 MAX_TOKEN_BYTES = 1 << 20
@@ -52,7 +53,7 @@ class Credentials:
     def basic(self) -> str:
         if not self.username:
             return ""
-        return "Basic " + base64.b64encode(f"{self.username}:{self.password}".encode()).decode()
+        return basic_header(self.username, self.password)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,21 +1,19 @@
 """Enforces ``--web.config.file`` in front of every path."""
 
-import asyncio
-import base64
-import hashlib
 import logging
 from collections.abc import Sequence
 from pathlib import Path
 
-import bcrypt
 from cryptography import x509
 
 from sextant.foundation.clock import Clock
 from sextant.metrics.config.web import read_web_config
 from sextant.metrics.web.router import Handler
 from sextant.prometheus.config.fields import SettingsError
+from sextant.wire.http.basic_auth import parse_basic_header
 from sextant.wire.http.dispatch import plain
 from sextant.wire.http.messages import Reply, Request, TLSIdentity
+from sextant.wire.http.passwords import PasswordVerifier
 
 logger = logging.getLogger(__name__)
 
@@ -27,8 +25,7 @@ class Access:
         self._path = path
         self.config, self.tls = read_web_config(path)
         self._text = b""
-        self._verified: set[bytes] = set()
-        self._hashing = asyncio.Lock()
+        self._verifier = PasswordVerifier()
         self._refilled_at = -float("inf")
 
     async def guard(self, handler: Handler, clock: Clock, request: Request) -> Reply:
@@ -52,7 +49,6 @@ class Access:
         text = self._path.read_bytes()
         if text != self._text:
             self.config, self._text = read_web_config(self._path)[0], text
-            self._verified.clear()
 
     def _take_token(self, now: float) -> bool:
         limit = self.config.rate_limit
@@ -63,25 +59,12 @@ class Access:
         return True
 
     async def _is_user(self, header: str) -> bool:
-        scheme, _, encoded = header.partition(" ")
         try:
-            name, _, password = base64.b64decode(encoded, validate=True).partition(b":")
+            name, password = parse_basic_header(header)
             user = name.decode()
         except ValueError:
             return False
-        if scheme.lower() != "basic":
-            return False
-        users, password = self.config.basic_auth_users, password[:72]  # bcrypt looks no further
-        # An unknown user costs as much as a known one, so that timing tells no names.
-        hashed = users.get(user, next(iter(users.values()))).encode()
-        key = hashlib.sha256(name + b":" + hashed + password).digest()
-        if key in self._verified:
-            return True
-        async with self._hashing:
-            is_right = await asyncio.to_thread(bcrypt.checkpw, password, hashed) and user in users
-        if is_right:
-            self._verified.add(key)
-        return is_right
+        return await self._verifier.verify(self.config.basic_auth_users, user, password)
 
 
 def _has_name(identity: TLSIdentity | None, allowed: Sequence[str]) -> bool:

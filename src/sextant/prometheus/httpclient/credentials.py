@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from sextant.foundation.clock import Clock
 from sextant.prometheus.config.http_client import JWT_BEARER, BasicAuth, HttpClient, OAuth2
 from sextant.prometheus.httpclient.errors import RequestError, StatusError
+from sextant.wire.http.basic_auth import basic_header
 
 Pairs = list[tuple[str, str]]
 Post = Callable[[str, Pairs, bytes], Awaitable[bytes]]
@@ -93,7 +94,7 @@ class Credentials:
 def _basic(settings: BasicAuth) -> Callable[[], str]:
     username = _source(settings.username, settings.username_file)
     password = _source(settings.password.reveal(), settings.password_file)
-    return lambda: f"Basic {b64encode(f'{username()}:{password()}'.encode()).decode()}"
+    return lambda: basic_header(username(), password())
 
 
 class TokenSource:

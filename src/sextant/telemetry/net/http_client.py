@@ -1,6 +1,5 @@
 """Requests to one URL, made as the keys of an HTTP client say."""
 
-import base64
 from collections.abc import Sequence
 from email.message import Message
 from http.cookiejar import CookieJar
@@ -16,6 +15,7 @@ from sextant.telemetry.errors import RefusedError
 from sextant.telemetry.interfaces import ClientAuthenticator
 from sextant.telemetry.net.certificates import renewed_tls
 from sextant.telemetry.net.config import HTTPClientConfig
+from sextant.wire.http.basic_auth import basic_header
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import ClientResponse, TransportError
 from sextant.wire.limits import ClientLimits
@@ -35,8 +35,8 @@ class Poster:
         self._origin = f"{parts.scheme}://{place}"
         self._headers = {"user-agent": "sextant-otelcol"}
         if user:
-            credentials = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
-            self._headers["authorization"] = f"Basic {base64.b64encode(credentials).decode()}"
+            name, password = unquote_to_bytes(parts.username or ""), unquote_to_bytes(parts.password or "")
+            self._headers["authorization"] = basic_header(name, password)
         if config.keepalive is None or config.disable_keep_alives:
             self._headers["connection"] = "close"
         self._headers |= {name.lower(): str(value) for name, value in config.headers.items()}

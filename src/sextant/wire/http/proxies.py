@@ -1,7 +1,6 @@
 """The way to a server: straight, through a forward proxy, or through a CONNECT or SOCKS5 tunnel."""
 
 import ssl
-from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
@@ -9,6 +8,7 @@ from typing import Self
 from urllib.parse import unquote, urlsplit
 
 from sextant.wire.http import heads
+from sextant.wire.http.basic_auth import basic_header
 from sextant.wire.http.client_connection import ClientConnection
 from sextant.wire.http.pool import Origin, check_server_uri, dial
 from sextant.wire.http.tunnel import Tunnel
@@ -80,8 +80,8 @@ class Route:
                 f"proxy scheme {parts.scheme!r} is not spoken (valid values: http, https, socks5, socks5h)"
             )
         if parts.username is not None:
-            credentials = f"{unquote(parts.username)}:{unquote(parts.password or '')}".encode()
-            fields = [*fields, ("proxy-authorization", f"Basic {b64encode(credentials).decode()}")]
+            credentials = basic_header(unquote(parts.username), unquote(parts.password or ""))
+            fields = [*fields, ("proxy-authorization", credentials)]
         return cls(origin, Origin.parse(f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"), tuple(fields))
 
     def request_head(self, method: str, url: str, headers: Sequence[tuple[str, str]], length: int) -> bytes:

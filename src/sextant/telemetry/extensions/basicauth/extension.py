@@ -1,9 +1,6 @@
 """HTTP's basic authentication, for servers by an htpasswd file, for clients by one name and password."""
 
 import asyncio
-import base64
-import binascii
-import hashlib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -13,9 +10,9 @@ from sextant.telemetry.component import Config, Secret, Settings
 from sextant.telemetry.extensions.basicauth.htpasswd import is_right, read_entries
 from sextant.telemetry.extensions.credentials_file import WatchedFile
 from sextant.telemetry.interfaces import UnauthenticatedError
+from sextant.wire.http.basic_auth import basic_header, parse_basic_header
 from sextant.wire.http.messages import Headers
-
-MOST_KNOWN = 10_000
+from sextant.wire.http.passwords import PasswordVerifier
 
 
 class HtpasswdConfig(Config, frozen=True):
@@ -53,7 +50,7 @@ class BasicAuthServer:
     def __init__(self, config: HtpasswdConfig) -> None:
         self._config = config
         self._entries: dict[str, str] = {}
-        self._known: set[bytes] = set()
+        self._verifier = PasswordVerifier(lambda password, hashed: is_right(password.decode(), hashed))
 
     async def start(self, host: Host) -> None:
         del host
@@ -61,25 +58,20 @@ class BasicAuthServer:
         self._entries = read_entries([*text.splitlines(), *self._config.inline.splitlines()])
 
     async def stop(self) -> None:
-        self._known.clear()
+        """Do nothing."""
 
     async def authenticate(self, headers: Headers) -> Mapping[str, Any]:
         given = headers.get("authorization")
         if not given:
             raise UnauthenticatedError("no basic auth provided")
-        scheme, _, encoded = given.partition(" ")
         try:
-            name, colon, password = base64.b64decode(encoded, validate=True).decode().partition(":")
-        except (binascii.Error, UnicodeDecodeError):
+            name, password = (part.decode() for part in parse_basic_header(given))
+        except UnicodeDecodeError:
             raise UnauthenticatedError("invalid authorization header") from None
-        if scheme.lower() != "basic" or not colon:
-            raise UnauthenticatedError("invalid authorization scheme prefix")
-        kept = self._entries.get(name)
-        digest = hashlib.sha256(encoded.encode()).digest()
-        if kept is None or (digest not in self._known and not await asyncio.to_thread(is_right, password, kept)):
+        except ValueError as error:
+            raise UnauthenticatedError(str(error)) from None
+        if not await self._verifier.verify(self._entries, name, password.encode()):
             raise UnauthenticatedError("invalid credentials")
-        if len(self._known) < MOST_KNOWN:
-            self._known.add(digest)
         return {"username": name}
 
 
@@ -100,8 +92,7 @@ class BasicAuthClient:
         """Do nothing."""
 
     async def credentials(self) -> Sequence[tuple[str, str]]:
-        pair = f"{self._name.read()}:{self._password.read()}".encode()
-        return [("authorization", f"Basic {base64.b64encode(pair).decode()}")]
+        return [("authorization", basic_header(self._name.read(), self._password.read()))]
 
 
 def build(config: BasicAuthConfig, settings: Settings) -> BasicAuthServer | BasicAuthClient:

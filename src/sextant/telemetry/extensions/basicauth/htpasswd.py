@@ -6,7 +6,7 @@ import hmac
 from collections.abc import Iterable
 from typing import Final
 
-import bcrypt
+from sextant.wire.http.passwords import matches_bcrypt
 
 _APR1: Final = "$apr1$"
 _ALPHABET: Final = "./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
@@ -27,7 +27,7 @@ def is_right(password: str, kept: str) -> bool:
     """Whether ``password`` is the one that was kept: as bcrypt, MD5 (``$apr1$``), ``{SHA}``, ``{SSHA}`` or plain."""
     given = password.encode()
     if kept.startswith(("$2a$", "$2b$", "$2y$")):
-        return bcrypt.checkpw(given[:72], kept.encode())
+        return matches_bcrypt(given, kept)
     if kept.startswith(_APR1):
         salt = kept[len(_APR1) :].partition("$")[0]
         return hmac.compare_digest(apr1(given, salt), kept)
