@@ -1,11 +1,10 @@
 """Request credentials. Files are reread when they change, and OAuth2 tokens are refreshed before they expire."""
 
-import asyncio
-from base64 import b64encode, urlsafe_b64encode
+from base64 import urlsafe_b64encode
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import Final, cast
-from urllib.parse import quote, urlencode
 
 import orjson
 from cryptography.hazmat.primitives import hashes, serialization
@@ -15,6 +14,7 @@ from sextant.foundation.clock import Clock
 from sextant.prometheus.config.http_client import JWT_BEARER, BasicAuth, HttpClient, OAuth2
 from sextant.prometheus.httpclient.errors import RequestError, StatusError
 from sextant.wire.http.basic_auth import basic_header
+from sextant.wire.http.oauth2 import Token, TokenCache, TokenError, client_credentials_grant, request_token
 
 Pairs = list[tuple[str, str]]
 Post = Callable[[str, Pairs, bytes], Awaitable[bytes]]
@@ -106,9 +106,7 @@ class TokenSource:
         self._post = post
         self._secret = _source(settings.client_secret.reveal(), settings.client_secret_file)
         self._key = _source(settings.client_certificate_key.reveal(), settings.client_certificate_key_file)
-        self._lock = asyncio.Lock()
-        self._token = ""
-        self._ends = 0.0
+        self._cache = TokenCache(self._fetch, clock)
 
     async def get(self) -> str:
         """Return a valid token.
@@ -117,41 +115,23 @@ class TokenSource:
             RequestError: the token request fails.
 
         """
-        async with self._lock:
-            if not self._token or self._clock.monotonic() >= self._ends:
-                await self._fetch()
-            return self._token
+        return await self._cache.get()
 
-    async def _fetch(self) -> None:
+    async def _fetch(self) -> Token:
         settings = self._settings
-        fields = dict(settings.endpoint_params)
+        post, form = partial(self._post, settings.token_url), dict(settings.endpoint_params)
         if settings.scopes:
-            fields["scope"] = " ".join(settings.scopes)
-        if settings.grant_type == JWT_BEARER:
-            fields |= {"grant_type": JWT_BEARER, "assertion": self._assertion()}
-            body = await self._ask([], fields)
-        else:
-            fields["grant_type"] = "client_credentials"
-            secret = self._secret()
-            pair = f"{quote(settings.client_id, safe='')}:{quote(secret, safe='')}".encode()
-            try:
-                body = await self._ask([("authorization", f"Basic {b64encode(pair).decode()}")], fields)
-            except StatusError:  # some servers look for the secret in the body alone
-                body = await self._ask([], {**fields, "client_id": settings.client_id, "client_secret": secret})
-        self._take(body)
-
-    async def _ask(self, headers: Pairs, fields: dict[str, str]) -> bytes:
-        form = ("content-type", "application/x-www-form-urlencoded")
-        return await self._post(self._settings.token_url, [form, *headers], urlencode(fields).encode())
-
-    def _take(self, body: bytes) -> None:
+            form["scope"] = " ".join(settings.scopes)
         try:
-            answer = orjson.loads(body)
-            token, seconds = answer["access_token"], float(answer.get("expires_in") or _CLAIMED_SECONDS)
-        except (ValueError, TypeError, KeyError) as error:
-            raise RequestError(f"{self._settings.token_url}: the reply has no access_token") from error
-        self._token = str(token)
-        self._ends = self._clock.monotonic() + seconds - EARLY_SECONDS
+            if settings.grant_type == JWT_BEARER:
+                token = await request_token(post, form | {"grant_type": JWT_BEARER, "assertion": self._assertion()})
+            else:
+                token = await client_credentials_grant(
+                    post, form, settings.client_id, self._secret(), refusal=StatusError
+                )
+        except TokenError as error:
+            raise RequestError(f"{settings.token_url}: {error}") from error
+        return Token(token.value, (token.lifetime or _CLAIMED_SECONDS) - EARLY_SECONDS)
 
     def _assertion(self) -> str:
         """Return a signed JWT assertion that authenticates the client (RFC 7523)."""

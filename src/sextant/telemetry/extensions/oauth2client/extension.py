@@ -1,11 +1,9 @@
 """The client credentials grant of RFC 6749."""
 
-import asyncio
-import base64
 import math
 from collections.abc import Sequence
-from typing import Final, Literal
-from urllib.parse import quote_plus, urlencode, urlsplit
+from typing import Literal
+from urllib.parse import urlsplit
 
 import msgspec
 
@@ -15,8 +13,7 @@ from sextant.telemetry.component import Config, Duration, RefusedError, Secret, 
 from sextant.telemetry.extensions.credentials_file import WatchedFile
 from sextant.telemetry.net.config import ClientTLSConfig, HTTPClientConfig
 from sextant.telemetry.net.http_client import Poster
-
-_HEADERS: Final = (("content-type", "application/x-www-form-urlencoded"), ("accept", "application/json"))
+from sextant.wire.http.oauth2 import Token, TokenCache, TokenError, client_credentials_grant
 
 
 class OAuth2Config(Config, frozen=True):
@@ -42,9 +39,8 @@ class OAuth2Config(Config, frozen=True):
             raise ValueError(f'token_url must be a valid URL, found "{self.token_url}"')
 
 
-class _Token(msgspec.Struct):
-    access_token: str
-    expires_in: float | None = None
+class _ClientRefusedError(TokenError):
+    """The token endpoint does not accept the client's credentials."""
 
 
 class OAuth2Client:
@@ -56,9 +52,7 @@ class OAuth2Client:
         self._id = WatchedFile(config.client_id_file, config.client_id)
         self._secret = WatchedFile(config.client_secret_file, str(config.client_secret))
         self._poster: Poster | None = None
-        self._token = ""
-        self._renew_at = -math.inf
-        self._turn = asyncio.Lock()
+        self._cache = TokenCache(self._fetch, settings.clock)
 
     async def start(self, host: Host) -> None:
         self._poster = Poster(self._config.token_url, HTTPClientConfig(tls=self._config.tls), self._settings, host)
@@ -68,31 +62,28 @@ class OAuth2Client:
             await self._poster.close()
 
     async def credentials(self) -> Sequence[tuple[str, str]]:
-        clock = self._settings.clock
-        async with self._turn:
-            if (now := clock.monotonic()) >= self._renew_at:
-                async with timeout(clock, self._config.timeout or None):
-                    token = await self._fetch()
-                life = token.expires_in or math.inf
-                self._token, self._renew_at = token.access_token, now + max(life - self._config.expiry_buffer, life / 2)
-        return [("authorization", f"Bearer {self._token}")]
+        return [("authorization", f"Bearer {await self._cache.get()}")]
 
-    async def _fetch(self) -> _Token:
-        """Show the secret in a header, and in the form to servers that refuse that."""
+    async def _fetch(self) -> Token:
         assert self._poster is not None
-        config, id_, secret = self._config, self._id.read(), self._secret.read()
-        form = {"grant_type": config.grant_type, "scope": " ".join(config.scopes) or [], **config.endpoint_params}
-        basic = base64.b64encode(f"{quote_plus(id_)}:{quote_plus(secret)}".encode()).decode()
-        reply = await self._poster.post(
-            [*_HEADERS, ("authorization", f"Basic {basic}")], urlencode(form, doseq=True).encode()
-        )
-        if reply.status in (400, 401, 403):
-            form |= {"client_id": id_, "client_secret": secret}
-            reply = await self._poster.post(_HEADERS, urlencode(form, doseq=True).encode())
-        failed = f"failed to get security token from token endpoint {self._poster.url}"
-        if not 200 <= reply.status <= 299:
-            raise RefusedError(f"{failed}: status {reply.status}: {reply.body[:200].decode(errors='replace')}")
+        config = self._config
+        form = {"scope": " ".join(config.scopes) or [], **config.endpoint_params}
         try:
-            return msgspec.json.decode(reply.body, type=_Token, strict=False)
-        except msgspec.DecodeError as error:
-            raise RefusedError(f"{failed}: {error}") from error
+            async with timeout(self._settings.clock, config.timeout or None):
+                token = await client_credentials_grant(
+                    self._post, form, self._id.read(), self._secret.read(), refusal=_ClientRefusedError
+                )
+        except TokenError as error:
+            raise RefusedError(
+                f"failed to get security token from token endpoint {self._poster.url}: {error}"
+            ) from error
+        lifetime = token.lifetime or math.inf
+        return Token(token.value, max(lifetime - config.expiry_buffer, lifetime / 2))
+
+    async def _post(self, headers: list[tuple[str, str]], body: bytes) -> bytes:
+        assert self._poster is not None
+        reply = await self._poster.post(headers, body)
+        if not 200 <= reply.status <= 299:
+            kind = _ClientRefusedError if reply.status in (400, 401, 403) else TokenError
+            raise kind(f"status {reply.status}: {reply.body[:200].decode(errors='replace')}")
+        return reply.body
