@@ -46,14 +46,14 @@ _HTTP_STATUS = {
 
 
 class Backend(Protocol):
-    """A runtime, whatever it is spoken to in."""
+    """A runtime's CRI implementation, independent of the wire protocol."""
 
     async def call(self, service: str, method: str, request: JSONObject) -> JSONObject:
         """Answer one call, or raise ``GrpcError``."""
         ...
 
     def subscribe(self, write: Callable[[JSONObject], None]) -> Callable[[], None]:
-        """Write every container event from now on; returns what ends that."""
+        """Call ``write`` with every future container event. Returns a function that unsubscribes."""
         ...
 
 
@@ -80,7 +80,7 @@ async def _pages(backend: Backend, service: str, name: str, request: JSONObject)
 
 
 async def _events(backend: Backend, _: JSONObject) -> AsyncGenerator[JSONObject, None]:
-    """A client that does not read loses its stream, never single events."""
+    """Stream container events. A slow client is disconnected rather than missing events."""
     waiting: asyncio.Queue[JSONObject] = asyncio.Queue(_MAX_WAITING_EVENTS)
     unsubscribe = backend.subscribe(lambda event: None if waiting.full() else waiting.put_nowait(event))
     try:

@@ -1,4 +1,4 @@
-"""What carries SPDY between the clients of a streaming URL and its server: the connection itself, or a WebSocket."""
+"""Transports for SPDY streams (exec, attach, port-forward): a raw upgraded connection or a WebSocket."""
 
 from typing import Protocol
 
@@ -23,7 +23,7 @@ def upgrade_headers(*protocols: str) -> list[tuple[str, str]]:
 
 
 class Carrier(Protocol):
-    """What carries the SPDY bytes."""
+    """A byte transport for SPDY."""
 
     async def receive(self) -> bytes:
         """The next bytes, ``b""`` at the end."""

@@ -4,10 +4,10 @@ _SWAP = str.maketrans("./", "/.")
 
 
 def dotted(name: str) -> str:
-    """With dots between the parts; a dot inside a part, as in the link ``eth0.100``, is then a slash."""
+    """Return a sysctl name in dotted form. A dot within a part, as in the link ``eth0.100``, becomes a slash."""
     return name.translate(_SWAP) if "/" in name.partition(".")[0] else name
 
 
 def path_of(name: str) -> str:
-    """Where it is below /proc/sys."""
+    """Return a sysctl's path below /proc/sys."""
     return dotted(name).translate(_SWAP)

@@ -1,7 +1,7 @@
-"""Extension API servers in Python: an API group whose objects live anywhere.
+"""Extension API servers in Python: serve an API group whose objects are stored anywhere.
 
-A function that lists objects becomes a resource with get, list, watch, selectors, pages, tables, discovery and OpenAPI.
-Upstream counterpart: k8s.io/apiserver as sample-apiserver uses it.
+A function that lists objects becomes a resource with get, list, watch, selectors, pagination, tables, discovery and
+OpenAPI. Upstream counterpart: k8s.io/apiserver as sample-apiserver uses it.
 """
 
 from sextant.extension.group import ApiGroup, Call, Object, Source

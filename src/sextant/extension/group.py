@@ -1,4 +1,4 @@
-"""What the author of an extension declares: a group, its kinds, and the functions behind them."""
+"""The declarations of an extension: an API group, its kinds and their handler functions."""
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -10,7 +10,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class Object(msgspec.Struct, kw_only=True, rename="camel"):
-    """The base of kinds. Fields, docstrings and ``msgspec.Meta`` constraints make the schema."""
+    """Base class of an extension's kinds. The schema is derived from fields, docstrings and ``msgspec.Meta``."""
 
     metadata: JSONObject = {}
 
@@ -41,7 +41,7 @@ Lister = Callable[[], Iterable[Any] | Awaitable[Iterable[Any]]]
 
 @dataclass(slots=True)
 class Source(Generic[Kind]):
-    """One resource. Its functions may be coroutine functions; plain ones run in a thread."""
+    """The handlers of one resource. They may be coroutine functions; plain functions run in a thread."""
 
     kind: type[Kind]
     lister: Lister
@@ -55,12 +55,12 @@ class Source(Generic[Kind]):
     subresources: dict[str, dict[str, Callable[[Kind, Call], Any]]] = field(default_factory=dict)
 
     def save(self, function: Function) -> Function:
-        """Allow create, update, patch and apply: ``function`` gets the validated object."""
+        """Register the handler of create, update, patch and apply. It receives the validated object."""
         self.saver = function
         return function
 
     def delete(self, function: Function) -> Function:
-        """Allow delete: ``function`` gets the object."""
+        """Register the handler of delete. It receives the object."""
         self.deleter = function
         return function
 
@@ -101,10 +101,10 @@ class ApiGroup:
         columns: Mapping[str, str] | None = None,
         poll_seconds: float | None = 1.0,
     ) -> Callable[[Lister], Source[Kind]]:
-        """Serve what the decorated function lists: all objects, as instances of ``kind`` or as dicts.
+        """Declare a resource. The decorated function lists all its objects, as ``kind`` instances or dicts.
 
-        It is called for each request, and every ``poll_seconds`` while somebody watches; None offers no watch.
-        ``columns`` maps headings of ``kubectl get`` to JSON paths.
+        The function is called for each request, and every ``poll_seconds`` while a watch is open; None disables watch.
+        ``columns`` maps ``kubectl get`` headings to JSON paths.
         """
 
         def register(lister: Lister) -> Source[Kind]:

@@ -1,6 +1,7 @@
-"""A source seen as a store: each listing is compared with the last, and the differences become revisions and events.
+"""Adapts a list function to a store: differences between successive listings become revisions and events.
 
-Revisions start at the time in microseconds, so those of an earlier process count as expired and their clients list again.
+Revisions start at the current time in microseconds, so those of an earlier process are expired and their clients
+relist.
 """
 
 import asyncio
@@ -53,10 +54,10 @@ class Mirror:
         self._begun = self._finished = 0
 
     async def refresh(self) -> None:
-        """Catch up with the source as it is now; callers who wait together share one listing.
+        """Relist the source. Concurrent callers share one listing.
 
         Raises:
-            StatusError: the source's own, else 503.
+            StatusError: the one raised by the source, or 503 for other errors.
 
         """
         wanted = self._begun + 1
@@ -104,7 +105,7 @@ class Mirror:
             return engine.TxnResponse(self._revision, succeeded=True, responses=[])
 
     async def watch(self, request: engine.WatchRequest) -> engine.Watch:
-        """There is one watcher, the watch cache, and it starts at the present."""
+        """Open a watch from the current revision. The only watcher is the watch cache."""
         if request.start_revision <= self._revision:
             raise engine.CompactedError(self._revision)
         self._feed = _Feed(lambda: self._revision)

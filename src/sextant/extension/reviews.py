@@ -1,4 +1,4 @@
-"""Authentication and authorization that the cluster decides, asked with TokenReview and SubjectAccessReview."""
+"""Delegated authentication and authorization, through TokenReview and SubjectAccessReview."""
 
 from sextant.apiserver.authn.tokens import TokenAnswer
 from sextant.apiserver.authz.rbac import MASTERS
@@ -10,7 +10,7 @@ from sextant.client.reviews import Reviews
 
 
 class DelegatedReviews:
-    """A TokenAuthenticator and an Authorizer. An answer counts for ten seconds."""
+    """A TokenAuthenticator and Authorizer that asks the cluster and caches each result for ten seconds."""
 
     def __init__(self, client: RestClient) -> None:
         self._reviews = Reviews(client)

@@ -23,7 +23,10 @@ APISERVICES = ResourceType("apiregistration.k8s.io", "v1", "apiservices", "APISe
 
 @dataclass(frozen=True, slots=True)
 class ServerOptions:
-    """With ``register`` an APIService, and a Service that names ``external_name``, exist while the server runs."""
+    """Extension server options.
+
+    With ``register``, an APIService and a Service for ``external_name`` exist while the server runs.
+    """
 
     listening: Listening = field(default_factory=Listening)
     register: bool = True
@@ -32,7 +35,10 @@ class ServerOptions:
 
 
 class ExtensionServer:
-    """A Component. ``client`` needs the roles system:auth-delegator and extension-apiserver-authentication-reader."""
+    """A Component that serves an API group as an aggregated API server.
+
+    ``client`` needs the roles system:auth-delegator and extension-apiserver-authentication-reader.
+    """
 
     def __init__(self, group: ApiGroup, client: RestClient, options: ServerOptions | None = None) -> None:
         self.port = 0
@@ -77,7 +83,7 @@ class ExtensionServer:
         await self._keep(APISERVICES, {"name": f"{group.version}.{group.name}"}, spec, host)
 
     async def _keep(self, kind: ResourceType, metadata: JSONObject, spec: JSONObject, host: Host) -> None:
-        """Apply an object, and delete it at the end: an unavailable API service holds up the deletion of namespaces."""
+        """Apply an object and delete it on shutdown, since an unavailable APIService blocks namespace deletion."""
         obj = {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata, "spec": spec}
 
         async def delete() -> None:

@@ -1,4 +1,4 @@
-"""A group's sources behind the API server's own handlers."""
+"""Serves an extension's resources through the API server's generic handlers."""
 
 import logging
 import random

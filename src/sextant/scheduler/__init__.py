@@ -1,1 +1,4 @@
-"""The scheduler: queue, pure vectorised cycle, plug-ins, explanation. Upstream counterpart: kube-scheduler."""
+"""The scheduler: queue, vectorized scheduling cycle, plug-ins and explanations.
+
+Upstream counterpart: kube-scheduler.
+"""

@@ -16,13 +16,16 @@ from sextant.scheduler.thirdparty import as_plugins
 
 TieBreak = Callable[[int], int]
 Nominated = Mapping[str, Mapping[str, PodInfo]]
-"""By node and UID, the pods for which preemption makes room."""
+"""The nominated pods, for which preemption is freeing resources, by node and UID."""
 NOBODY: Nominated = MappingProxyType({})
 
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """Where a pod goes, or why nowhere. ``reasons`` counts nodes per reason; ``plugins`` names who rejected."""
+    """The result of a scheduling cycle: the chosen node, or why none fits.
+
+    ``reasons`` counts the nodes per reason; ``plugins`` names the rejecting plug-ins.
+    """
 
     node: str | None
     node_count: int
@@ -31,9 +34,9 @@ class Decision:
     plugins: frozenset[str] = frozenset()
     score: int = 0
     helpless: Mask | None = None
-    """Of a pod that found no node: those where removing other pods would not help."""
+    """For an unschedulable pod, the nodes where preemption would not help (UnschedulableAndUnresolvable)."""
     refusal: str = ""
-    """Why no node will do, where the pod itself is the reason."""
+    """The PreFilter message, if the pod is unschedulable regardless of the node."""
 
     @property
     def message(self) -> str:
@@ -46,7 +49,7 @@ class Decision:
 
 
 def availability(node_count: int, reasons: dict[str, int]) -> str:
-    """Tell in upstream's words why none of the nodes will do."""
+    """Return upstream's "0/N nodes are available" message."""
     parts = sorted(f"{count} {reason}" for reason, count in reasons.items() if count)
     if not parts:
         return f"0/{node_count} nodes are available."
@@ -55,7 +58,7 @@ def availability(node_count: int, reasons: dict[str, int]) -> str:
 
 @dataclass(slots=True)
 class Filtered:
-    """What the filters left of the nodes, and by which plug-in each of the others went."""
+    """The result of filtering: the feasible nodes, and which plug-in rejected each of the others."""
 
     feasible: Mask
     rejections: list[tuple[str, Rejection]] = field(default_factory=list)
@@ -79,7 +82,10 @@ def schedule(
     tie_break: TieBreak,
     nominated: Nominated = NOBODY,
 ) -> Decision:
-    """Choose the pod's nominated node if it fits, else that of highest total score; ``tie_break(n)`` picks one of ``n`` equals."""
+    """Choose the pod's nominated node if it fits, otherwise the node with the highest total score.
+
+    ``tie_break(n)`` picks one of ``n`` nodes with equal scores.
+    """
     filtering, scoring = as_plugins(filters), as_plugins(scores)
     begin(pod, columns, (*filtering, *scoring))
     found = run_filters(pod, columns, filtering, nominated)
@@ -101,7 +107,7 @@ def schedule(
 
 
 def begin(pod: PodInfo, columns: Columns, plugins: Iterable[Plugin]) -> None:
-    """Tell each plug-in, once, that a cycle starts."""
+    """Notify each plug-in, once, of the start of a cycle."""
     for plugin in dict.fromkeys(plugins):
         plugin.begin(pod, columns)
 
@@ -135,14 +141,14 @@ def respect_nominated(
 
 
 def rivals_of(pod: PodInfo, node: str, nominated: Nominated) -> list[PodInfo]:
-    """The pods nominated for a node whose room ``pod`` may not take."""
+    """Return the pods nominated for a node whose resources ``pod`` must leave free."""
     return [
         other for other in nominated.get(node, {}).values() if other.priority >= pod.priority and other.uid != pod.uid
     ]
 
 
 def pod_dependent(pod: PodInfo, columns: Columns, filters: Sequence[Plugin]) -> list[Plugin]:
-    """The filters whose verdict other pods can change."""
+    """Return the filters whose result depends on other pods."""
     return [plugin for plugin in filters if plugin.filter_scope(pod, columns) in (Scope.LOCAL, Scope.CLUSTER)]
 
 

@@ -1,4 +1,4 @@
-"""How the scheduler is made: it requires somewhere to reach the API."""
+"""The factory of the scheduler component, which requires an API endpoint."""
 
 from sextant.client.endpoint import ApiEndpoint, client_for
 from sextant.foundation.registry import Deps, Factory

@@ -60,7 +60,7 @@ def values_at(document: JSONMapping, paths: Iterable[str]) -> JSONObject:
 
 
 def trimmed_pod(pod: JSONObject, paths: Iterable[str] = ()) -> JSONObject:
-    """The cache's view of a pod: a fraction of the whole, stable under a second pass."""
+    """Return the pod reduced to the fields that the scheduler caches. Idempotent."""
     spec, status = pod["spec"], pod.get("status") or {}
     kept_spec, kept_status = _only(spec, _POD_SPEC), _only(status, _POD_STATUS)
     kept_spec["volumes"] = [volume for volume in spec.get("volumes") or () if _NODE_LOCAL_VOLUMES.isdisjoint(volume)]

@@ -1,7 +1,7 @@
-"""What a plug-in is: masks and scores over all nodes at once.
+"""The scheduler plug-in interface. Plug-ins filter and score all nodes at once, with NumPy arrays.
 
-Any object with a ``name`` and a ``filter`` or a ``score`` is one. ``Plugin`` lists all else that it may have.
-Upstream counterpart: k8s.io/kube-scheduler/framework; names of plug-ins and texts of reasons are upstream's.
+Any object with a ``name`` and a ``filter`` or ``score`` method is a plug-in; ``Plugin`` lists the optional hooks.
+Upstream counterpart: k8s.io/kube-scheduler/framework, whose plug-in names and reason texts are used.
 """
 
 from collections.abc import Sequence
@@ -19,29 +19,29 @@ KIND = "scheduler_plugin"
 MAX_NODE_SCORE = 100
 
 Slots = NDArray[np.intp] | slice
-"""An index into columns."""
+"""A selection of node slots, usable as an index into a column."""
 ALL_SLOTS = slice(None)
 
 
 class Event(StrEnum):
-    """What happens in the cluster that may let a refused pod be placed."""
+    """A cluster event that may make an unschedulable pod schedulable."""
 
     NODE = "node"
-    """A node came or went, or a field of it changed that some plug-in reads."""
+    """A node was added or removed, or a node field that some plug-in reads changed."""
     POD_PLACED = "pod-placed"
     POD_DELETED = "pod-deleted"
-    """A pod on a node is gone. One that changes is reported as deleted and placed."""
+    """An assigned pod was deleted. An update is reported as a deletion followed by a placement."""
     POD_CHANGED = "pod-changed"
-    """The waiting pod itself."""
+    """The pending pod itself was updated."""
     VOLUME = "volume"
-    """A volume, claim, storage class, CSI driver or storage capacity came, changed or went."""
+    """A volume, claim, storage class, CSI driver or storage capacity was added, updated or deleted."""
     NAMESPACE = "namespace"
     BINDING_FAILED = "binding-failed"
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """An event with the node and the pod that it is about, if any. The columns show it already."""
+    """A cluster event with its node and pod, if any. The columns already reflect it."""
 
     event: Event
     node: str = ""
@@ -49,21 +49,21 @@ class Change:
 
 
 class Scope(Enum):
-    """What a plug-in's verdict on a node depends on, and so for how long it holds for pods of one template."""
+    """What a plug-in's result depends on, which decides how long it can be cached for pods of one template."""
 
     NONE = auto()
     """All nodes pass, or score alike: the plug-in is skipped."""
     NODES = auto()
-    """Node objects alone; for a score also which of them are feasible."""
+    """The result depends only on Node objects and, for a score, on which nodes are feasible."""
     LOCAL = auto()
-    """That node and the pods on it."""
+    """A node's result depends only on that node and the pods on it."""
     CLUSTER = auto()
-    """Anything: the plug-in is asked in every cycle."""
+    """The result may depend on anything, so the plug-in runs in every cycle."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rejection:
-    """The nodes a filter turns away for one reason. ``resolvable`` is false where removing pods would not help."""
+    """The nodes that a filter rejects for one reason. ``resolvable`` is false if preemption would not help."""
 
     reason: str
     nodes: Mask
@@ -88,47 +88,50 @@ class ScorePlugin(Protocol):
 
 
 class Plugin:
-    """Every hook of a plug-in, with what happens where it is left out."""
+    """All hooks of a scheduler plug-in, with their default behavior."""
 
     name = ""
     weight = 1
     events: frozenset[str] = frozenset(Event)
-    """What may help the pods that it refused."""
+    """The events that may make a pod rejected by this plug-in schedulable (upstream's EventsToRegister)."""
     pod_fields: Sequence[str] = ()
-    """Dotted paths whose values it finds in ``PodInfo.fields``."""
+    """Dotted paths of the pod fields that the plug-in needs in ``PodInfo.fields``."""
     node_fields: Sequence[str] = ()
-    """Dotted paths whose values it finds in ``NodeSlot.fields``."""
+    """Dotted paths of the node fields that the plug-in needs in ``NodeSlot.fields``."""
 
     def implements(self, hook: str) -> bool:
         return getattr(type(self), hook) is not getattr(Plugin, hook)
 
     def begin(self, pod: PodInfo, columns: Columns) -> None:
-        """A cycle starts, or preemption tries other pods on a node. What is stored on ``self`` holds until the next call."""
+        """Called at the start of a cycle and of each preemption trial.
+
+        State on ``self`` is valid until the next call.
+        """
 
     def refuse(self, pod: PodInfo) -> str:
-        """Return why no node will do for now, or ``""``."""
+        """PreFilter: return why the pod cannot be scheduled on any node for now, or ``""``."""
         return ""
 
     def filter(self, pod: PodInfo, columns: Columns) -> Sequence[Rejection]:
-        """The rejections of this plug-in, possibly overlapping; a node in none of them passes."""
+        """Filter: return the rejections, which may overlap. A node that is in none of them passes."""
         return ()
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
-        """Whole numbers of 0..100 for every slot; values outside ``feasible`` are ignored."""
+        """Score: return an integer from 0 to 100 for every slot. Values outside ``feasible`` are ignored."""
         return np.zeros(columns.capacity)
 
     def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
-        """The queueing hint: whether one of its ``events`` is worth another attempt for a pod that it refused."""
+        """The queueing hint: whether ``change`` warrants retrying a pod that this plug-in rejected."""
         return True
 
     def reserve(self, pod: PodInfo, node: str) -> None:
-        """The pod is assumed on ``node``."""
+        """Reserve: called when the pod is assumed on ``node``."""
 
     async def pre_bind(self, pod: PodInfo, node: str) -> None:
-        """Runs beside later cycles and holds the binding back until it returns; an exception cancels it."""
+        """PreBind: runs concurrently with later cycles and delays the binding. An exception cancels the binding."""
 
     def unreserve(self, pod: PodInfo, node: str) -> None:
-        """The pod is not bound after all. Called in reverse order, also if ``reserve`` was not reached."""
+        """Unreserve: called in reverse order when the pod will not be bound, even if ``reserve`` did not run."""
 
     def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
         return Scope.CLUSTER
@@ -137,14 +140,14 @@ class Plugin:
         return Scope.CLUSTER
 
     def passes(self, pod: PodInfo, columns: Columns, at: Slots) -> Mask:
-        """Whether the filter lets each of these slots pass."""
+        """Return the filter's result for only the slots ``at``."""
         passing = columns.live[at]
         for rejection in self.filter(pod, columns):
             passing = passing & ~rejection.nodes[at]
         return passing
 
     def score_at(self, pod: PodInfo, columns: Columns, at: Slots) -> Numbers:
-        """The scores of these slots; asked only in ``Scope.LOCAL``."""
+        """Return the scores of only the slots ``at``. Called only for ``Scope.LOCAL``."""
         return self.score(pod, columns, columns.live)[at]
 
     def passes_on(self, pod: PodInfo, columns: Columns, slot: int) -> bool:

@@ -1,4 +1,4 @@
-"""Gangs: the pods of a PodGroup get their nodes together or not at all. Pure."""
+"""Gang scheduling: the pods of a PodGroup are placed together or not at all."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
@@ -16,7 +16,7 @@ from sextant.scheduler.preemption import Victims
 class PodGroup(NamedTuple):
     min_count: int = 1
     topology_key: str = ""
-    """All its pods share one value of this label."""
+    """The node label whose value must be the same for all pods of the group."""
     leaves_together: bool = False
 
     @classmethod
@@ -45,7 +45,7 @@ def placed_members(group: str, columns: Columns) -> list[PodInfo]:
 
 
 def confinements(pods: Sequence[PodInfo], key: str, columns: Columns) -> Iterator[Sequence[PodInfo]]:
-    """Yield the pods confined to each domain that their group may use: that of its placed pods, else any."""
+    """Yield the pods constrained to each candidate topology domain: that of the group's placed pods, or else all."""
     if not key:
         yield pods
         return
@@ -66,7 +66,7 @@ def confinements(pods: Sequence[PodInfo], key: str, columns: Columns) -> Iterato
 def make_room(
     pods: Iterable[PodInfo], needed: int, columns: Columns, room_for: Callable[[PodInfo], Victims | None]
 ) -> list[tuple[PodInfo, Victims]]:
-    """Find nodes for ``needed`` of the pods, and who would have to leave them; nothing if there is no room for as many."""
+    """Find nodes and preemption victims for ``needed`` of the pods. Returns nothing if that many do not fit."""
     found: list[tuple[PodInfo, Victims]] = []
     with ExitStack() as trial:
         for pod in pods:

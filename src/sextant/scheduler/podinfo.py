@@ -56,7 +56,7 @@ class HostPort:
 
 @dataclass(frozen=True, slots=True)
 class PodInfo:
-    """A pod as the cycle sees it. ``nonzero`` counts 100m CPU and 200 MiB for containers that ask for nothing."""
+    """A parsed pod for the scheduling cycle. ``nonzero`` assumes 100m CPU and 200 MiB for unset requests."""
 
     namespace: str
     name: str
@@ -89,20 +89,20 @@ class PodInfo:
     is_preempted: bool = False
     nominated_node: str = field(default="", compare=False)
     started: str = ""
-    """When it began to run, as the API writes it."""
+    """The pod's start time, as an RFC 3339 string."""
     siblings: Selector = NOTHING
-    """What its services and its controller select, as known when it is placed."""
+    """The combined selector of the pod's Services and controller, for default topology spreading."""
     volumes: VolumeNeeds = NO_VOLUMES
     scheduler: str = DEFAULT_NAME
     group: str = ""
     """``namespace/name`` of its PodGroup."""
     features: frozenset[str] = frozenset()
-    """What its node must declare."""
+    """The features that the pod's node must declare."""
     claims_devices: bool = False
     fields: JSONMapping = field(default_factory=dict)
     """The values of the paths that plug-ins name in ``pod_fields``."""
     template: bytes = field(default=b"", compare=False, repr=False)
-    """The same for waiting pods that differ only in their names."""
+    """A signature shared by pending pods that differ only in their names."""
 
     @property
     def key(self) -> str:
@@ -114,7 +114,7 @@ class PodInfo:
 
     @property
     def footprint(self) -> tuple[object, ...]:
-        """All that can change while the pod is on a node, and that matters to other pods."""
+        """Return the mutable attributes of an assigned pod that affect the scheduling of other pods."""
         return self.labels, self.requests, self.nonzero, self.is_leaving, self.volumes.attached, self.fields
 
     @classmethod

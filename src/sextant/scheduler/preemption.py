@@ -1,6 +1,6 @@
-"""Preemption: which pods would have to leave which node, so that a more important one fits. Pure.
+"""Preemption: finds the lower-priority pods to evict from a node so that a pod fits.
 
-Upstream counterpart: framework/preemption and plugins/defaultpreemption; the order of its rules is kept.
+Upstream counterpart: framework/preemption and plugins/defaultpreemption, whose rule order is kept.
 """
 
 import operator
@@ -51,7 +51,7 @@ class Budget:
 
 @dataclass(frozen=True, slots=True)
 class Victims:
-    """The pods that would leave ``node``, the most important first."""
+    """The pods to preempt on ``node``, highest priority first."""
 
     node: str
     pods: tuple[PodInfo, ...]
@@ -59,7 +59,7 @@ class Victims:
 
     @property
     def rank(self) -> tuple[int, int, int, int]:
-        """The smaller the better: budgets broken, highest priority, sum of priorities, number of pods."""
+        """Return the sort key, lowest best: violated budgets, highest priority, sum of priorities, number of pods."""
         return (
             self.violations,
             self.pods[0].priority,
@@ -69,7 +69,7 @@ class Victims:
 
     @property
     def earliest_start(self) -> str:
-        """When the first of its most important pods began."""
+        """Return the earliest start time among the highest-priority victims."""
         return min(
             (pod.started or NOT_STARTED for pod in self.pods if pod.priority == self.pods[0].priority), default=""
         )
@@ -77,7 +77,7 @@ class Victims:
 
 @dataclass(slots=True)
 class Outcome:
-    """The nodes on which room can be made, and how many others there are for which reason."""
+    """The result of a preemption search: the candidate nodes, and the counts of other nodes by reason."""
 
     node_count: int
     candidates: list[Victims] = field(default_factory=list)
@@ -85,13 +85,13 @@ class Outcome:
 
     @property
     def victims(self) -> Victims | None:
-        """The best candidate; of equals the one whose most important pods have worked for the shortest time."""
+        """Return the best candidate. Ties go to the one whose highest-priority victims started last."""
         latest_first = sorted(self.candidates, key=lambda one: one.earliest_start, reverse=True)
         return min(latest_first, key=lambda one: one.rank, default=None)
 
 
 class Search:
-    """The search for one pod's victims. The columns are as before when it returns."""
+    """The preemption search for one pod. It leaves the columns unchanged."""
 
     def __init__(
         self,
@@ -110,7 +110,7 @@ class Search:
         )
 
     def run(self, decision: Decision, offset: TieBreak, args: DefaultPreemptionArgs) -> Outcome:
-        """``decision`` is how the pod failed; ``offset(n)`` says with which of ``n`` nodes the search begins."""
+        """Run the search. ``decision`` is the failed cycle; ``offset(n)`` picks the first of ``n`` nodes to try."""
         pod, columns = self._pod, self._columns
         found = Filtered(columns.live)
         found.reject(
@@ -181,7 +181,7 @@ class Search:
     def _by_resources(
         self, slot: int, lower: Sequence[PodInfo], rivals: Sequence[PodInfo], needs: Mapping[str, int]
     ) -> tuple[list[PodInfo], list[str]]:
-        """The same by plain sums, where nothing but resources can stand in the way."""
+        """Like ``_by_filters``, but with plain sums, for when only resources can prevent a fit."""
         columns = self._columns
         spare = [
             columns.column(columns.allocatable, name).item(slot)
@@ -210,5 +210,5 @@ def importance(pod: PodInfo) -> tuple[int, str]:
 
 
 def _protected(pods: Sequence[PodInfo], budgets: Sequence[Budget]) -> set[str]:
-    """The UIDs of those that some budget does not allow to go after the pods before them."""
+    """Return the UIDs of the pods whose eviction, in this order, would violate a disruption budget."""
     return {pod.uid for budget in budgets for pod in list(filter(budget.covers, pods))[max(budget.allowed, 0) :]}

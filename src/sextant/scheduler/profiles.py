@@ -1,4 +1,4 @@
-"""Profiles: the plug-ins that a ``schedulerName`` stands for, from the defaults, the configuration and what is installed."""
+"""Scheduling profiles: the plug-ins of each ``schedulerName``, from defaults, configuration and installed packages."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -29,7 +29,7 @@ _STAGES: Mapping[str, Point] = {
     BINDER: "bind",
     GANGS: "permit",
 }
-"""Upstream's plug-ins that are stages of the scheduler here, with the extension point that switches each."""
+"""Upstream plug-ins that are built-in stages here, each with the extension point that enables it."""
 _HOOKS: Mapping[Point, tuple[str, ...]] = {
     "filter": ("filter", "refuse"),
     "score": ("score",),
@@ -54,7 +54,7 @@ class Profile:
 
 
 def profiles_of(settings: SchedulerConfig, client: object = None) -> dict[str, Profile]:
-    """A configuration without profiles has one in which all installed and given plug-ins are enabled.
+    """Build the profiles. Without any configured, the default one enables all installed and given plug-ins.
 
     Raises:
         ConfigError: a plug-in is unknown, misplaced, or has wrong arguments.

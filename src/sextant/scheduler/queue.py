@@ -1,8 +1,8 @@
-"""The scheduling queue: pure policy, time passed in.
+"""The scheduling queue. It does no I/O, and the caller passes the time.
 
-Active pods leave by priority, then age. A pod that could not be placed waits in ``unschedulable`` until an event that
-may help it, then sits out a back-off of 1 s doubling to 10 s. Leftovers are tried again after five minutes whatever
-happened. Events that arrive while a pod is being scheduled are replayed when it fails: no wake-up is lost.
+Active pods are ordered by priority, then age. An unschedulable pod waits for a relevant cluster event, then backs off
+for 1 s, doubling up to 10 s. After five minutes it is retried regardless. Events that arrive while a pod is in flight
+are replayed if it fails, so no wake-up is lost.
 """
 
 import heapq
@@ -22,7 +22,7 @@ LEFTOVER_SECONDS = 300.0
 
 EventsByPlugin = Mapping[str, frozenset[str]]
 Hint = Callable[[str, PodInfo], bool]
-"""Whether an event is worth another attempt for a pod, says the plug-in of this name."""
+"""A queueing hint: given a plug-in's name and a pod, whether the event warrants a retry."""
 
 HELPFUL_EVENTS: dict[str, frozenset[str]] = {plugin.name: plugin.events for plugin in BUILT_IN}
 ANY_EVENT: frozenset[str] = frozenset(Event)
@@ -33,7 +33,7 @@ class BackoffPolicy(NamedTuple):
     initial: float = INITIAL_BACKOFF_SECONDS
     maximum: float = MAX_BACKOFF_SECONDS
     free_attempts: int = 0
-    """After as many refusals or fewer, a helpful event brings a pod back without a pause."""
+    """The number of failed attempts up to which a relevant event requeues a pod without backoff."""
 
 
 DEFAULT_BACKOFF = BackoffPolicy()
@@ -63,7 +63,7 @@ class QueuedPod:
 
     @property
     def likeness(self) -> Hashable:
-        """Pods that share it get the same hints."""
+        """Return a key shared by pods that get the same queueing hints."""
         return self.pod.template or self.pod.uid, self.pod.claims
 
 
@@ -95,9 +95,9 @@ class _Heap:
 
 
 class SchedulingQueue:
-    """Every pod is in exactly one place: active, backing off, unschedulable, in flight, or being bound.
+    """The scheduling queue. A pod is either active, backing off, unschedulable, in flight or being bound.
 
-    ``entered(queue, cause)`` is told of every move into one of the first three.
+    ``entered(queue, cause)`` is called on every move into one of the first three states.
     """
 
     def __init__(
@@ -110,7 +110,7 @@ class SchedulingQueue:
         self._active, self._backoff = _Heap(), _Heap()
         self._unschedulable: OrderedDict[str, QueuedPod] = OrderedDict()
         self._refused: dict[frozenset[str], dict[Hashable, dict[str, QueuedPod]]] = {}
-        """The unschedulable pods by who rejected them, by likeness and by UID."""
+        """The unschedulable pods, by rejecting plug-ins, hint key and UID."""
         self._in_flight: dict[str, QueuedPod] = {}
         self._known: dict[str, QueuedPod] = {}
         self._groups: dict[str, dict[str, QueuedPod]] = {}
@@ -140,7 +140,7 @@ class SchedulingQueue:
         return queued.pod.group if queued and uid in self._groups.get(queued.pod.group, ()) else ""
 
     def add(self, pod: PodInfo, now: float) -> None:
-        """A new pod, or a new state of a known one."""
+        """Add a new pod or update a known one."""
         known = self._known.get(pod.uid)
         if known is None:
             self._known[pod.uid] = queued = QueuedPod(pod, now)
@@ -153,7 +153,7 @@ class SchedulingQueue:
             known.missed.add(Event.POD_CHANGED)
 
     def remove(self, uid: str) -> None:
-        """The pod is bound or gone."""
+        """Remove a pod that was bound or deleted."""
         if queued := self._known.pop(uid, None):
             self.done(queued)
 
@@ -173,12 +173,12 @@ class SchedulingQueue:
             self._in_flight[queued.pod.uid] = queued
 
     def done(self, queued: QueuedPod) -> None:
-        """The pod was placed; it stays known until it is seen bound, so that a failed binding can bring it back."""
+        """Mark a pod as placed. It is tracked until it is seen bound, so that a failed binding can requeue it."""
         self._leave(queued)
         _discard(self._groups, queued.pod.group, queued.pod.uid)
 
     def failed(self, queued: QueuedPod, rejected_by: frozenset[str], now: float) -> None:
-        """The pod was not placed. If something helpful happened meanwhile it backs off, else it waits for an event."""
+        """Requeue an unschedulable pod: to backoff if a relevant event arrived meanwhile, else to wait for one."""
         if not self._returns(queued, rejected_by, now):
             return
         if any(queued.is_helped_by(event, self._events) for event in queued.missed):
@@ -190,7 +190,7 @@ class SchedulingQueue:
         self._entered("unschedulable", "ScheduleAttemptFailure")
 
     def retry(self, queued: QueuedPod, now: float) -> None:
-        """The attempt ended in an error, whose end no event will announce."""
+        """Requeue a pod with backoff after an error, which no cluster event would resolve."""
         if self._returns(queued, frozenset(), now):
             self._back_off(queued, "ScheduleAttemptFailure")
 
@@ -202,7 +202,7 @@ class SchedulingQueue:
             queued.missed.add(Event.POD_CHANGED)
 
     def event(self, name: str, now: float, hint: Hint | None = None) -> None:
-        """Something changed in the cluster: wake those it may help. ``hint`` is asked once for pods that are alike."""
+        """Handle a cluster event by requeuing the pods it may help. ``hint`` is called once for equivalent pods."""
         for queued in self._in_flight.values():
             queued.missed.add(name)
         helped: list[QueuedPod] = []
@@ -218,7 +218,7 @@ class SchedulingQueue:
         self.flush(now)
 
     def flush(self, now: float) -> None:
-        """Move what is due: ended back-offs, and pods that waited five minutes for nothing."""
+        """Move pods whose backoff has ended, and those that have been unschedulable for five minutes."""
         while (queued := self._backoff.first()) and queued.backoff_end(self._policy) <= now:
             self._activate(queued, "BackoffComplete")
         while (queued := self._oldest_refused()) and queued.failed_at + LEFTOVER_SECONDS <= now:
@@ -237,7 +237,7 @@ class SchedulingQueue:
         return next(iter(self._unschedulable.values()), None)
 
     def _returns(self, queued: QueuedPod, rejected_by: frozenset[str], now: float) -> bool:
-        """Take a pod back from its attempt, unless it was removed meanwhile."""
+        """End a pod's in-flight state. Returns False if it was removed meanwhile."""
         if self._known.get(queued.pod.uid) is not queued:
             return False
         self._leave(queued)

@@ -1,4 +1,4 @@
-"""What a pod asks of its node's resources, in integers: milli-CPU for ``cpu``, bytes or plain numbers for the rest.
+"""A pod's resource requests as integers: milli-CPU for ``cpu``, bytes or counts for other resources.
 
 Upstream counterpart: k8s.io/component-helpers/resource.
 """

@@ -1,6 +1,6 @@
-"""Kept scores: the pods of one template share the verdicts on all nodes, which are mended where pods came or went. Pure.
+"""A cache of filter and score results, shared by the pods of one template and updated for changed nodes.
 
-Promise: with the same tie-break, ``Ranker.decide`` chooses the node that ``cycle.schedule`` would.
+With the same tie-break, ``Ranker.decide`` chooses the same node as ``cycle.schedule``.
 """
 
 from collections import OrderedDict
@@ -26,11 +26,11 @@ from sextant.scheduler.podinfo import PodInfo
 
 FEW_SLOTS = 4
 MAX_TEMPLATES = 256
-"""Each costs about 20 bytes a node."""
+"""The maximum number of cached pod templates. Each takes about 20 bytes per node."""
 
 
 class Ranker:
-    """Decides for one set of plug-ins on one ``Columns``."""
+    """Selects nodes from cached results, for one set of plug-ins and one ``Columns``."""
 
     def __init__(self, columns: Columns, filters: Sequence[Plugin], scores: Sequence[Plugin]) -> None:
         self._columns, self._filters, self._scores = columns, filters, scores
@@ -39,7 +39,7 @@ class Ranker:
         self._kept: OrderedDict[Hashable, _Ranking] = OrderedDict()
 
     def decide(self, pod: PodInfo, tie_break: TieBreak, nominated: Nominated = NOBODY) -> Decision:
-        """Only a pod that finds no node takes the whole cycle, which collects the reasons."""
+        """Select a node. The full cycle runs only for an unschedulable pod, to collect the reasons."""
         return self._from_kept(pod, tie_break, nominated) or schedule(
             pod, self._columns, self._filters, self._scores, tie_break, nominated
         )
@@ -77,7 +77,7 @@ class Ranker:
 
 
 class _Ranking:
-    """The verdicts for one template, by the scope of the plug-ins."""
+    """The cached results for one pod template, grouped by plug-in scope."""
 
     def __init__(self, pod: PodInfo, columns: Columns, filters: Sequence[Plugin], scores: Sequence[Plugin]) -> None:
         self.version = columns.version

@@ -1,4 +1,4 @@
-"""What pods ask of nodes and of other pods, read once into values that can be compared and kept.
+"""Parsed, comparable forms of node selectors, tolerations, affinity terms and spread constraints.
 
 Upstream: k8s.io/component-helpers/scheduling/corev1 and pkg/scheduler/framework (AffinityTerm).
 """
@@ -14,12 +14,15 @@ PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 _OPERATORS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!", "Gt": "gt", "Lt": "lt"}
 
 Taint = tuple[str, str, str]
-"""Key, value, effect."""
+"""A taint as (key, value, effect)."""
 
 
 # ---------------------------------------------------------------------------------------------------------------- nodes
 class NodeTerm(NamedTuple):
-    """All requirements hold; ``fields`` speak of the node's name. A term without any matches nothing."""
+    """A node selector term: all requirements must hold, and ``fields`` match the node's name.
+
+    An empty one never matches.
+    """
 
     labels: tuple[Requirement, ...]
     fields: tuple[Requirement, ...]
@@ -77,7 +80,7 @@ def tolerates(tolerations: Sequence[JSONMapping], taint: Taint) -> bool:
 
 # ----------------------------------------------------------------------------------------------------------- other pods
 class PodTerm(NamedTuple):
-    """Pods of some namespaces with some labels; ``other_namespaces`` adds namespaces by their own labels."""
+    """Selects pods by namespace and labels. ``other_namespaces`` is the namespace selector."""
 
     namespaces: frozenset[str]
     other_namespaces: Selector
@@ -89,7 +92,7 @@ class PodTerm(NamedTuple):
 
 
 class AffinityTerm(NamedTuple):
-    """Be, or do not be, in the same domain of ``topology_key`` as the pods of ``pods``."""
+    """A pod affinity or anti-affinity term: the selected ``pods`` and the ``topology_key``."""
 
     topology_key: str
     pods: PodTerm
@@ -122,7 +125,7 @@ def label_selector(document: JSONMapping | None) -> Selector:
 
 
 class SpreadConstraint(NamedTuple):
-    """How unevenly pods of ``selector`` may lie over the domains of ``topology_key``."""
+    """A topology spread constraint: the allowed skew of ``selector``'s pods across ``topology_key`` domains."""
 
     max_skew: int
     topology_key: str

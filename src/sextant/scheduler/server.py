@@ -22,7 +22,10 @@ __all__ = ["DEFAULT_NAME", "FINAL_PHASES", "JSONObject", "Scheduler", "Scheduler
 
 
 class Scheduler:
-    """Places the pods that name one of its profiles. An ``endpoint`` in this process also serves its ``api``."""
+    """The scheduler component. It schedules the pods whose schedulerName is one of its profiles.
+
+    An in-process ``endpoint`` also serves its ``api``.
+    """
 
     def __init__(
         self, client: RestClient, config: SchedulerConfig | None = None, *, endpoint: ApiEndpoint | None = None
@@ -53,7 +56,7 @@ class Scheduler:
             await asyncio.wait([self._candidacy])
 
     async def _lead(self, host: Host, working: asyncio.Event) -> None:
-        """The caches are filled after the election, so they show all that the last leader did."""
+        """Run as leader. Caches are synced after the election, so they include all writes of the previous leader."""
         self._candidacy = asyncio.current_task()
         lease = self._config.configuration.leader_election.lease(f"{socket.gethostname()}_{uuid.uuid4()}")
         async with LeaderElector(self._client, lease).leading():

@@ -1,4 +1,4 @@
-"""Other packages' plug-ins behind a guard: missing hooks get their defaults, and a fault names its plug-in."""
+"""Wraps third-party plug-ins: missing hooks get their defaults, and errors name the plug-in."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -13,11 +13,11 @@ from sextant.scheduler.podinfo import PodInfo
 
 
 class PluginError(SextantError):
-    """A plug-in raised an exception or gave an impossible answer. It fails the pod's attempt, not the scheduler."""
+    """A plug-in raised or returned an invalid result. This fails the pod's attempt, not the scheduler."""
 
 
 class Guarded(Plugin):
-    """Any object with some of ``Plugin``'s hooks."""
+    """Wraps any object that implements some of ``Plugin``'s hooks."""
 
     def __init__(self, inner: Any, name: str = "") -> None:
         self._inner = inner

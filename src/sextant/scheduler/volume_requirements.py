@@ -7,7 +7,7 @@ from sextant.foundation.jsonio import JSONMapping
 from sextant.scheduler.selectors import NodeTerm
 
 Place = tuple[NodeTerm, ...] | None
-"""The nodes that match one of the terms; None is everywhere."""
+"""Node selector terms, of which one must match. None matches all nodes."""
 
 
 class Offer(NamedTuple):
@@ -25,24 +25,24 @@ class UnboundClaim(NamedTuple):
     storage_class: str
     size: int
     volumes: tuple[Offer, ...]
-    """The smallest first."""
+    """The matching available volumes, smallest first."""
     provisionable: Place
     pools: tuple[Offer, ...] | None
-    """None where the driver publishes no capacities."""
+    """The storage pools with enough capacity, or None if the driver publishes no capacity."""
 
 
 class CsiVolume(NamedTuple):
-    """What counts against a node's limit of attached volumes."""
+    """A CSI volume, as counted against a node's attach limit."""
 
     driver: str
     handle: str
 
 
 class VolumeNeeds(NamedTuple):
-    """Derived from the claims, volumes and storage classes as they are when the pod is placed."""
+    """A pod's volume constraints, derived from its claims, volumes and storage classes at scheduling time."""
 
     refusal: str = ""
-    """Why the pod can go nowhere for now."""
+    """Why the pod currently cannot be scheduled on any node."""
     zones: tuple[tuple[NodeTerm, ...], ...] = ()
     unbound: tuple[UnboundClaim, ...] = ()
     exclusive: tuple[str, ...] = ()

@@ -1,5 +1,5 @@
-"""The state store in etcd's role: durable, linearizable, watchable.
+"""The etcd-compatible key-value store: durable, linearizable and watchable.
 
-Promises: an acknowledged write survives kill -9 and power loss; nothing is readable or watchable before it is durable.
-Does not: replicate; several machines need a real etcd cluster behind the same Engine interface. Upstream counterpart: etcd.
+An acknowledged write survives kill -9 and power loss, and nothing can be read or watched before it is durable. There is
+no replication; for that, use a real etcd cluster behind the same Engine interface. Upstream counterpart: etcd.
 """

@@ -31,15 +31,15 @@ MOST_SKIPPED: Final = 64
 
 
 Settle = Callable[[StoreError | None], None]
-"""Told once, on the loop, what has become of a write: None if it is durable and visible. It must not raise."""
+"""A write's completion callback, called once on the loop: with None if it is durable and visible. Must not raise."""
 
 
 @dataclass(slots=True)
 class Changes:
-    """What a write changes besides keys."""
+    """The non-key changes that a write commits."""
 
     earlier: Sequence[Commit] = ()
-    """Revisions right before that of the write, for what is too much for one. All of them are durable together, or none."""
+    """The preceding revisions of a write too large for one revision. All are committed atomically."""
     granted: tuple[int, int] | None = None
     revoked: int = 0
     compact_revision: int = 0
@@ -48,7 +48,7 @@ class Changes:
 
 
 class Entry:
-    """One accepted write; with a ``job`` instead, something that the log must do alone, after what is queued before it."""
+    """A queued write or, if ``job`` is set, an exclusive log operation that runs after the earlier entries."""
 
     __slots__ = ("changes", "commit", "job", "settle", "size")
 
@@ -68,7 +68,7 @@ class Entry:
 
 
 def settling(future: asyncio.Future[None]) -> Settle:
-    """Return what settles ``future``. Its waiter may have gone; the write happens all the same."""
+    """Return a completion callback that resolves ``future``. The write proceeds even if its waiter is cancelled."""
 
     def settle(error: StoreError | None) -> None:
         if future.done():
@@ -84,10 +84,10 @@ def settling(future: asyncio.Future[None]) -> Settle:
 
 
 class Gathering:
-    """Whether a batch should wait for more: writers that were just answered tend to come back at once, and share a sync then.
+    """Adaptive commit delay: decides whether a batch waits for just-acknowledged writers to write again.
 
-    With one sync for ten writers, not one for each half of them, they write up to half as much again. Where nobody came
-    within ``AWAITED_SECONDS``, the next batches do not wait, ever more of them, until a wait has paid off again.
+    One sync for all writers instead of one for each half raises throughput by up to 50%. If no writer returns within
+    ``AWAITED_SECONDS``, a growing number of batches skip the wait, until a wait pays off again.
     """
 
     def __init__(self) -> None:
@@ -97,7 +97,7 @@ class Gathering:
         self._penalty = 1
 
     def answered(self, writers: int, queued: int) -> None:
-        """Note that so many were answered together, while others had queued already."""
+        """Record how many writers were just acknowledged and how many were already queued."""
         self._writers = writers + queued
         if self._to_skip:
             self._to_skip -= 1
@@ -107,14 +107,17 @@ class Gathering:
 
     @property
     def share(self) -> int:
-        """How many should go together: of many writers half, so that the disk and the loop both have something to do."""
+        """Return the target batch size.
+
+        With many writers it is half of them, so that disk and loop work in parallel.
+        """
         return max(self._writers // 2, MOST_AWAITED)
 
     def is_worth_waiting(self, queued: int) -> bool:
         return queued < self._expected
 
     def ended(self, *, in_vain: bool) -> None:
-        """Note that a batch goes, all expected writers in it or not."""
+        """Record that a batch is being written, and whether waiting for more writers was in vain."""
         if in_vain:
             self._to_skip = self._penalty
             self._penalty = min(self._penalty * 2, MOST_SKIPPED)
@@ -124,10 +127,10 @@ class Gathering:
 
 
 class GroupCommit:
-    """The queue before the log and the thread that writes it.
+    """The group commit queue and the thread that writes the log.
 
-    ``on_durable`` runs on the loop with what a batch has changed, in order, and makes it visible. After a failed commit
-    every queued entry fails, and every later one is refused: they may build on what was lost.
+    ``on_durable`` runs on the loop with each batch's changes, in order, and makes them visible. After a failed commit,
+    all queued entries fail and new ones are rejected, since they may depend on the lost write.
     """
 
     def __init__(
@@ -163,7 +166,7 @@ class GroupCommit:
 
     @property
     def error(self) -> StoreError | None:
-        """Why nothing is accepted any more; None while it is."""
+        """The error that stopped the queue, or None while it accepts writes."""
         return self._error
 
     @property
@@ -173,16 +176,16 @@ class GroupCommit:
 
     @property
     def has_garbage(self) -> bool:
-        """Whether rows wait to be deleted; those of a store that stops wait until it is opened again."""
+        """Whether compacted rows await deletion. After a stop, deletion resumes when the store is reopened."""
         return self._error is None and self._garbage.is_due(self._compact_revision)
 
     @property
     def is_collecting(self) -> bool:
-        """Whether garbage waits or is being deleted right now."""
+        """Whether compacted rows await deletion or are being deleted."""
         return self._is_deleting or self.has_garbage
 
     def collect(self, compact_revision: int) -> None:
-        """Delete what is dead at ``compact_revision``, in slices, between the writes."""
+        """Delete the rows made obsolete by ``compact_revision``, in slices interleaved with writes."""
         self._compact_revision = compact_revision
         if self.has_garbage:
             self.schedule()
@@ -195,7 +198,7 @@ class GroupCommit:
             self._loop.add_reader(self._log.begun, self._on_kernel_written)
 
     async def stop(self) -> None:
-        """Refuse new entries, make the accepted ones durable, end the thread. Safe twice and unstarted."""
+        """Reject new entries, commit the queued ones and stop the thread. Idempotent, and safe before start."""
         if self._error is None:
             self._error = RefusedError(Reason.STOPPED)
         await self._idle.wait()
@@ -212,7 +215,7 @@ class GroupCommit:
         return self._error is None and self._queued_bytes <= MAX_QUEUED_BYTES
 
     def check(self) -> None:
-        """Refuse if nothing more can be queued."""
+        """Raise if the queue cannot accept another entry."""
         if self._error is not None:
             raise self._error
         if self._queued_bytes > MAX_QUEUED_BYTES:
@@ -299,7 +302,7 @@ class GroupCommit:
     # when a batch goes, and what is in it
 
     def schedule(self) -> None:
-        """Write queued entries, and garbage, soon; what this tick still submits goes along."""
+        """Schedule a write of the queued entries and garbage. Entries submitted in this loop iteration join it."""
         if self._is_busy() or self._loop is None:
             return
         self._idle.clear()
@@ -348,7 +351,7 @@ class GroupCommit:
                 self._jobs.put(self._prepare)
 
     def _run_jobs(self) -> None:
-        """Run on the writer thread, for what the loop cannot have written by the system alone."""
+        """The writer thread's loop, for work that cannot use asynchronous I/O."""
         while (job := self._jobs.get()) is not None:
             job()
 

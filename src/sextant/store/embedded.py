@@ -1,8 +1,8 @@
 """The embedded engine: etcd's semantics over an in-memory state and a durable log.
 
-One event loop owns all state, so the order in which revisions are given, become visible and are notified is the order of the
-program. A write is evaluated at once against what is visible or on its way, becomes durable with its neighbours, and only
-then visible, watchable and acknowledged.
+One event loop owns all state, so revisions are assigned, made visible and notified in program order. A write is
+evaluated immediately against the visible and the pending state, then group-committed, and only then becomes visible,
+watchable and acknowledged.
 """
 
 import asyncio
@@ -62,12 +62,12 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class EngineOptions:
-    """What may be tuned."""
+    """Tunable settings of the embedded engine."""
 
     quota_bytes: int = QUOTA_BYTES
     auto_compaction: AutoCompaction | None = None
     reopen_seconds: float = 1.0
-    """How long after a failed write the log is opened again."""
+    """The delay before the log is reopened after a failed write."""
     min_lease_ttl: int = MIN_TTL
     progress_seconds: float = PROGRESS_SECONDS
     limits: RequestLimits = field(default_factory=RequestLimits)
@@ -75,7 +75,7 @@ class EngineOptions:
 
 
 class Identity(NamedTuple):
-    """The numbers by which clients tell stores apart; they stay with the data."""
+    """The cluster and member ids, which are stored with the data."""
 
     cluster_id: int
     member_id: int
@@ -85,7 +85,7 @@ class EmbeddedEngine:
     """An ``Engine`` and a ``Component`` over any log."""
 
     begin_put: Callable[[PutRequest, Settle], PutResponse]
-    """Decide a put and queue it; it has happened when the second argument is told so, in a later tick."""
+    """Evaluate and queue a put. The callback is called in a later loop iteration, once it has committed."""
 
     def __init__(self, log: Log, clock: Clock, options: EngineOptions | None = None, scratch: Path = Path()) -> None:
         self._log = log
@@ -119,7 +119,7 @@ class EmbeddedEngine:
         host.report(Status.READY)
 
     def _adopt(self, booted: Booted) -> None:
-        """Serve from what was read."""
+        """Start serving from the recovered state."""
         self._state, leases, meta, self._documents = booted
         self.identity = Identity(meta.get("cluster_id", 0), meta.get("member_id", 0))
         self._pending = Pending(self._state)
@@ -169,10 +169,10 @@ class EmbeddedEngine:
             return finish(request, kvs, len(kvs), self._state.revision)
 
     def range_now(self, request: RangeRequest) -> RangeResponse:
-        """Answer from memory.
+        """Serve a range request synchronously, from memory.
 
         Raises:
-            HistoryInLogError: only ``range`` can.
+            HistoryInLogError: the revision is only in the log; use ``range``.
 
         """
         check_range(request)
@@ -242,7 +242,7 @@ class EmbeddedEngine:
             await self._give_back()
 
     async def _give_back(self) -> None:
-        """Return once what nobody can read takes no more of the log than what is needed."""
+        """Wait until obsolete rows take no more space in the log than live ones."""
         if self._writer.is_collecting:
             done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._physical_waiters.append(done)
@@ -280,7 +280,7 @@ class EmbeddedEngine:
         return revision
 
     async def lease_keep_alive(self, lease_id: int) -> LeaseStatus:
-        """Give the lease its full time again.
+        """Renew the lease to its full TTL.
 
         Raises:
             RefusedError: there is no such lease (on etcd's wire: a TTL of 0).
@@ -325,7 +325,7 @@ class EmbeddedEngine:
         return tuple(sorted(self._alarms, key=lambda alarm: alarm.value))
 
     async def set_alarm(self, alarm: Alarm, *, is_on: bool) -> bool:
-        """Raise or clear an alarm, durably; False if it was so already."""
+        """Activate or clear an alarm durably. Returns False if it was already in that state."""
         self._check_open()
         if (alarm in self._alarms) == is_on:
             return False
@@ -348,13 +348,13 @@ class EmbeddedEngine:
                     return KeysHash(found, compact_revision, last, self._state.revision)
 
     async def snapshot(self) -> Snapshot:
-        """Return the whole store of one moment as a file of its own; the caller closes it."""
+        """Return a point-in-time snapshot of the store as a file. The caller must close it."""
         self._check_open()
         async with self._maintaining:
             return await asyncio.to_thread(Snapshot.take, self._log, self._scratch)
 
     async def defragment(self) -> None:
-        """Give the file's free space back. Writes wait meanwhile; reads of old history too."""
+        """Release the log's free space. Writes and reads of old history wait meanwhile."""
         self._check_open()
         self._writer.check()
         async with self._maintaining:
@@ -367,7 +367,7 @@ class EmbeddedEngine:
         return self._writer.queued
 
     def keys_of_lease(self, lease_id: int) -> list[bytes]:
-        """Return the keys attached to a lease, those on their way to the disk too: a revocation would delete them."""
+        """Return the keys attached to a lease, including uncommitted ones, which a revocation would also delete."""
         visible = self._state.lease_keys.get(lease_id, set())
         return sorted(visible | {kv.key for kv in self._pending.attached(lease_id)})
 
@@ -377,7 +377,7 @@ class EmbeddedEngine:
         return self._documents
 
     async def put_document(self, name: str, body: bytes) -> None:
-        """Store something besides keys, durably, in the order of writes."""
+        """Durably store a named document outside the key space, ordered with other writes."""
         self._check_open()
         self._writer.check()
         await self._enqueue(changes=Changes(documents={name: body}), size=len(body))
@@ -417,7 +417,7 @@ class EmbeddedEngine:
         self._writer.check()
 
     async def _confirmed(self, refusal: RefusedError) -> RefusedError:
-        """Return ``refusal`` once what it rests on is durable: it tells of the state, as any answer does."""
+        """Return ``refusal`` once the pending state that caused it is durable, since an error also reveals state."""
         self._writer.check()
         await self._enqueue()
         return refusal
@@ -425,7 +425,10 @@ class EmbeddedEngine:
     # writing
 
     async def _submit(self, commit: Commit | None, *, size: int = 0) -> None:
-        """Wait until ``commit`` is durable and visible; without one, until everything it was decided on is."""
+        """Wait until ``commit`` is durable and visible.
+
+        Without a commit, wait for the pending writes that were read.
+        """
         if commit is not None:
             self._pending.add(commit)
         elif self._pending.is_empty:
@@ -435,7 +438,7 @@ class EmbeddedEngine:
     def _enqueue(
         self, commit: Commit | None = None, changes: Changes | None = None, *, size: int = 0
     ) -> asyncio.Future[None]:
-        """Queue a write; a waiter that is cancelled gives up the future returned, not the write."""
+        """Queue a write. Cancelling the returned future does not cancel the write."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._writer.submit(Entry(settling(future), commit, size + ENTRY_BYTES, changes))
         return future
@@ -477,10 +480,10 @@ class EmbeddedEngine:
             self._host.spawn(self._reopen(), name="reopen")
 
     async def _reopen(self) -> None:
-        """Read the log again after a failed write: only it knows which of the last writes are in it.
+        """Reload the log after a failed write, to learn which of the last writes reached it.
 
         Raises:
-            CorruptLogError: the log does not hold what was acknowledged. The process ends: there is nothing to serve.
+            CorruptLogError: acknowledged writes are missing. This is fatal to the process.
 
         """
         await self._clock.sleep(self._options.reopen_seconds)

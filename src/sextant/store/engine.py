@@ -1,8 +1,8 @@
-r"""The interface of every state store; its contract is the etcd v3 API.
+"""The Engine interface of every key-value store, modelled on the etcd v3 API.
 
-Nothing visible here may be inexpressible on etcd's wire, so the embedded engine and a real etcd cluster are interchangeable.
-Revisions start at 1 for an empty store and grow by one with each mutating transaction; all operations of one transaction share it.
-A range end of ``b""`` means the single key; ``b"\0"`` means every key from ``key`` on; see ``prefix_end``.
+Everything here can be expressed in etcd's protocol, so the embedded engine and a real etcd cluster are interchangeable.
+An empty store has revision 1; each mutating transaction adds one, shared by all its operations. A range end of ``b""``
+selects the single key and a single NUL byte every key from ``key`` on; see ``prefix_end``.
 """
 
 from dataclasses import dataclass, field
@@ -25,7 +25,7 @@ class EventType(Enum):
 
 
 class Event(NamedTuple):
-    """A change. A delete carries the key and its mod_revision; ``prev_kv`` is set when the watch asked for it."""
+    """A watch event. A delete has only the key and its mod_revision; ``prev_kv`` is set if the watch requested it."""
 
     type: EventType
     kv: KeyValue
@@ -65,7 +65,7 @@ class RangeRequest:
 
 @dataclass(frozen=True, slots=True)
 class RangeResponse:
-    """``revision`` is the store's at the reply, ``count`` the number of keys in the range whatever the limit."""
+    """A range result. ``revision`` is the store's current one; ``count`` is the number of keys, ignoring the limit."""
 
     revision: int
     kvs: list[KeyValue]
@@ -118,7 +118,10 @@ class CompareResult(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Compare:
-    """Holds if ``target`` of every key in the range stands in ``result`` to ``operand``; a missing key has zeros."""
+    """A transaction condition: ``target`` of every key in the range compares to ``operand`` as ``result`` says.
+
+    A missing key has zero values.
+    """
 
     key: bytes
     target: CompareTarget
@@ -146,7 +149,7 @@ class TxnResponse:
 
 @dataclass(frozen=True, slots=True)
 class WatchRequest:
-    """``start_revision`` 0 means from now on: the first event is of a transaction after the watch was created."""
+    """A watch request. ``start_revision`` 0 watches only transactions after the watch is created."""
 
     key: bytes
     range_end: bytes = b""
@@ -159,9 +162,9 @@ class WatchRequest:
 
 @dataclass(frozen=True, slots=True)
 class WatchBatch:
-    """Events in revision order, whole revisions only.
+    """Watch events in revision order. A revision is never split across batches.
 
-    Without events it is progress: everything up to ``revision`` has been delivered.
+    An empty batch is a progress notification: everything up to ``revision`` has been delivered.
     """
 
     revision: int
@@ -182,7 +185,7 @@ class Watch(Protocol):
         ...
 
     def request_progress(self) -> None:
-        """Ask for an empty batch with the revision up to which this watch has seen everything."""
+        """Request a progress notification: an empty batch with the revision that this watch has fully received."""
         ...
 
     def cancel(self) -> None: ...
@@ -210,14 +213,14 @@ class EngineStatus:
 
 
 class Alarm(Enum):
-    """Why a store refuses what would make it grow."""
+    """An etcd alarm. While one is active, the store rejects writes that would make it grow."""
 
     NOSPACE = 1
     CORRUPT = 2
 
 
 class Engine(Protocol):
-    """What the API server and the etcd API need of a store. Started and stopped as a component."""
+    """The store interface used by the API server and the etcd API. It is started and stopped as a component."""
 
     async def range(self, request: RangeRequest) -> RangeResponse: ...
 
@@ -242,7 +245,7 @@ class Engine(Protocol):
     async def lease_time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseStatus: ...
 
     async def leases(self) -> list[int]:
-        """Return every lease, the one that runs out first before the others."""
+        """Return the ids of all leases, ordered by expiry."""
         ...
 
     async def status(self) -> EngineStatus: ...
@@ -268,7 +271,7 @@ class FutureRevisionError(StoreError):
 
 
 class WatchClosedError(StoreError):
-    """The watch is over without a compaction: cancelled, or the store stopped."""
+    """The watch was cancelled or the store stopped."""
 
 
 def prefix_end(prefix: bytes) -> bytes:

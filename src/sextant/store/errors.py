@@ -27,7 +27,7 @@ class Code(IntEnum):
 
 
 class Reason(Enum):
-    """Why a request was refused: the code and etcd's text."""
+    """The reason for rejecting a request: a gRPC code and etcd's message."""
 
     EMPTY_KEY = (Code.INVALID_ARGUMENT, "etcdserver: key is not provided")
     KEY_NOT_FOUND = (Code.INVALID_ARGUMENT, "etcdserver: key not found")
@@ -86,7 +86,7 @@ class RefusedError(StoreError):
 
 
 class CodedError(StoreError):
-    """The request was refused, with a code and a text that have no place in the table."""
+    """A rejection whose code and message are not in the table of known etcd errors."""
 
     def __init__(self, code: Code, text: str) -> None:
         super().__init__(text)
@@ -101,7 +101,7 @@ class LogFailedError(StoreError):
 
 
 class DiskFullError(Exception):
-    """The log cannot grow; its text says which file."""
+    """The disk is full. The message names the file that could not grow."""
 
 
 class CorruptLogError(StoreError):

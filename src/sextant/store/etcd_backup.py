@@ -1,8 +1,8 @@
-"""A whole store as the database that an etcd member keeps, ``member/snap/db``, and back.
+"""Converts a whole store to and from an etcd backend database (``member/snap/db``).
 
-What etcd calls a snapshot is a copy of that file. Keys with the history that compaction has left, leases, users and roles go both
-ways. Alarms do not: whoever has the store then finds out for himself. Members are those of another cluster, and etcd's tools drop
-them too. See etcd's server/storage/schema for the buckets.
+An etcd snapshot is a copy of that file. Keys with their uncompacted history, leases, users and roles are converted in
+both directions. Alarms and members are dropped; etcd's tools drop members too. See etcd's server/storage/schema for the
+buckets.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -55,7 +55,7 @@ def write_backup(file: BinaryIO, contents: Contents) -> None:
 
 
 def left_by_compaction(rows: Callable[[], Iterable[Row]], revision: int) -> Iterator[Row]:
-    """Yield the changes from ``revision`` on, and of those before it what they rest on: the last of each key that was live."""
+    """Yield the rows that survive compaction at ``revision``: all from it on, and each live key's last earlier one."""
     newest: dict[bytes, int] = {}
     for row in rows():
         if row.revision > revision:
@@ -87,10 +87,10 @@ def _role(name: str, permissions: Iterable[Permission]) -> tuple[bytes, bytes]:
 
 
 def read_backup(path: Path) -> Contents:
-    """Return what the etcd database at ``path`` holds; it has an identity of its own.
+    """Read the contents of an etcd database, giving them a new identity.
 
     Raises:
-        DatabaseError: it is damaged, or holds what this store cannot; ``rows`` raises it too.
+        DatabaseError: it is damaged or has unsupported contents; iterating ``rows`` may raise it too.
 
     """
     database = Database(path)
@@ -127,7 +127,7 @@ def _rows(path: Path, database: Database) -> Iterator[Row]:
 
 
 def _filled(rows: Iterable[Row], compacted: int) -> Iterator[Row]:
-    """Yield ``rows`` with the changes of the compacted revision that etcd has dropped: from there on nothing may be missing."""
+    """Yield ``rows`` with fillers for changes that etcd dropped from the compacted revision, so that it has no gaps."""
     if compacted <= EMPTY_REVISION:
         yield from rows
         return

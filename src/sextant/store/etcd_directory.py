@@ -1,8 +1,7 @@
-"""Going on from the data directory of an etcd, which keeps everything in the folder ``member``.
+"""Imports an etcd data directory, whose data is in the folder ``member``.
 
-While ``member`` has its name, it is the store: our log is written beside it and made durable, and only then the folder is renamed
-to ``member.old``. So a crash at any moment leaves the one or the other; what it interrupted is done again. Nothing in the folder is
-changed.
+``member`` stays authoritative until the new log is durable, and is then renamed to ``member.old``. A crash therefore
+leaves one or the other, and an interrupted import is redone. The folder's contents are never modified.
 """
 
 import asyncio
@@ -34,17 +33,18 @@ from sextant.store.validation import RequestLimits
 
 _LOG: Final = "00000001.log"
 _UNLIMITED: Final = 1 << 62
-"""What etcd has carried out once was within its own limits."""
+"""No limits apply during replay: etcd already accepted these requests."""
 
 
 class AdoptionError(SextantError):
-    """The directory holds an etcd's data that cannot be taken over as they are."""
+    """The etcd data directory cannot be imported as it is."""
 
 
 def adopt(directory: Path) -> None:
-    """Make a log of our own from the data of a stopped etcd in ``directory``. Not for a thread with a running event loop.
+    """Convert a stopped etcd's data in ``directory`` to a log. Do not call it with an event loop running.
 
-    Keys with their revisions and history, leases, users, roles, alarms and the ids of cluster and member stay as they are.
+    Keys with their revisions and history, leases, users, roles, alarms and the ids of cluster and member stay as they
+    are.
 
     Raises:
         AdoptionError: the member is one of several, or of a newer etcd, or there is another store already.
@@ -75,7 +75,7 @@ def adopt(directory: Path) -> None:
 
 
 def _refuse_two_stores(directory: Path) -> Path:
-    """Return what to rename ``member`` to. Only what was interrupted may be here: one sealed file, which no store has gone on from."""
+    """Return the new name for ``member``. Raises if a log exists, other than the remains of an interrupted import."""
     others = remains_of_store(directory)
     if others and (others != [directory / _LOG] or not open_segment(others[0]).is_sealed):
         raise AdoptionError(
@@ -139,7 +139,7 @@ def _minor(version: str) -> list[int]:
 
 
 async def _replayed(made: Path, log: RaftLog) -> Path:
-    """Carry out the requests on the log at ``made``, alone in its directory, and return a sealed one with the outcome."""
+    """Replay the requests on the log at ``made``, alone in its directory; return the result as a sealed segment."""
     # nothing of this counts before it is in the one file that is synced at the end
     files = SegmentLog(made.parent, FileOptions(Durability.RELAXED, allow_network_file_system=True))
     options = EngineOptions(_UNLIMITED, limits=RequestLimits(_UNLIMITED, _UNLIMITED))

@@ -1,4 +1,4 @@
-"""Which rows of the log nobody can read any more, in the order in which compaction frees them."""
+"""The queue of superseded log rows, in the order in which compaction frees them."""
 
 from array import array
 from typing import Final
@@ -7,7 +7,7 @@ _SLICE: Final = 1000
 
 
 class Garbage:
-    """Row ids, each with the compacted revision from which on it is dead. Revisions are added in ascending order."""
+    """Superseded row ids, each with the compaction revision that frees it. Revisions are added in ascending order."""
 
     def __init__(self) -> None:
         self._thresholds = array("q")

@@ -114,7 +114,7 @@ class Gateway:
         }
 
     async def handle_page(self, request: Request) -> Reply:
-        """Serve what probes and Prometheus ask for, and nothing else."""
+        """Serve only the health and metrics endpoints."""
         if request.path not in self._pages:
             return _plain(404, "Not Found\n")
         if request.method not in ("GET", "HEAD"):
@@ -122,7 +122,7 @@ class Gateway:
         return await self._pages[request.path](request)
 
     async def handle(self, request: Request) -> Reply:
-        """Serve the API and the pages, for web pages of the allowed origins too."""
+        """Serve the API and the health and metrics endpoints, with CORS for the allowed origins."""
         allowed = self._cors_headers(request.headers.get("origin"))
         if request.method == "OPTIONS":
             return Response(200, allowed)
@@ -203,7 +203,7 @@ class Gateway:
 
 
 async def _many(answered: Message, pieces: AsyncGenerator[Fields, None]) -> Reply:
-    """Answer with a line for each piece. The head waits for the first: a refusal has its own status."""
+    """Stream one line per piece. Headers wait for the first piece, so that an error gets its own status."""
     first = await anext(pieces)
 
     async def lines() -> AsyncIterator[bytes]:

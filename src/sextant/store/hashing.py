@@ -1,7 +1,7 @@
-"""The hash of a store's keys, as etcd computes it: members, stores and migrations can be compared by it.
+"""etcd's HashKV, for comparing members, stores and migrations.
 
-CRC-32C over every change that is left after compaction, in the order of revisions: etcd's binary revision, then its
-``KeyValue`` message. Verified against etcd by a test.
+It is the CRC-32C of every uncompacted change in revision order: etcd's binary revision, then its ``KeyValue`` message.
+A test verifies it against etcd.
 """
 
 from collections.abc import Callable, Iterable, Iterator

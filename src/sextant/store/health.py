@@ -1,7 +1,7 @@
-"""The pages that say whether the store can be used: etcd's ``/health``, ``/livez`` and ``/readyz``.
+"""etcd's health endpoints: ``/health``, ``/livez`` and ``/readyz``.
 
-``/livez`` fails when a restart may help, ``/readyz`` when clients should go elsewhere. Each of their checks has a page too,
-such as ``/readyz/data_corruption``.
+``/livez`` fails when a restart may help, ``/readyz`` when clients should use another member. Each check also has its
+own path, such as ``/readyz/data_corruption``.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence

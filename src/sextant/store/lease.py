@@ -1,7 +1,7 @@
-"""Leases and their deadlines. Pure: the time is an argument, in seconds of a monotonic clock.
+"""Leases and their deadlines. The caller passes the time, in seconds of a monotonic clock.
 
-A restart gives every lease its full time again. A lease is taken note of when it is asked for, so that writes queued behind it
-may use it, but is listed only from when it is durable; one being revoked is listed until that is durable.
+A restart resets every lease to its full TTL. A lease is usable by later queued writes as soon as it is requested, but
+is listed only once the grant is durable, and until its revocation is durable.
 """
 
 import heapq
@@ -27,7 +27,7 @@ class Lease:
 
 
 class Lessor:
-    """All leases, and in which order they run out."""
+    """All leases, ordered by expiry."""
 
     def __init__(self, min_ttl: int = MIN_TTL) -> None:
         self._min_ttl = min_ttl
@@ -78,7 +78,7 @@ class Lessor:
         return lease if lease is not None and lease.is_durable else None
 
     def ids(self) -> list[int]:
-        """Return the leases, the one that runs out first before the others."""
+        """Return the lease ids, ordered by expiry."""
         durable = [lease for lease in self._leases.values() if lease.is_durable]
         return [lease.id for lease in sorted(durable, key=lambda lease: (lease.deadline, lease.id))]
 
@@ -97,7 +97,7 @@ class Lessor:
         return over
 
     def extend(self, seconds: float) -> None:
-        """Move every deadline: this process stood still, so nobody could renew."""
+        """Extend all deadlines after this process stalled, since clients could not renew meanwhile."""
         for lease in self._leases.values():
             lease.deadline += seconds
 

@@ -11,7 +11,7 @@ from sextant.store.snapshot import ETCD_MEMBER
 
 
 class FileLog(SegmentLog):
-    """The log of a data directory. Opening it first converts what an etcd, or a store on SQLite, has left there."""
+    """The log of a data directory. Opening it first converts any etcd or SQLite data found there."""
 
     def _open_files(self) -> None:
         # the converters are loaded only by the one start that needs them

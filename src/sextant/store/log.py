@@ -1,4 +1,4 @@
-"""What the engine needs of a durable log: rows in, rows out, nothing of keys or revisions understood."""
+"""The Log interface: durable storage of rows, with no knowledge of keys or revisions."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -11,7 +11,7 @@ from sextant.store.mvcc import SUB_BITS, Commit, row_id
 PUT: Final = 0
 TOMBSTONE: Final = 1
 FILLER_KEY: Final = b"\0restored"
-"""A key that was never there: its deletion is a change where one must be."""
+"""A key that never exists. Its deletion fills a revision that must have a change."""
 
 
 class Row(NamedTuple):
@@ -52,13 +52,13 @@ def rows_of(commit: Commit) -> list[Row]:
 
 @dataclass(slots=True)
 class LogBatch:
-    """What becomes durable together."""
+    """The changes that are committed atomically in one log write."""
 
     rows: list[Row] = field(default_factory=list)
     granted: list[tuple[int, int]] = field(default_factory=list)
     revoked: list[int] = field(default_factory=list)
     deleted_rows: list[int] = field(default_factory=list)
-    """Those that nobody can read any more, in the order in which they were replaced or deleted, none left out."""
+    """Rows freed by compaction, without gaps and in the order in which they were superseded."""
     meta: dict[str, int] = field(default_factory=dict)
     documents: dict[str, bytes] = field(default_factory=dict)
 
@@ -72,14 +72,14 @@ class LogBatch:
 
 
 class LogSize(NamedTuple):
-    """Bytes of the file, and how many of them hold something."""
+    """The log's total size and its used size, in bytes."""
 
     total: int
     in_use: int
 
 
 class Contents(NamedTuple):
-    """Everything in a log at one moment. ``rows`` yields all changes in the order of ids, as often as it is called."""
+    """A point-in-time view of a log. Each call of ``rows`` yields all changes in id order."""
 
     meta: Mapping[str, int]
     leases: Mapping[int, int]
@@ -88,9 +88,9 @@ class Contents(NamedTuple):
 
 
 class Log(Protocol):
-    """A durable log. ``commit`` runs on one thread, the readers on another, everything else before or after both.
+    """A durable log. ``commit`` runs on one thread and reads on another; other methods run before or after both.
 
-    Where the system can write by itself, the loop begins a commit and is told of its end, and no thread is needed.
+    Where asynchronous I/O is available, the event loop uses ``begin`` and ``finish`` instead, without a thread.
     """
 
     def open(self) -> None:
@@ -110,7 +110,7 @@ class Log(Protocol):
         ...
 
     def rows(self) -> Iterator[Row]:
-        """Yield every row in the order of ids, each verified. For the start: before the first ``commit``."""
+        """Yield every row in id order, verified. Call it only at startup, before the first ``commit``."""
         ...
 
     def scan(self) -> Iterator[Row]:
@@ -118,7 +118,7 @@ class Log(Protocol):
         ...
 
     def documents(self) -> Mapping[str, bytes]:
-        """Return what is stored besides keys, by name, each verified. For the start, as ``rows``."""
+        """Return the named documents stored outside the key space, verified. Call it only at startup."""
         ...
 
     def size(self) -> LogSize: ...
@@ -129,28 +129,28 @@ class Log(Protocol):
 
     @property
     def begun(self) -> int:
-        """A descriptor that becomes readable when what was begun has ended; -1 if nothing can be begun."""
+        """A descriptor that becomes readable when an asynchronous commit completes; -1 if those are unsupported."""
         ...
 
     def begin(self, batch: LogBatch) -> bool:
-        """Begin to make a batch durable, without waiting; False if only ``commit`` can. Not while that runs."""
+        """Start an asynchronous commit, or return False if ``commit`` is needed. Never call it during ``commit``."""
         ...
 
     def finish(self) -> LogSize:
-        """Return if what was begun is durable; on any error none of it counts as written."""
+        """Complete an asynchronous commit. If it raises, none of the batch counts as written."""
         ...
 
     def acknowledged(self) -> None:
-        """Note that the last commit is being acknowledged, before the next one ends."""
+        """Record that the last commit is being acknowledged. Called before the next commit completes."""
         ...
 
     @property
     def is_short(self) -> bool:
-        """Whether ``prepare`` would make the next commits quicker."""
+        """Whether preallocated space is running low, so that ``prepare`` would speed up the next commits."""
         ...
 
     def prepare(self) -> None:
-        """Do ahead what the next commits would have to wait for. On the thread of ``commit``; may run beside what was begun."""
+        """Preallocate for the next commits. Runs on ``commit``'s thread, possibly during an asynchronous commit."""
         ...
 
     def read_at(self, key: bytes, range_end: bytes, revision: int) -> list[KeyValue]:
@@ -165,11 +165,11 @@ class Log(Protocol):
         ...
 
     def checkpoint(self) -> bool:
-        """Give back some of the space of deleted rows; False if that is not worth it. May run beside ``commit``."""
+        """Reclaim some space of deleted rows; return False if not worthwhile. May run concurrently with ``commit``."""
         ...
 
     def contents(self) -> Contents:
-        """Return everything of one moment, also read later and beside ``commit``."""
+        """Return a point-in-time view of the log, which can be read later and concurrently with ``commit``."""
         ...
 
     def defragment(self) -> LogSize:

@@ -1,6 +1,6 @@
-"""The changes in a log's files, for people who look into them: of a stopped store or a running one, a copy, a snapshot.
+"""Read-only inspection of a store's log: stopped or running, a copy, or a snapshot.
 
-Nothing is written, locked or waited for.
+It never writes, locks or waits.
 """
 
 import os
@@ -21,13 +21,13 @@ from sextant.store.snapshot import DIGEST_BYTES, is_etcd_database, verify
 
 
 def read_rows(path: Path) -> Iterator[Row]:
-    """Yield every row at ``path``, a store's directory, a snapshot's file or an etcd database, in the order of ids.
+    """Yield every row of a store directory, snapshot file or etcd database, in id order.
 
-    Of a running store it is the log of one moment, perhaps with writes that nobody has been told of yet. Rows that compaction has
-    freed are there until their file is rewritten.
+    For a running store this is a point-in-time view that may include unacknowledged writes. Compacted rows appear until
+    their segment is rewritten.
 
     Raises:
-        CorruptLogError, DatabaseError: something is damaged or missing; what comes before it has been yielded.
+        CorruptLogError, DatabaseError: data is damaged or missing; earlier rows have been yielded.
 
     """
     if path.is_file() and is_etcd_database(path):
@@ -46,7 +46,7 @@ def read_rows(path: Path) -> Iterator[Row]:
 
 
 class Summary(NamedTuple):
-    """What is in a snapshot: ``hash`` and ``keys``, of those that live, as ``etcdutl snapshot status`` counts them."""
+    """A snapshot's status. ``hash`` and the count of live ``keys`` match ``etcdutl snapshot status``."""
 
     hash: int
     revision: int
@@ -104,7 +104,7 @@ def _opened(path: Path) -> list[Segment]:
 
 
 def _grown(segment: Segment) -> Iterator[Frame]:
-    """Yield the frames of a file that was, or is, written one by one."""
+    """Yield the frames of an unsealed segment."""
     start, number = HEADER_BYTES, segment.header.first
     while True:
         # looked for first: a later write is begun when this one is whole, though with relaxed durability not on the

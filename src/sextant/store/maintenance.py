@@ -1,4 +1,4 @@
-"""What an open store does by itself: lets leases run out, folds the log, tells progress, compacts."""
+"""The store's background tasks: lease expiry, segment compaction, progress notifications and auto-compaction."""
 
 import asyncio
 from collections import deque
@@ -24,14 +24,14 @@ SAMPLES = 10
 
 @dataclass(frozen=True, slots=True)
 class AutoCompaction:
-    """How much history is kept: that of the last ``seconds``, or the last ``revisions``; 0 leaves one out."""
+    """Auto-compaction retention: the last ``seconds`` or the last ``revisions`` of history. 0 disables either."""
 
     seconds: float = 0.0
     revisions: int = 0
 
 
 class Kept(Protocol):
-    """What the upkeep asks of the engine."""
+    """The engine methods that the background tasks need."""
 
     @property
     def clock(self) -> Clock: ...
@@ -68,7 +68,7 @@ class Kept(Protocol):
 
 
 class Upkeep:
-    """The background work of one engine, in the task group of its host."""
+    """The background tasks of one engine, run in its host's task group."""
 
     def __init__(self, engine: Kept, host: Host) -> None:
         self._engine = engine

@@ -1,7 +1,7 @@
-"""Moving what a store holds to another one: an embedded store to etcd, etcd to an embedded store.
+"""Data migration between stores, such as from an embedded store to etcd and back.
 
-Keys, values and leases arrive; revisions do not, for no store can be told which to give. Keys are written in the order in which
-they were changed last, so that order stays. Whoever watches reads anew.
+Keys, values and leases are copied. Revisions cannot be, but keys are written in mod_revision order, so their order is
+preserved. Watchers must relist.
 """
 
 import hashlib
@@ -18,12 +18,12 @@ FIRST_KEY = b"\0"
 
 
 class MigrationError(StoreError):
-    """The target is not empty, or not equal afterwards."""
+    """The target is not empty, or differs from the source after the migration."""
 
 
 @dataclass(frozen=True, slots=True)
 class Migrated:
-    """What was moved; ``digest`` is the SHA-256 of the keys and values, of both sides."""
+    """The result of a migration. ``digest`` is the SHA-256 of the keys and values, equal on both sides."""
 
     keys: int
     leases: int

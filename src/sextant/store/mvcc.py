@@ -1,8 +1,8 @@
-"""Keys with their revisions, in memory: what is visible, and how it came to be.
+"""The in-memory MVCC state: live keys and recent history.
 
-Pure: no clock, thread, disk or task. The state holds every live key, and the history since ``floor``: each change keeps
-what it replaced, so the value of a key at revision r is what its first change after r replaced. Reads below ``floor``
-need the log (``HistoryInLogError``); below ``compact_revision`` there is nothing left to read.
+It does no I/O. History is kept since ``floor``, and each change holds the value that it replaced, so a key's value at
+revision r is the one replaced by its first change after r. Reads below ``floor`` need the log (``HistoryInLogError``);
+revisions below ``compact_revision`` are gone.
 """
 
 from bisect import bisect_left, insort
@@ -226,13 +226,13 @@ class State:
             self._forget_oldest()
 
     def compact(self, revision: int) -> None:
-        """Forget what only reads below ``revision`` could see; its own events stay watchable."""
+        """Discard history that only reads below ``revision`` could see. The events of ``revision`` stay watchable."""
         self.compact_revision = revision
         while self._commits and self._commits[0].revision < revision:
             self._forget_oldest()
 
     def load(self, kv: KeyValue, sub: int, *, is_delete: bool) -> None:
-        """Take in a row older than the compacted revision, at boot: it is state without history."""
+        """Load a row older than the compacted revision at startup, as state without history."""
         replaced = self.current.get(kv.key)
         if replaced is not None:
             self.garbage.add(kv.mod_revision, row_id(replaced.mod_revision, self._subs.pop(kv.key, 0)))

@@ -1,4 +1,4 @@
-"""Puts outside transactions, the writes that are asked for most, from the request to the queue."""
+"""The fast path for plain puts, the most frequent write, from request to commit queue."""
 
 from collections.abc import Callable
 from collections.abc import Set as AbstractSet
@@ -16,7 +16,10 @@ ENTRY_BYTES: Final = 100
 
 
 class Puts:
-    """Of one opened log. ``alarms`` are the engine's, as they change; ``check`` raises what speaks against a put."""
+    """Handles plain puts on one open log.
+
+    ``alarms`` is the engine's live set; ``check`` raises if a put is not allowed.
+    """
 
     def __init__(
         self,
@@ -39,7 +42,7 @@ class Puts:
         self._check = check
 
     def _is_clear(self, request: PutRequest) -> bool:
-        """Whether nothing speaks against a put; if something may, ``check`` tells what."""
+        """Quick test that a put is allowed. If it fails, ``check`` finds the reason, if any."""
         key, value, _, _, ignore_value, ignore_lease = request
         size = len(key) + len(value)
         return (
@@ -51,7 +54,7 @@ class Puts:
         )
 
     def begin(self, request: PutRequest, settle: Settle) -> PutResponse:
-        """Decide a put and queue it; it has happened when ``settle`` says so, in a later tick."""
+        """Evaluate and queue a put. ``settle`` is called in a later loop iteration, once it has committed."""
         if not self._is_clear(request):
             self._check(request)
         response, commit = evaluate_put(self._pending, request, self._can_attach)

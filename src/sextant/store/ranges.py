@@ -1,4 +1,4 @@
-"""Which keys a range names, and in which order and number they are returned: etcd's rules."""
+"""etcd's range semantics: key selection, sorting and limits."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
@@ -31,7 +31,7 @@ def is_in_range(candidate: bytes, key: bytes, range_end: bytes) -> bool:
 
 
 class KeyRanges:
-    """A union of ranges of keys. Finding out whether one lies in it takes no longer for many ranges than for few."""
+    """A union of key ranges, with a containment test that stays fast for many ranges."""
 
     def __init__(self, ranges: Iterable[tuple[bytes, bytes]] = ()) -> None:
         # sorted, and apart from each other

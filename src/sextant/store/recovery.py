@@ -1,4 +1,4 @@
-"""From the rows of a log to the state in memory."""
+"""Recovery: rebuilds the in-memory state from the log's rows."""
 
 import gc
 from collections.abc import Iterable, Iterator, Mapping
@@ -26,12 +26,12 @@ def boot(log: Log, limits: HistoryLimits) -> Booted:
 
 
 def load_state(rows: Iterable[Row], compact_revision: int, limits: HistoryLimits) -> State:
-    """Replay ``rows``, which come in the order of their ids.
+    """Replay ``rows``, which must be in id order.
 
-    Python's collector rests meanwhile: what is made here stays, and looking at it again and again takes a third of the time.
+    Python's garbage collector is paused meanwhile; it would spend a third of the time on objects that all survive.
 
     Raises:
-        CorruptLogError: a revision after the compacted one, or a part of it, is missing.
+        CorruptLogError: a revision after the compacted one, or part of one, is missing.
 
     """
     was_collecting = gc.isenabled()

@@ -1,4 +1,4 @@
-"""Carrying out the requests of an etcd's log on a store of our own, as etcd does when it starts."""
+"""Replays the requests of an etcd WAL on a store, as etcd does on startup."""
 
 import base64
 from collections.abc import Awaitable, Callable, Iterable
@@ -26,22 +26,21 @@ _ACTIVATE: Final = 1
 
 
 class ReplayError(StoreError):
-    """A request that etcd has carried out cannot be carried out here."""
+    """A request that etcd applied cannot be applied to this store."""
 
 
 async def replay(requests: Iterable[Fields], engine: EmbeddedEngine) -> int:
-    """Carry out ``requests``, each an ``InternalRaftRequest``, in order; return how many changed something.
+    """Apply ``requests``, each an ``InternalRaftRequest``, in order; return how many changed something.
 
-    Revisions come out as etcd gave them. So ``engine`` must hold what etcd's database held, must have nobody else who writes, no
-    quota, and a clock that stands still, lest a lease runs out in between. What etcd refused is refused here, and changes nothing.
+    To reproduce etcd's revisions, ``engine`` must hold the contents of etcd's database and have no other writers, no
+    quota and a stopped clock, so that no lease expires. Requests that etcd rejected are rejected here too.
 
-    No request may come twice: a put would take another revision. The database says up to which index it has everything, in the
-    transaction that also holds the last change; whoever reads the log leaves out what is not after that. Only grants and
-    revocations of leases, compactions and alarms may be in the database of an etcd before 3.5 without being counted; those are
-    refused the second time, or change nothing.
+    No request may be replayed twice, so the caller must skip those up to the database's consistent index. Before etcd
+    3.5, lease grants and revocations, compactions and alarms may be applied without advancing that index; replaying
+    them is harmless.
 
     Raises:
-        ReplayError: etcd allows what this store does not, so that they would differ from here on.
+        ReplayError: etcd allowed something that this store does not, so the two would diverge.
 
     """
     replaying = _Replay(engine)
@@ -67,9 +66,9 @@ class _Replay:
         }
 
     async def carry_out(self, request: Fields) -> bool:
-        """Return False for what was refused, or changes nothing by its nature.
+        """Apply one request. Returns False if it is rejected or has no effect.
 
-        Among the latter are notes of how much time leases have left: after a start they get their full time again.
+        Lease checkpoints have no effect, since leases get their full TTL on startup.
         """
         header = request.get("header", {})
         try:
@@ -115,7 +114,7 @@ class _Replay:
             self._access.require_operation(_caller(header), request, self._engine.keys_of_lease)
 
     def _check_revision(self, header: Fields) -> None:
-        """Refuse what was asked for before the last change of users and roles: permissions may have been others."""
+        """Reject a request whose auth revision is older than the last change to users and roles."""
         if not header.get("auth_revision"):
             raise RefusedError(Reason.USER_EMPTY)
         if header["auth_revision"] < self._access.directory.revision:
@@ -174,7 +173,7 @@ def _caller(header: Fields) -> Caller:
 
 
 def _password(fields: Fields) -> bytes:
-    """Return what to keep of a password, of which etcd's log has the hash, or itself before etcd 3.5."""
+    """Return the password hash to store. The WAL has the hash, or the plain password before etcd 3.5."""
     if fields.get("options", {}).get("no_password"):
         return b""
     hashed = fields.get("hashedPassword")

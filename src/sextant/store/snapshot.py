@@ -1,7 +1,7 @@
-"""Snapshots: a store of one moment as one file, followed by the SHA-256 of its bytes, and back.
+"""Snapshots: saving a store to one file followed by its SHA-256, and restoring it.
 
-The file is what an etcd member keeps, so etcd's tools restore ours, and ours are made from etcd's. Files of the log itself, which
-snapshots were before, are restored too.
+The file is an etcd backend database, so snapshots are interchangeable with etcd's. Snapshots of earlier releases, which
+were log segments, can be restored too.
 """
 
 import hashlib
@@ -25,7 +25,7 @@ from sextant.store.recovery import load_state
 CHUNK_BYTES = 256 * 1024
 DIGEST_BYTES = 32
 ETCD_MEMBER = "member"
-"""The folder in which an etcd has its data; gone on from when the store is opened."""
+"""etcd's data folder, which is imported when the store is opened."""
 # what a snapshot is restored as, by its first bytes
 _NAMES = {b"sextant\0": "00000001.log", b"SQLite f": OLDER_STORE, bytes(8): "00000001.log"}
 # which an etcd database's size is a multiple of: what is left over is the checksum
@@ -33,11 +33,11 @@ _SECTOR = 512
 
 
 class SnapshotError(SextantError):
-    """The file is not a whole snapshot."""
+    """The file is damaged or is not a snapshot."""
 
 
 class Snapshot:
-    """An open snapshot; its file has no name any more and goes with it."""
+    """An open snapshot, backed by an unlinked temporary file."""
 
     def __init__(self, file: BinaryIO, size: int) -> None:
         self._file = file
@@ -75,13 +75,13 @@ def restore(
     *,
     skip_hash_check: bool = False,
 ) -> None:
-    """Make the store in ``directory``, which must not exist or be empty, from a snapshot's file.
+    """Restore a snapshot into ``directory``, which must be absent or empty.
 
-    ``prepare`` may change the store, in the directory that it is given, before anybody can take it for one. With
-    ``skip_hash_check`` an etcd database is taken as it is, so it may be a copy of a stopped member's.
+    ``prepare`` may modify the restored store, in the directory passed to it, before it is put in place. With
+    ``skip_hash_check``, an etcd database needs no hash, so it may be copied from a stopped member.
 
     Raises:
-        SnapshotError: the file is damaged, or there is a store already.
+        SnapshotError: the file is damaged, or a store already exists.
         DatabaseError: the etcd database is damaged.
         CorruptLogError: changes are missing from it.
 
@@ -108,15 +108,15 @@ def restore(
 
 
 def remains_of_store(directory: Path) -> list[Path]:
-    """Return what makes a store of ``directory``, or is left of one; the data of an etcd apart."""
+    """Return the store files, complete or partial, in ``directory``, excluding etcd's data."""
     return [path for name in ("*.log", "mark", OLDER_STORE) for path in sorted(directory.glob(name))]
 
 
 def move_on(log: Log, revisions: int) -> int:
-    """Let a restored log, which nobody has open, go on ``revisions`` later, and compact what was before; return where.
+    """Bump a restored, closed log's revision by ``revisions`` and mark it compacted; return the new revision.
 
-    Clients may have seen revisions that the snapshot has not. Were those given again, a watch that goes on after them would
-    miss changes without a word; so it is told that it has been compacted away, and reads anew.
+    Clients may have seen revisions newer than the snapshot. If those were reused, resumed watches would silently miss
+    changes; instead they get a compaction error and relist.
     """
     log.open()
     try:
@@ -132,7 +132,7 @@ def move_on(log: Log, revisions: int) -> int:
 
 
 def _etcd_backup() -> Any:
-    """Return the module for etcd's databases: most who open a store never need it, and would wait for it."""
+    """Import the etcd backup module lazily, since most programs that open a store never need it."""
     return importlib.import_module("sextant.store.etcd_backup")
 
 
@@ -200,7 +200,7 @@ def _copy_verified(snapshot: Path, part: Path) -> None:
 
 
 def _verified(snapshot: Path) -> Iterator[bytes]:
-    """Yield a snapshot without its digest; an error at the end if that is not theirs."""
+    """Yield a snapshot's bytes without its digest, and raise at the end if the digest does not match."""
     left = snapshot.stat().st_size - DIGEST_BYTES
     digest = hashlib.sha256()
     with snapshot.open("rb") as source:

@@ -1,4 +1,4 @@
-"""What a store counts while it works: filled where things happen, read by whoever shows them."""
+"""The store's counters and histograms, from which its metrics are exported."""
 
 from typing import Final
 
@@ -7,26 +7,26 @@ from sextant.foundation.exposition import Histogram
 from sextant.store.engine import PutResponse, RangeResponse, TxnResponse
 
 COMMIT_BOUNDS: Final = tuple(0.001 * 2**step for step in range(14))
-"""In seconds; etcd's, from 1 ms to 8 s."""
+"""The histogram buckets of commit latency, in seconds: etcd's, from 1 ms to 8 s."""
 
 
 SLOW_SECONDS: Final = 0.1
 
 
 class Measures:
-    """Counters since the process began; they outlive a log that is opened again."""
+    """The store's counters since process start. They are not reset when the log is reopened."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._began_at: float | None = None
         self.commit_seconds = Histogram(COMMIT_BOUNDS)
-        """From when a batch went to the disk until the loop knew that it was safe."""
+        """The time from submitting a batch to the disk until the loop learns that it is durable."""
         self.puts = self.ranges = self.deletes = self.transactions = 0
         """Operations that were asked for, those inside transactions too."""
         self.committed = 0
-        """Writes that were acknowledged; also those that changed nothing and waited for what they rest on."""
+        """Acknowledged writes, including no-op writes that waited for pending ones."""
         self.slow = 0
-        """Batches that took longer than etcd finds right."""
+        """Batches that exceeded etcd's threshold for a slow operation."""
         self.failed = 0
         """Writes that were accepted and then could not be made durable."""
 

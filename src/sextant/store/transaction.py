@@ -1,4 +1,4 @@
-"""Evaluation of writes against what is visible plus what is still on its way to the disk. Pure."""
+"""Evaluates transactions against the visible state plus the pending, not yet durable writes."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -66,14 +66,14 @@ class Pending:
         return [kv for kv in found if kv is not None and kv.lease == lease_id]
 
     def add(self, commit: Commit) -> None:
-        """Take in an evaluated transaction."""
+        """Add an evaluated transaction to the pending state."""
         revision, events = commit
         self.revision = revision
         for kind, kv, _ in events:
             self.keys[kv[0]] = (revision, kv if kind is _PUT else None)
 
     def settle(self, commits: Sequence[Commit]) -> None:
-        """Make transactions visible that have become durable, the oldest ones; later ones on the same keys stay."""
+        """Make the oldest transactions visible once they are durable. Later writes to the same keys stay pending."""
         apply, keys = self.state.apply, self.keys
         for commit in commits:
             apply(commit)
@@ -101,7 +101,7 @@ def _overlay(
 
 
 def evaluate_put(pending: Pending, request: PutRequest, has_lease: Callable[[int], bool]) -> tuple[PutResponse, Commit]:
-    """Evaluate a put outside a transaction: what is asked most, so it takes the short way."""
+    """Evaluate a plain put. This is the fast path for the most frequent write."""
     # there etcd looks for the lease first
     key, _, lease, prev_kv, ignore_value, ignore_lease = request
     if lease and not has_lease(lease):
@@ -189,7 +189,7 @@ class Evaluation:
         return chosen
 
     def _check(self, operations: Iterable[Operation]) -> None:
-        """Check puts and ranges in their order: with several faults, clients see the same one as from etcd."""
+        """Validate puts and ranges in order, so that clients get the same first error as from etcd."""
         for operation in operations:
             if isinstance(operation, PutRequest):
                 self._check_put(operation)
@@ -270,7 +270,7 @@ class Evaluation:
 
 
 def delete_all(pending: Pending, kvs: Sequence[KeyValue]) -> list[Commit]:
-    """Delete live keys in as few revisions as can hold that, and take them in."""
+    """Delete live keys in as few revisions as possible, and add the deletions to the pending state."""
     commits = []
     for start in range(0, len(kvs), MAX_SUB):
         revision = pending.revision + 1

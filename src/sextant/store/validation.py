@@ -1,4 +1,4 @@
-"""What a request must satisfy before it is looked at: etcd's checks, in etcd's order."""
+"""Request validation: etcd's checks, in etcd's order."""
 
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
@@ -17,7 +17,7 @@ MAX_REQUEST_BYTES: Final = 1536 * 1024
 
 @dataclass(frozen=True, slots=True)
 class RequestLimits:
-    """The largest requests taken."""
+    """The limits on request size."""
 
     max_txn_ops: int = MAX_TXN_OPS
     max_request_bytes: int = MAX_REQUEST_BYTES
@@ -45,10 +45,10 @@ def check_put(request: PutRequest) -> None:
 
 
 def check_txn(request: TxnRequest, max_ops: int) -> None:
-    """Check sizes and keys of a transaction and of those nested in it, and that no key is written twice.
+    """Validate the sizes and keys of a transaction and its nested ones, and that no key is written twice.
 
-    Stricter than etcd in two things: a put within a deletion without an end is refused too, where etcd overlooks it, and
-    nesting does not multiply the number of operations without end.
+    Stricter than etcd in two ways: a put inside an open-ended delete range is rejected, and the total number of
+    operations in nested transactions is bounded.
     """
     if _check_ops(request, max_ops) > MAX_NESTED_OPS:
         raise RefusedError(Reason.TOO_MANY_OPS)
@@ -82,7 +82,7 @@ class _Writes:
     deletes: KeyRanges = field(default_factory=KeyRanges)
 
     def add_puts(self, keys: set[bytes], allowed: AbstractSet[bytes] = frozenset()) -> None:
-        """Add puts; those in ``allowed`` may be there already, being of an alternative that excludes these."""
+        """Add put keys. Those in ``allowed`` may already be present, from a mutually exclusive branch."""
         if (self.puts & keys) - allowed or any(self.deletes.contains(key) for key in keys):
             raise RefusedError(Reason.DUPLICATE_KEY)
         self.puts |= keys

@@ -1,9 +1,9 @@
-"""Watches: who hears of which change, when, and what happens to those who listen too slowly.
+"""The embedded engine's watches: event delivery, and catch-up for slow watchers.
 
-Guarantees: events come in revision order, each once, whole revisions at a time, without a gap, from the start revision on.
-A watch is *synced* (fed as revisions become visible) or *behind*: then it catches up from the history in memory or the log
-as fast as it is read, so no queue grows without bound. It ends only by ``cancel``, a stop of the store, or a compaction
-of what it has not seen.
+From the start revision on, events are delivered once, in revision order, in whole revisions and without gaps. A
+*synced* watch gets revisions as they become visible. One that is *behind* (etcd's "unsynced") catches up from memory or
+the log at its reader's pace, so queues stay bounded. A watch ends only by ``cancel``, a store shutdown, or a compaction
+of events that it has not seen.
 """
 
 import asyncio
@@ -48,17 +48,17 @@ class ReadLog(Protocol):
 
 
 class Sink(Protocol):
-    """Who is fed by a watch as things happen. Calls come from where the store makes them visible: be quick."""
+    """Receives a watch's batches synchronously, on the commit path, so it must be quick."""
 
     def deliver(self, batch: WatchBatch) -> bool:
-        """Take a batch; False if there is no room for it: then the watch is behind, and has to be caught up."""
+        """Accept a batch, or return False if there is no room. The watch then falls behind and must catch up."""
         ...
 
     def ended(self, error: WatchClosedError) -> None: ...
 
 
 class Hub:
-    """Every open watch, grouped by what it wants to hear, so that each batch is made once per group."""
+    """All open watches, grouped by key range and options, so that each batch is built once per group."""
 
     def __init__(self, state: State, read_log: ReadLog, clock: Clock) -> None:
         self.state = state
@@ -90,7 +90,7 @@ class Hub:
                 del self._groups[watch.interest]
 
     def publish(self, commits: Sequence[Commit]) -> None:
-        """Hand on what has just become visible."""
+        """Deliver newly visible commits to the watches."""
         if not commits or not self._groups:
             return
         keys = sorted({event.kv.key for commit in commits for event in commit.events})
@@ -103,7 +103,7 @@ class Hub:
                 self._deliver(group, WatchBatch(self.state.revision, events), commits[0].revision)
 
     def tick_progress(self) -> None:
-        """Tell watches that asked for it how far they are, where nothing else has told them since the last tick."""
+        """Send a progress notification to each watch that wants them and has received nothing since the last tick."""
         for group in list(self._groups.values()):
             for watch in group:
                 watch.tick_progress()
@@ -146,9 +146,9 @@ class StoreWatch:
         self._sink: Sink | None = None
 
     def feed(self, sink: Sink) -> None:
-        """Hand batches to ``sink`` from now on, instead of keeping them for ``next``; in the tick that opened the watch.
+        """Push batches to ``sink`` instead of queuing them for ``next``. Call it before yielding to the event loop.
 
-        While the watch is not synced nothing is delivered: the sink's owner calls ``catch_up`` until it is.
+        Nothing is pushed while the watch is unsynced; the sink's owner calls ``catch_up`` until it is synced.
         """
         self._sink = sink
 
@@ -178,7 +178,7 @@ class StoreWatch:
 
     @property
     def has_begun(self) -> bool:
-        """Whether the next revision is one that this watch asked for."""
+        """Whether the store has reached the watch's start revision."""
         return self._next_revision <= self._hub.state.revision + 1
 
     def request_progress(self) -> None:
@@ -251,10 +251,10 @@ class StoreWatch:
     # catching up
 
     async def catch_up(self) -> WatchBatch | None:
-        """Move on by one slice; its events, if it has any. Becoming synced happens in the tick that saw the end.
+        """Catch up by one slice of history and return its events, if any. Reaching the end syncs the watch atomically.
 
         Raises:
-            CompactedError: what comes next is gone; the caller cancels the watch.
+            CompactedError: the next revision has been compacted; the caller must cancel the watch.
 
         """
         state = self._hub.state
@@ -311,9 +311,9 @@ class StoreWatch:
 
 
 def select(interest: Interest, commit: Commit, compact_revision: int) -> list[Event]:
-    """Return what a watch with ``interest`` hears of ``commit``.
+    """Return the events of ``commit`` that match ``interest``.
 
-    What was replaced at or before the compacted revision is gone, so it is not told, wherever the events come from.
+    A previous value replaced at or before the compacted revision is always omitted.
     """
     key, range_end, no_put, no_delete, wants_previous = interest
     keeps_previous = wants_previous and commit.revision > compact_revision

@@ -30,10 +30,10 @@ class JsonWatchStream:
         self._stays_open = False
 
     async def prepare(self, messages: list[Fields]) -> None:
-        """Open and cancel what the request asks for, before anything is answered.
+        """Process the request's create and cancel messages before the response starts.
 
         Raises:
-            ProtoError, StoreError: a request is wrong; nothing stays open.
+            ProtoError, StoreError: a message is invalid; no watch stays open.
 
         """
         try:

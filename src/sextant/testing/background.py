@@ -48,7 +48,7 @@ class BackgroundCluster:
 
     @property
     def kubeconfig(self) -> Path:
-        """The administrator's."""
+        """The path of the administrator's kubeconfig."""
         return self._cluster.kubeconfig
 
     def call(self, method: str, path: str, body: JSONObject | None = None) -> JSONObject:
@@ -57,7 +57,7 @@ class BackgroundCluster:
         return self._run(self._cluster.client().call(method, path, body=body, content_type=content_type))
 
     def apply(self, *manifests: Manifest) -> list[JSONObject]:
-        """Apply objects, YAML or JSON files and folders of those, in order. Definitions are served when it returns."""
+        """Apply objects, YAML or JSON files, and folders of them, in order. Returns once any CRDs are served."""
         return self._run(_apply(self._cluster.client(), [obj for manifest in manifests for obj in _objects(manifest)]))
 
     def _run(self, work: Coroutine[Any, Any, Result]) -> Result:

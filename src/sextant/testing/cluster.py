@@ -1,8 +1,8 @@
-"""A whole control plane inside the caller's event loop: a real API server, real controllers, a real scheduler, no binaries.
+"""A test control plane in the caller's event loop: the real API server, controllers and scheduler, no binaries.
 
-Promises: the same code as in production, reached in process or over TLS on a free port; everything ends with the block.
-Does not: run containers, unless a node is added; with ``fake_node`` pods become Running on a runtime without processes.
-Upstream counterpart: envtest, and kwok for the fake node.
+It runs the production code, reachable in process or over TLS on a free port, and stops with the block. It runs no
+containers unless a node is added; with ``fake_node``, pods become Running without processes. Upstream counterpart:
+envtest, and kwok for the fake node.
 """
 
 import shutil
@@ -47,7 +47,10 @@ MASTERS = ("system:masters",)
 
 @dataclass(frozen=True, slots=True)
 class ClusterOptions:
-    """``controllers`` are names, "*" for all; ``listen`` serves TLS on a free port and writes a kubeconfig."""
+    """Options of a test cluster.
+
+    ``controllers`` are names, "*" for all. ``listen`` serves TLS on a free port and writes a kubeconfig.
+    """
 
     controllers: tuple[str, ...] = ("*",)
     scheduler: bool = True
@@ -61,7 +64,7 @@ class ClusterOptions:
 
 
 class Cluster:
-    """``async with Cluster() as cluster``: ready inside the block, gone after it."""
+    """A test cluster. ``async with Cluster() as cluster`` starts it, and leaving the block stops it."""
 
     def __init__(self, options: ClusterOptions | None = None, *, clock: Clock | None = None) -> None:
         self.options = options or ClusterOptions()
@@ -87,7 +90,7 @@ class Cluster:
         await self._stack.__aexit__(kind, error, trace)
 
     def client(self, user: str = ADMIN, groups: tuple[str, ...] = MASTERS) -> RestClient:
-        """A client in process, as any user."""
+        """Return an in-process client that acts as the given user."""
         return client_for(self.api, user, groups)
 
     @property
@@ -104,7 +107,7 @@ class Cluster:
 
     @property
     def api(self) -> CompleteApiServer:
-        """The API server, as systems of the same process get it."""
+        """The in-process API server component."""
         assert self._api is not None, "the cluster runs only inside its block"
         return self._api
 

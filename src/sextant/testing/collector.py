@@ -27,7 +27,7 @@ QUIET = "yaml:service::telemetry::metrics::level: none"
 
 
 class SinkExporter(Sink):
-    """A sink as a component."""
+    """An exporter component that records what it receives."""
 
     async def start(self, host: Host) -> None:
         """Do nothing."""
@@ -37,7 +37,7 @@ class SinkExporter(Sink):
 
 
 class RunningCollector:
-    """A collector that runs: its service, and what its sinks have."""
+    """A running test collector: its service and its sinks."""
 
     def __init__(self, service: TelemetryService, sinks: dict[str, SinkExporter]) -> None:
         self.service = service
@@ -57,7 +57,7 @@ class RunningCollector:
 
 @asynccontextmanager
 async def collector(*documents: str, is_measured: bool = False) -> AsyncIterator[RunningCollector]:
-    """Run a collector with these YAML documents, or places like ``file:/path``, as its configuration."""
+    """Run a collector configured by these YAML documents or URIs such as ``file:/path``."""
     sinks: dict[str, SinkExporter] = {}
 
     def build(config: NoConfig, settings: Settings) -> SinkExporter:

@@ -1,9 +1,9 @@
-"""A disk that fails when told to, under the store's log, and that remembers what was written when.
+"""Disk fault injection and write tracing, for testing the store's log.
 
-A ``FaultyDisk`` stands under the functions of ``os`` that change files, and under ``foundation.aio``, for one directory. Each call
-is counted and recorded, and may be made to fail as a ``Fault`` says. What was recorded is a trace for ``power_loss``.
+A ``FaultyDisk`` intercepts the file-modifying functions of ``os`` and ``foundation.aio`` for one directory. Each call
+is counted and recorded, and fails if a ``Fault`` says so. The recorded trace is the input of ``power_loss``.
 
-Promises: no patched store code. Does not: fault reads, nor files in folders within the directory. One disk at a time.
+No store code is patched. Reads and subdirectories are not affected, and only one disk can be active at a time.
 """
 
 import errno
@@ -39,14 +39,14 @@ class FaultKind(Enum):
     EIO = "I/O error"
     ENOSPC = "no space left"
     SHORT_WRITE = "short write"
-    """Half is written, and said to be; the next operation fails with EIO."""
+    """A short write of half the data. The next operation fails with EIO."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """Operation number ``at`` fails, and all that follow if ``is_lasting``.
+    """Makes operation number ``at`` fail and, if ``is_lasting``, all later ones.
 
-    What needs no space does not fail for lack of it for ever; as the one failing operation it fails with EIO.
+    A lasting out-of-space fault spares operations that need no space; as a one-time fault it fails them with EIO.
     """
 
     at: int
@@ -55,10 +55,10 @@ class Fault:
 
 
 class FaultyDisk:
-    """The files of one directory: ``with FaultyDisk(path) as disk``, then use them as ever.
+    """Intercepts writes to one directory inside ``with FaultyDisk(path) as disk``.
 
-    ``operations`` counts what could have failed, ``begun`` the writes that no thread waited for; ``trace`` is what happened, in
-    order.
+    ``operations`` counts the calls that could have failed and ``begun`` the asynchronous writes; ``trace`` records all
+    steps in order.
     """
 
     def __init__(self, directory: Path, fault: Fault | None = None) -> None:
@@ -95,7 +95,7 @@ class FaultyDisk:
         _replace_writes(*self._writes)
 
     def _begin(self, writer: DurableWriter, descriptor: int, pieces: Sequence[bytes], offset: int) -> None:
-        """Write at once, and tell later."""
+        """Emulate an asynchronous write: write immediately and signal completion later."""
         self.begun += 1
         data = b"".join(pieces)
         data += bytes(-len(data) % PAGE_BYTES)
@@ -151,7 +151,7 @@ class FaultyDisk:
             self.trace.append(DiskStep(Step.TRUNCATE, name, size))
 
     def _posix_fallocate(self, descriptor: int, offset: int, size: int) -> None:
-        """Reserved space is read as zeros, whatever becomes of it: it is as if they had been written."""
+        """Record an allocation as written zeros, since allocated space always reads as zeros."""
         name = self._name_at(descriptor)
         if not name:
             self._system["posix_fallocate"](descriptor, offset, size)
@@ -197,7 +197,7 @@ class FaultyDisk:
 
     @contextmanager
     def _operation(self, *, needs_space: bool = False, is_write: bool = False) -> Iterator[bool]:
-        """Count an operation and fail it if it is its turn, else let no other one in between. Yields whether it is cut."""
+        """Count an operation and inject its fault, or run it exclusively. Yields whether to make it a short write."""
         with self._lock:
             self.operations += 1
             kind = self._failure(needs_space=needs_space, is_write=is_write)

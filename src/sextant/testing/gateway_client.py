@@ -1,6 +1,6 @@
-"""Requests to a store in another process, over etcd's HTTP/JSON API, for tests that must know what an answer is worth.
+"""A test client for etcd's JSON API that never retries, so that each outcome is unambiguous.
 
-One request, one attempt: an answer, a refusal (``RequestRefusedError``: nothing changed), or ``UnknownOutcomeError``.
+A request returns a response, or raises ``RequestRefusedError`` (nothing changed) or ``UnknownOutcomeError``.
 """
 
 import orjson
@@ -21,11 +21,11 @@ _METHODS: dict[type, tuple[str, str, str, str]] = {
 
 
 class RequestRefusedError(StoreError):
-    """The server answered that it did nothing."""
+    """The request was rejected and changed nothing."""
 
 
 class UnknownOutcomeError(StoreError):
-    """The request may have been carried out, or not, or may still be."""
+    """The request may or may not have been applied, or may still be."""
 
 
 class GatewayClient:

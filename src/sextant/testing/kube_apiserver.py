@@ -1,4 +1,4 @@
-"""A kube-apiserver on an etcd as processes on loopback, Sextant's or the originals, so that the two can be compared."""
+"""Runs kube-apiserver and etcd processes on loopback, Sextant's or the originals, for comparison tests."""
 
 import contextlib
 import subprocess
@@ -74,7 +74,7 @@ def admin_kubeconfig(pki: ClusterPKI, port: int) -> kubeconfig.Kubeconfig:
 
 @contextlib.asynccontextmanager
 async def started(commands: Commands, directory: Path, *flags: str) -> AsyncIterator[Started]:
-    """Ready inside the block. Data, keys and logs lie in ``directory``."""
+    """Run the processes for the duration of the block, with data, keys and logs in ``directory``."""
     clock, port = SystemClock(), free_port()
     pki, (url, peers) = ClusterPKI(directory / "pki", clock), (f"http://127.0.0.1:{free_port()}" for _ in range(2))
     serving = [*commands.kube_apiserver, *flags_for(pki, port, url), *flags]

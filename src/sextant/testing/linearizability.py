@@ -1,13 +1,13 @@
-"""Whether a history of concurrent requests could have come from one store doing them one at a time.
+"""A linearizability checker for histories of concurrent store requests.
 
-Every answer carries the store's revision, so the place of an answered request is known: a transaction that changed something
-is at its revision, any other request right behind it. The checker replays by revision and compares every field of every
-answer with ``store_model``; it searches, as Wing and Gong's algorithm does, only for which of the requests *without* an answer
-(the server died, the connection broke) stand at the revisions that no answer claims. Such a request may also never have
-happened. Order in real time: a request that was called after another one had returned must not stand before it.
+Each response carries a revision, which fixes the request's position: a mutating transaction is at its revision, any
+other request just after it. The checker replays by revision and compares every response field with ``store_model``.
+Like Wing and Gong's algorithm it searches, but only to assign requests *without* a response to revisions that no
+response claims; such a request may also never have happened. Real-time order is checked too: a request called after
+another returned must not precede it.
 
-The search stays small if each lost request says when its server died (``Call.impossible_after``): only those of one life then
-compete for the revisions of that life. Without it every lost request may stand at any later revision without an answer.
+Setting ``Call.impossible_after`` keeps the search small, by limiting a lost request to the revisions before its server
+died.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -37,10 +37,10 @@ class NotLinearizableError(AssertionError):
 
 @dataclass(slots=True, eq=False)
 class Call:
-    """One request of one client. ``called`` and ``returned`` are numbers of one counter over the whole history.
+    """One request in a history. ``called`` and ``returned`` are logical timestamps from one shared counter.
 
-    Without ``returned`` the outcome is unknown; returned without a response means refused, with nothing changed.
-    ``impossible_after`` may say when such a request can no longer happen: its server was dead then.
+    Without ``returned``, the outcome is unknown. Returned without a response means rejected, with no effect.
+    ``impossible_after`` is the time after which an unanswered request cannot take effect, because its server died.
     """
 
     request: Operation
@@ -64,7 +64,7 @@ class Call:
 
 
 class Verdict(NamedTuple):
-    """What an accepted history amounts to."""
+    """A summary of a history that passed the check."""
 
     answered: int
     revisions: int
@@ -75,12 +75,12 @@ class Verdict(NamedTuple):
 def check_history(
     calls: Sequence[Call], base: Model | None = None, given: Mapping[int, Sequence[Event]] | None = None
 ) -> Verdict:
-    """Accept a history that starts from the state ``base``, by default the empty store.
+    """Check that a history is linearizable, starting from the state ``base`` (by default the empty store).
 
-    ``given`` has revisions that came about without a request, for instance by the end of a lease.
+    ``given`` holds revisions not caused by a request, such as lease expiries.
 
     Raises:
-        NotLinearizableError: it says the first request, in the order of revisions, that cannot be explained.
+        NotLinearizableError: names the first request, in revision order, that cannot be explained.
 
     """
     return _Search(calls, base or Model(), given or {}).run()
@@ -221,7 +221,7 @@ class _Search:
 
 
 def _floors(calls: Sequence[Call]) -> dict[Call, int]:
-    """Return, for each call, the newest revision that had been told before it was called."""
+    """Return, for each call, the highest revision in any response received before it was made."""
     moments: list[tuple[int, bool, Call]] = []
     for call in calls:
         moments.append((call.called, False, call))

@@ -13,10 +13,10 @@ _LOWEST = 10_000
 
 
 def free_port() -> int:
-    """Return a TCP port of loopback that nobody listens on.
+    """Return a free loopback TCP port.
 
-    It is none of those the system gives to outgoing connections, none of another worker of pytest-xdist, and comes again
-    only after all others, so nobody takes it before the server does.
+    It is outside the ephemeral range, distinct between pytest-xdist workers, and reused only after all others, so
+    nothing takes it before the server binds it.
     """
     while True:
         port = next(_candidates())

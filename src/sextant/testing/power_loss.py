@@ -1,9 +1,8 @@
-"""What a disk may hold after the power failed: the trace of what was written and synced, and every image it allows.
+"""Power-loss simulation: computes the disk images that a trace of writes and syncs allows.
 
-The rules are those of a file system with a journal for names, such as ext4 or XFS: a file's bytes are safe once it was synced;
-of what was written later any subset of sectors may be there, in any order, zeros where a file grew without its data. Of the
-names that changed since the directory was last synced some first ones may have, or any: no file's sync makes its name safe. A
-sector is never torn.
+The model is a metadata-journaling file system such as ext4 or XFS. Synced data is safe. Of later writes, any subset of
+sectors may survive, with zeros where a file grew without its data. Of directory changes since the last directory sync,
+a prefix or any subset may survive; syncing a file does not make its name durable. Sectors are never torn.
 """
 
 import random
@@ -15,7 +14,7 @@ SECTOR = 512
 
 
 class Step(Enum):
-    """What was done to a file, or to the directory."""
+    """The kind of a traced operation on a file or the directory."""
 
     CREATE = "create"
     WRITE = "write"
@@ -39,7 +38,7 @@ class DiskStep:
 
 
 class Survival(Enum):
-    """What becomes of everything that was not synced."""
+    """The policy for which unsynced data survives the power loss."""
 
     NOTHING = "nothing"
     EVERYTHING = "everything"
@@ -53,7 +52,7 @@ class _File:
 
 
 class PowerLoss:
-    """Replays a trace up to a moment and loses what is allowed to be lost. ``files`` were on the disk before."""
+    """Simulates a power loss at a point in a trace. ``files`` is the initial content of the disk."""
 
     def __init__(
         self,

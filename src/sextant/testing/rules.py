@@ -1,4 +1,4 @@
-"""Tests of rules in Python: ``Rules("alerts.yml")`` with series in promtool's notation, at any time.
+"""Unit tests of Prometheus rules in Python, with input series in promtool's notation.
 
 ::
 
@@ -27,10 +27,10 @@ from sextant.prometheus.model.labels import Labels
 
 
 class Rules:
-    """Rule files on series of a test. Time begins at zero and goes on as far as a question needs.
+    """Evaluates rule files against test series. Simulated time starts at zero and advances as queries require.
 
     Raises:
-        RulesError: a file is not what Prometheus takes.
+        RulesError: a rule file is invalid.
 
     """
 
@@ -56,10 +56,10 @@ class Rules:
         self._next = 0
 
     def series(self, name: str, values: str) -> None:
-        """Add a series with one value for each interval: ``1x10 _ 0x5``; what was asked before may change by it.
+        """Add an input series, one value per interval, as in ``1x10 _ 0x5``. This may change earlier results.
 
         Raises:
-            NotationError: the text describes no series.
+            NotationError: the notation is invalid.
 
         """
         labels, parsed = parse_series(f"{name} {values}")
@@ -114,15 +114,15 @@ class Rules:
         ]
 
     def errors(self, *, at: str) -> list[str]:
-        """Return what the rules could not do at a time."""
+        """Return the rule evaluation errors at a time."""
         self._advance(at)
         return [rule.status.last_error for group in self._groups for rule in group.rules if rule.status.last_error]
 
     def query(self, expr: str, *, at: str) -> Vector:
-        """Return the result of an expression, on the series and on what the rules wrote.
+        """Evaluate an instant query over the input series and the rules' output.
 
         Raises:
-            ParseError: the expression is none.
+            ParseError: the expression is invalid.
             QueryError: it cannot be evaluated.
 
         """

@@ -1,6 +1,6 @@
-"""What a plug-in of the container runtime must do. Each check raises ``AssertionError`` for a promise that is broken.
+"""Conformance checks for container runtime plug-ins. Each raises ``AssertionError`` on a violation.
 
-``check_runtime`` holds every type to its part in the life of a pod; the others go into the corners of one type.
+``check_runtime`` exercises every plug-in type through a pod's lifecycle; the others test one type in depth.
 """
 
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -53,7 +53,7 @@ def check_content(store: ContentStore) -> None:
 
 
 async def check_differ(differ: Differ, directory: Path) -> None:
-    """``directory`` is an empty one."""
+    """Check a differ plug-in. ``directory`` must be empty."""
     layer, blob, good, bad = (
         write_layer({"a/b": FileEntry(b"text", 0o4750)}),
         directory / "blob",
@@ -71,7 +71,7 @@ async def check_differ(differ: Differ, directory: Path) -> None:
 
 
 def check_snapshotter(open_snapshotter: Callable[[], Snapshotter]) -> None:
-    """Every call of ``open_snapshotter`` is a restart on the same directory."""
+    """Check a snapshotter plug-in. Each call of ``open_snapshotter`` must reopen the same directory."""
     snapshotter = open_snapshotter()
     for name, parent in (("lower", ""), ("upper", "lower")):
         layer = snapshotter.new_layer()
@@ -100,7 +100,7 @@ def check_snapshotter(open_snapshotter: Callable[[], Snapshotter]) -> None:
 
 
 async def check_verifier(verifier: ImageVerifier, allowed: Candidate, refused: Candidate) -> None:
-    """Both are asked for twice in turn: one verdict must not colour the next."""
+    """Check an image verifier on both images, twice in turn, so that one result cannot affect the next."""
     for _ in range(2):
         await verifier.verify(*allowed)
         with _raising(VerificationError, f"verifying {refused[0]}"):

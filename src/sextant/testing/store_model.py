@@ -1,7 +1,7 @@
-"""What etcd's documents say of one request after the other, in the plainest form: the oracle of the store's test kits.
+"""A minimal sequential model of etcd's documented semantics, used as the oracle in store tests.
 
-Promises: no code shared with any engine but the request and response types; ranges, transactions and events as etcd defines
-them. Does not: check requests (what an engine refused is not given to it), know leases beyond their numbers on keys, expire.
+It shares only the request and response types with the engines. It models ranges, transactions and events, but not
+request validation, lease expiry, or leases beyond their ids on keys.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -49,7 +49,7 @@ _SORTED: dict[SortTarget, Callable[[KeyValue], Any]] = {
 
 
 class Outcome(NamedTuple):
-    """What a request answers and what it changes; every event carries what it replaced."""
+    """A request's response and its events, each with its previous value."""
 
     response: Response
     events: list[Event]
@@ -70,7 +70,7 @@ def mutates(response: Response) -> bool:
 
 
 class Model:
-    """A store of one revision after the other. ``past`` gives the state at an older revision, for ranges that ask for it."""
+    """The sequential store model. ``past`` supplies older revisions for historical range requests."""
 
     def __init__(
         self,
@@ -98,7 +98,7 @@ class Model:
         return Outcome(response, self._events)
 
     def replay(self, revision: int, events: Iterable[Event]) -> None:
-        """Take over the events of ``revision``, wherever they are known from."""
+        """Apply the known events of ``revision`` directly."""
         for event in events:
             if event.type is EventType.PUT:
                 self.state[event.kv.key] = event.kv

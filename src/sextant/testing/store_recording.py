@@ -1,7 +1,7 @@
-"""A recorder around any engine: every request, answer and watch event, to be judged when the test ends.
+"""An engine wrapper that records every request, response and watch event, to verify at the end of a test.
 
-``RecordingEngine`` changes nothing of what it passes on. ``check`` validates the nine watch guarantees and the linearizability
-of what was recorded. The fixtures of the store's tests record when ``SEXTANT_VERIFY`` is "all", which it is unless set.
+``RecordingEngine`` passes everything through unchanged. ``check`` validates the nine watch guarantees and
+linearizability. The store's test fixtures record when ``SEXTANT_VERIFY`` is "all", the default.
 """
 
 import os
@@ -48,7 +48,7 @@ def is_verifying() -> bool:
 
 
 class RecordingEngine:
-    """An ``Engine`` around an engine; what is not of the interface is the inner one's."""
+    """An ``Engine`` that records calls to a wrapped engine. Other attributes are delegated to it."""
 
     def __init__(self, engine: Engine, base: Model, compact_revision: int) -> None:
         self._engine = engine
@@ -127,12 +127,12 @@ class RecordingEngine:
     # judging
 
     async def check(self) -> Verdict | None:
-        """Judge what was recorded, while the engine still runs; afterwards what no answer tells stays unknown.
+        """Verify the recorded history. Call it while the engine runs, so that unknown revisions can be read.
 
-        Returns what the history amounts to; None if parts of it were compacted before anybody could read them.
+        Returns a summary, or None if part of the history was compacted before it could be read.
 
         Raises:
-            GuaranteeError, NotLinearizableError: the engine broke a promise.
+            GuaranteeError, NotLinearizableError: the engine violated a guarantee.
 
         """
         committed, is_whole = await self._committed()
@@ -191,7 +191,7 @@ def _changes(before: Mapping[bytes, KeyValue], after: Mapping[bytes, KeyValue], 
 
 
 class RecordedWatch:
-    """A watch whose batches are noted as they are read; what is not of the interface is the inner one's."""
+    """A watch that records batches as they are read. Other attributes are delegated to the wrapped watch."""
 
     def __init__(self, recording: RecordingEngine, watch: Watch, seen: Seen) -> None:
         self._recording = recording

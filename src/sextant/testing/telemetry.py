@@ -1,4 +1,4 @@
-"""To test components of the telemetry pipeline: what they are built with, and what stands behind them.
+"""Test helpers for telemetry components: settings, sinks and sample payloads.
 
 ::
 
@@ -94,5 +94,5 @@ def spans(*names: str, **resource: str) -> Payload:
 
 
 def keep(item: Item) -> bool:
-    """Do nothing to a span, point or record: a function for the processor ``python``."""
+    """A no-op function for the ``python`` processor, which keeps every span, point or record."""
     return item is not None

@@ -1,12 +1,12 @@
-"""What every component of the telemetry pipeline must do, built in or of another package.
+"""Conformance tests for telemetry components, built-in or third-party.
 
 ::
 
     @pytest.mark.parametrize("case", cases(registry), ids=str)
     async def test_conformance(case): await case.check()
 
-A component's folder has ``testdata/config.yaml``: configurations that can be started on any machine, as in a collector's file.
-They are really started, so their addresses are those of loopback with port 0.
+A component's folder has ``testdata/config.yaml``: configurations that can be started on any machine, as in a
+collector's file. They are really started, so their addresses are those of loopback with port 0.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ from sextant.testing.telemetry import Sink, settings_for
 
 
 class SinkOutlets(Sink):
-    """What stands behind a connector under test."""
+    """The downstream pipelines of a connector under test."""
 
     pipelines = ("traces", "metrics", "logs")
 
@@ -54,10 +54,10 @@ class Case:
         return f"{self.section}/{self.id}"
 
     async def check(self, directory: Path, extensions: Mapping[str, Any] | None = None) -> None:
-        """Read the configuration, print and read it again; make, stop, start and stop the component.
+        """Round-trip the configuration, then create, stop, start and stop the component.
 
         Raises:
-            AssertionError: something differs, or is left behind.
+            AssertionError: the round trip differs, or the component leaks something.
 
         """
         # no component finds the cluster or the daemon of whoever runs the tests

@@ -131,7 +131,7 @@ def processor(
 
 
 class SinkOutlets(Sink):
-    """What follows a connector: a sink for each pipeline. What goes to all of them is kept here as well."""
+    """A connector's downstream pipelines, with one sink each. Payloads sent to all of them are also recorded here."""
 
     def __init__(self, *pipelines: str) -> None:
         super().__init__()

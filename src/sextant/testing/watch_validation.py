@@ -40,7 +40,7 @@ GUARANTEES = (
 
 
 class Violation(NamedTuple):
-    """A broken guarantee, by its name, and what shows it."""
+    """A violated watch guarantee: its name and the evidence."""
 
     guarantee: str
     evidence: str
@@ -74,10 +74,11 @@ class Committed:
 
 @dataclass(slots=True)
 class Seen:
-    """One watch and all it was told. ``compacted`` has, for each batch, the newest compaction asked for before it came.
+    """The record of one watch and all its batches.
 
-    ``opened_after`` is the newest revision known when the watch was asked for, ``opened_before`` the newest one when it was
-    open: without a start revision it may tell what came after the first, and must tell what came after the second.
+    ``compacted`` holds, for each batch, the latest compaction requested before it arrived. ``opened_after`` is the
+    latest known revision when the watch was requested, ``opened_before`` when it was open. Without a start revision,
+    the watch may deliver events after the former and must deliver those after the latter.
     """
 
     request: WatchRequest
@@ -96,7 +97,7 @@ class Seen:
 
     @property
     def complete_until(self) -> int:
-        """The newest revision up to which nothing more may come."""
+        """Return the revision up to which the watch must already have delivered everything."""
         return max((_reach(batch) for batch in self.batches), default=0)
 
 

@@ -88,7 +88,7 @@ class Workload:
         busy: dict[str, int],
         unready: Sequence[str],
     ) -> int:
-        """Pods without a usable reading count against a change: as idle on the way up, as ``busy`` on the way down."""
+        """Recompute conservatively: pods without metrics count as idle for scale-up, ``busy`` for scale-down."""
         ratio = ratio_of(values)
         assumed = busy if ratio <= 1 else dict.fromkeys((*busy, *unready), 0)
         damped = ratio_of(values | assumed)

@@ -106,7 +106,7 @@ class StatefulSetController:
                     await self._client.update(PERSISTENTVOLUMECLAIMS, {**claim, "metadata": metadata})
 
     def _has_stale_claim(self, at: Situation, number: int) -> bool:
-        """Whether a claim of this ordinal still goes with its former pod: the next pod needs a new one."""
+        """Whether a claim of this ordinal is about to be deleted with its former pod."""
         pod = {"metadata": {"name": f"{at.stateful_set['metadata']['name']}-{number}"}}
         if claims.keeps_all(at.stateful_set):
             return False

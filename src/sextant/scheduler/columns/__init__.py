@@ -1,4 +1,4 @@
-"""The cluster as arrays with one slot per node: what plug-ins read."""
+"""The scheduler cache in columnar form: NumPy arrays with one slot per node, which plug-ins read."""
 
 from sextant.scheduler.columns.sparse_sums import Numbers
 from sextant.scheduler.columns.table import FIRST_CAPACITY, PODS, Columns, CsiState, Mask, NodeSlot

@@ -1,4 +1,4 @@
-"""Labels and taints of nodes as small integers: a rule is judged once for each distinct value, not once for each node."""
+"""Dictionary-encoded node labels and taints, so that a rule is evaluated per distinct value, not per node."""
 
 from collections.abc import Callable, Iterable, Mapping
 from typing import Generic, TypeVar
@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 from sextant.apimachinery.labels import Requirement
 
 MISSING = 0
-"""The id of "this node has no such label"."""
+"""The value id of nodes that lack the label."""
 
 MAX_TABLES = 512
 
@@ -17,7 +17,7 @@ V = TypeVar("V")
 
 
 class ValueColumn(Generic[V]):
-    """One small integer for each slot: the id of its value; ids are never given away again."""
+    """A dictionary-encoded column: each node slot holds the id of its value. Ids are never reused."""
 
     __slots__ = ("_id_of", "_present", "_tables", "ids", "values")
 
@@ -58,14 +58,14 @@ class ValueColumn(Generic[V]):
         return np.bincount(self.ids[at], counts[at], len(self.values)).astype(np.float64, copy=False)
 
     def present(self, slots: NDArray[np.bool_]) -> NDArray[np.bool_]:
-        """Return for each id whether one of these slots has it. The last answer is kept."""
+        """Return, for each value id, whether any of these slots has it. The last result is cached."""
         key = slots.tobytes()
         if self._present is None or self._present[0] != key:
             self._present = key, np.bincount(self.ids[slots], minlength=len(self.values)) > 0
         return self._present[1]
 
     def judge(self, key: object, rule: Callable[[V], float]) -> NDArray[np.float64]:
-        """Return ``rule(value)`` for every slot; ``key`` names the rule, whose verdicts are kept."""
+        """Return ``rule(value)`` for every slot. Results are cached under ``key``."""
         key = key, getattr(rule, "__code__", None)  # two plug-ins may choose the same name
         table = self._tables.get(key)
         known = 0 if table is None else len(table)
@@ -82,7 +82,7 @@ LabelColumn = ValueColumn[str | None]
 
 
 def satisfying(column: LabelColumn, requirement: Requirement) -> NDArray[np.bool_]:
-    """Return which slots have a label, or lack it, as ``requirement`` wants."""
+    """Return the mask of slots whose label satisfies ``requirement``."""
     if requirement.operator in ("=", "in"):
         return column.among(requirement.values)
     if requirement.operator == "notin":

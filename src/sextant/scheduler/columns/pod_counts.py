@@ -1,7 +1,7 @@
-"""How many pods of which kind lie on each node, and what the pods there ask of others.
+"""Per-node counts of the pods that match a selector, and of the affinity terms that placed pods carry.
 
-Counts are made when first asked for and kept up to date with every pod that comes and goes, so that a filter is a few passes over
-arrays, however many pods there are.
+A count is computed on first use and then updated incrementally, so a filter takes a few array passes regardless of the
+number of pods.
 """
 
 from collections import OrderedDict
@@ -18,11 +18,11 @@ from sextant.scheduler.selectors import AffinityTerm, PodTerm
 T = TypeVar("T")
 
 MAX_QUESTIONS = 512
-"""How many counts are kept; each costs a number per node."""
+"""The maximum number of cached pod counts. Each takes one number per node."""
 
 
 class SelectorIndex(Generic[T]):
-    """Finds the selectors that match some labels without trying each: by one value that a selector demands."""
+    """Finds the selectors that match a label set, by indexing each under a label value that it requires."""
 
     def __init__(self) -> None:
         self._homes: dict[tuple[str, str] | None, dict[T, Selector]] = {}
@@ -53,7 +53,7 @@ def _demanded(selector: Selector) -> set[tuple[str, str]]:
 
 
 class Question(NamedTuple):
-    """Pods that match every part: the namespaces (None: all of them) and the selector."""
+    """A pod query: pods that match every (namespaces, selector) part. Namespaces of None means all."""
 
     parts: tuple[tuple[frozenset[str] | None, Selector], ...]
     counts_leaving: bool
@@ -68,7 +68,7 @@ class Question(NamedTuple):
 
 
 class TermKind(NamedTuple):
-    """What a pod's affinity asks: near or away from others, as a demand or as a wish."""
+    """The kind of a pod affinity term: affinity or anti-affinity, required or preferred."""
 
     is_near: bool
     is_required: bool
@@ -80,7 +80,7 @@ class _Carried(NamedTuple):
 
 
 class Census:
-    """Follows the pods of ``Columns``, which tells it of each that is counted or no longer counted."""
+    """Incremental per-node pod counts. ``Columns`` notifies it of every added and removed pod."""
 
     def __init__(self, capacity: int) -> None:
         self._capacity = capacity
@@ -90,14 +90,14 @@ class Census:
         self._labelled: dict[tuple[str, str], set[str]] = {}
         self._owners = Tally(capacity)
         self.terms_version = 0
-        """Rises when a pod brings an affinity term that no other has."""
+        """Incremented when a pod adds an affinity term that no other pod has."""
         self._carried: SelectorIndex[_Carried] = SelectorIndex()
 
     def __len__(self) -> int:
         return len(self._pods)
 
     def fork(self) -> "Census":
-        """Return a census of the same pods that counts anew what it is asked."""
+        """Return a copy with the same pods and no cached counts."""
         twin = Census(self._capacity)
         for pod, slot in self._pods.values():
             twin.add(pod, slot)
@@ -121,7 +121,7 @@ class Census:
         self._count(pod, slot, 1)
 
     def refresh(self, pod: PodInfo) -> int:
-        """Replace a pod by one that counts alike; return its slot."""
+        """Replace a pod with a new version that does not affect any count; return its slot."""
         slot = self._pods[pod.uid][1]
         self._pods[pod.uid] = (pod, slot)
         return slot
@@ -147,7 +147,7 @@ class Census:
                 self._carried.discard(carried.term.pods.selector, carried)
 
     def per_node(self, question: Question) -> Numbers:
-        """Return how many pods on each node the question means. Not to be changed."""
+        """Return the number of matching pods on each node. Do not modify the result."""
         counts = self._answers.get(question)
         if counts is not None:
             self._answers.move_to_end(question)
@@ -168,7 +168,7 @@ class Census:
     def terms_about(
         self, pod: PodInfo, namespace_labels: Mapping[str, str]
     ) -> Iterator[tuple[TermKind, AffinityTerm, Numbers]]:
-        """Yield what pods on nodes ask about pods like ``pod``, with how many of them ask it on which slots."""
+        """Yield the affinity terms of placed pods that match ``pod``, each with its per-node count."""
         for carried in self._carried.matching(pod.labels):
             if carried.term.pods.matches(pod.namespace, namespace_labels, pod.labels):
                 yield carried.kind, carried.term, self._owners.per_node(carried)
@@ -188,7 +188,7 @@ def _carried_by(pod: PodInfo) -> Iterable[_Carried]:
 
 
 def question_of(term: PodTerm, namespaces_like: "NamespaceFinder") -> tuple[frozenset[str] | None, Selector]:
-    """Return the part of a ``Question`` for a term of a pod that is being placed."""
+    """Return the (namespaces, selector) query part for an affinity term of the incoming pod."""
     if term.other_namespaces.empty:
         return None, term.selector
     if term.other_namespaces.nothing:
@@ -197,7 +197,7 @@ def question_of(term: PodTerm, namespaces_like: "NamespaceFinder") -> tuple[froz
 
 
 class NamespaceFinder:
-    """The namespaces of the cluster by their labels."""
+    """Finds namespaces by label selector."""
 
     def __init__(self) -> None:
         self._labels: dict[str, Mapping[str, str]] = {}
@@ -205,7 +205,7 @@ class NamespaceFinder:
         self.version = 0
 
     def set(self, name: str, labels: Mapping[str, str] | None) -> None:
-        """Take in a namespace's labels; None: it is gone."""
+        """Update a namespace's labels; None removes the namespace."""
         if labels is None:
             self._labels.pop(name, None)
         else:

@@ -1,4 +1,4 @@
-"""Sums per slot under many keys, most of which occur on few nodes: host ports, images, volumes, affinity terms."""
+"""Sparse per-node sums by key, for host ports, images, volumes and affinity terms."""
 
 from collections.abc import Hashable, Mapping
 
@@ -8,7 +8,7 @@ from numpy.typing import NDArray
 Numbers = NDArray[np.float64]
 
 DENSE_FROM = 32
-"""A key that occurs on this many slots keeps its array once it was asked for."""
+"""A key present on at least this many slots keeps its dense array once it has been requested."""
 
 
 class Tally:
@@ -40,7 +40,7 @@ class Tally:
         return self._sparse.get(key, {})
 
     def per_node(self, key: Hashable) -> Numbers:
-        """The sum of every slot. Not to be changed."""
+        """Return the key's sum for every slot. Do not modify the result."""
         dense = self._dense.get(key)
         if dense is None:
             sums = self.slots(key)

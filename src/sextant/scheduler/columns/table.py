@@ -1,6 +1,6 @@
-"""The cluster as columns: one stable slot per node, one array per resource, labels and taints as small integers.
+"""The node table: a stable slot per node, an array per resource, and dictionary-encoded labels and taints.
 
-Promises: a slot never moves while its node lives; freed slots are used again; a fork shares nothing mutable with its origin.
+A node keeps its slot for life, and freed slots are reused. A fork shares no mutable state with its origin.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -27,7 +27,7 @@ Mask = NDArray[np.bool_]
 FIRST_CAPACITY = 16
 PODS = "pods"
 MAX_CHARGE = 1 << 50
-"""More than any node has. A larger request would round the other pods' away in the sum, for good."""
+"""The cap on one request, above any node's capacity. A larger one would erase others from the float sum."""
 MAX_GROWTH = 256
 MAX_MASKS = 2048
 MAX_JOURNAL = 4096
@@ -45,7 +45,7 @@ NO_CSI = CsiState()
 
 @dataclass(slots=True)
 class NodeSlot:
-    """What does not fit a column: the node's own document parts, the pods there and the ports in use."""
+    """A node's non-columnar state: parts of its object, its pods and its used ports."""
 
     name: str
     labels: Mapping[str, str]
@@ -53,7 +53,7 @@ class NodeSlot:
     unschedulable: bool
     ports: list[HostPort] = field(default_factory=list)
     images: Mapping[str, int] = field(default_factory=dict)
-    """Their sizes by name."""
+    """Image sizes by name."""
     csi: CsiState = NO_CSI
     fields: JSONMapping = field(default_factory=dict)
     """The values of the paths that plug-ins name in ``node_fields``."""
@@ -61,7 +61,7 @@ class NodeSlot:
 
 
 class Columns:
-    """Nodes and the pods counted against them."""
+    """The scheduler's view of all nodes and of the pods assigned to them, in columnar form."""
 
     def __init__(self, node_fields: Sequence[str] = ()) -> None:
         self.capacity = FIRST_CAPACITY
@@ -78,13 +78,16 @@ class Columns:
         self.volume_limits: ValueColumn[tuple[tuple[str, float], ...]] = ValueColumn(FIRST_CAPACITY, ())
         self.lowest_priority: Numbers = np.full(FIRST_CAPACITY, np.inf)
         self.images = Tally(FIRST_CAPACITY)
-        """Bytes by image name."""
+        """Image size in bytes per node, by image name."""
         self.held = Tally(FIRST_CAPACITY)
-        """Users by ``HostPort``, ``("port", protocol, port)``, ``("claim", namespace, name)``, ``("group", key)``,
-        ``Disk`` and ``CsiVolume``; distinct volumes by ``("driver", name)``."""
+        """Per-node usage counts of exclusive resources.
+
+        The keys ``HostPort``, ``("port", protocol, port)``, ``("claim", namespace, name)``, ``("group", key)``,
+        ``Disk`` and ``CsiVolume`` count pods; ``("driver", name)`` counts distinct volumes.
+        """
         self.census = Census(FIRST_CAPACITY)
         self.revision = 0
-        """Counts the pods that came and went."""
+        """Incremented whenever a pod is added or removed."""
         self._node_fields = node_fields
         self._node_version = 0
         self._journal: list[int] = []
@@ -100,16 +103,16 @@ class Columns:
 
     @property
     def version(self) -> int:
-        """Rises when a node or a namespace changes, or a new affinity term appears: kept verdicts are void then."""
+        """Increases when a node or namespace changes or a new affinity term appears, invalidating cached results."""
         return self._node_version + self.namespaces.version + self.census.terms_version
 
     def changed_since(self, revision: int) -> list[int] | None:
-        """The slots on which pods came or went after ``revision``; None if that is too long ago."""
+        """Return the slots whose pods changed after ``revision``, or None if that is no longer known."""
         start = len(self._journal) - (self.revision - revision)
         return None if start < 0 else self._journal[start:]
 
     def fork(self) -> "Columns":
-        """A copy to try things on."""
+        """Return an independent copy, for simulations."""
         twin = Columns(self._node_fields)
         twin.capacity, twin.slot_of, twin.namespaces = self.capacity, dict(self.slot_of), deepcopy(self.namespaces)
         for name in ("live", "cordoned", "lowest_priority", "allocatable", "requested", "nonzero"):
@@ -129,7 +132,7 @@ class Columns:
         return slot
 
     def set_node(self, node: JSONMapping, csi: CsiState = NO_CSI) -> None:
-        """Add a node or take over its new state; pods already bound to it are counted."""
+        """Add or update a node, accounting for pods already bound to it."""
         name, status = node["metadata"]["name"], node.get("status") or {}
         index = self.slot_of.get(name)
         if index is None:
@@ -196,7 +199,7 @@ class Columns:
         return self._fields[path]
 
     def matching(self, terms: tuple[NodeTerm, ...] | None) -> Mask:
-        """The nodes that at least one term matches, all for None. Kept until a node changes; not to be changed."""
+        """Return the cached mask of nodes that match any term; None matches all. Do not modify the result."""
         if terms is None:
             return self.live
         mask = self._masks.get(terms)
@@ -225,7 +228,7 @@ class Columns:
 
     # ------------------------------------------------------------------------------------------------------------- pods
     def add_pod(self, pod: PodInfo, node: str) -> None:
-        """Count ``pod`` against ``node``: bound, or assumed before its binding is written. Safe twice."""
+        """Add a bound or assumed pod to a node. Idempotent."""
         self.remove_pod(pod.uid)
         index = self.slot_of.get(node)
         if index is None:
@@ -234,7 +237,7 @@ class Columns:
         self._count(pod, index)
 
     def refresh_pod(self, pod: PodInfo) -> None:
-        """Take over the new state of a counted pod whose ``footprint`` is the same."""
+        """Update an added pod whose ``footprint`` has not changed."""
         self.node(self.census.refresh(pod)).pods[pod.uid] = pod
 
     def remove_pod(self, uid: str) -> None:
@@ -256,7 +259,7 @@ class Columns:
 
     @contextmanager
     def trying(self, added: Iterable[tuple[PodInfo, str]] = (), removed: Iterable[PodInfo] = ()) -> Iterator[None]:
-        """Inside the block, which must not await, some pods are on nodes and others are gone."""
+        """Temporarily add and remove pods for the duration of the block, which must not await."""
         guests = [(pod, node) for pod, node in added if self.pod(pod.uid) is None]
         absent = [entry for pod in removed if (entry := self.census.find(pod.uid))]
         for pod, _ in absent:
@@ -272,7 +275,7 @@ class Columns:
                 self.add_pod(pod, self.node(index).name)
 
     def pod(self, uid: str) -> PodInfo | None:
-        """The pod as it is counted, if it is."""
+        """Return an added pod by UID, or None."""
         entry = self.census.find(uid)
         return None if entry is None else entry[0]
 

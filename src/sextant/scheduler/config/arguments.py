@@ -10,7 +10,7 @@ Percent = Annotated[int, Meta(ge=0, le=100)]
 
 
 class Section(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
-    """A part of the file; unknown fields are errors, as for kube-scheduler."""
+    """Base class of configuration sections. As in kube-scheduler, unknown fields are errors."""
 
 
 class ResourceWeight(Section, frozen=True):

@@ -157,7 +157,7 @@ class KubeSchedulerConfiguration(Section, frozen=True):
 
 
 def parse_configuration(document: JSONMapping) -> KubeSchedulerConfiguration:
-    """Raises ``ConfigError``, which names the place."""
+    """Parse a KubeSchedulerConfiguration. Raises ``ConfigError`` with the path of an invalid field."""
     try:
         return msgspec.convert(_without_nulls(document), KubeSchedulerConfiguration)
     except msgspec.ValidationError as error:
@@ -176,7 +176,7 @@ def read_configuration(path: Path | None) -> KubeSchedulerConfiguration:
 
 
 def _without_nulls(value: Any) -> Any:
-    """An empty section means its defaults."""
+    """Drop null values, so that an empty section gets its defaults."""
     if isinstance(value, dict):
         return {key: _without_nulls(one) for key, one in value.items() if one is not None}
     return [_without_nulls(element) for element in value] if isinstance(value, list) else value

@@ -1,4 +1,4 @@
-"""What the scheduler component is started with."""
+"""Settings of the scheduler component."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -12,12 +12,12 @@ from sextant.scheduler.podinfo import DEFAULT_NAME
 @dataclass(frozen=True, slots=True)
 class SchedulerConfig:
     name: str = DEFAULT_NAME
-    """The ``schedulerName`` that it serves where ``configuration`` has no profiles."""
+    """The ``schedulerName`` to serve if ``configuration`` has no profiles."""
     concurrent_binds: int = 64
     seed: int | None = None
-    """Makes ties reproducible."""
+    """Random seed that makes tie-breaking reproducible."""
     configuration: KubeSchedulerConfiguration = field(default_factory=KubeSchedulerConfiguration)
     plugins: Sequence[Factory[Any, Any]] = ()
     """Factories of kind ``scheduler_plugin`` besides the installed ones."""
     leader_elect: bool = False
-    """Work only while holding the lease that ``configuration`` names."""
+    """Whether to schedule only while holding the leader lease named in ``configuration``."""

@@ -1,1 +1,1 @@
-"""Questions to the scheduler: why a pod is where it is, and what would happen if the cluster changed."""
+"""Scheduling diagnostics: explanations of pod placement, and what-if simulations."""

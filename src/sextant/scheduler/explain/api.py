@@ -1,4 +1,4 @@
-"""The running scheduler as an API group: its profiles, each with a subresource that explains a pod."""
+"""An API group that exposes the scheduler's profiles, each with a subresource that explains a pod."""
 
 from collections.abc import Callable, Mapping
 
@@ -14,7 +14,7 @@ from sextant.scheduler.thirdparty import PluginError
 
 
 class SchedulerProfile(Object):
-    """The plug-ins that a schedulerName stands for: filters in order, scores with their weights."""
+    """The plug-ins of one schedulerName: the filters in order, and the scores with their weights."""
 
     filters: list[str]
     scores: dict[str, int]

@@ -1,4 +1,4 @@
-"""A private copy of a cluster's state, read once through the API, on which anything may be tried."""
+"""A private snapshot of a cluster, read once through the API, for simulations."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -32,15 +32,15 @@ class Picture:
         self.placer.nominations.remove(uid, node)
 
     def happened(self, change: Change) -> None:
-        """No pod is tried again."""
+        """Do nothing: a simulation has no queue to wake."""
 
     def group_changed(self, key: str) -> None:
-        """No pod is tried again."""
+        """Do nothing: a simulation has no queue to wake."""
 
 
 @asynccontextmanager
 async def picture_of(client: RestClient, config: SchedulerConfig | None = None) -> AsyncIterator[Picture]:
-    """Read the cluster. The picture does not follow it afterwards."""
+    """Take a snapshot of the cluster. It is not updated afterwards."""
     for resource in (NODES, PODS):
         await client.list(resource, limit=1)  # informers would try a refusing or absent server again and again
     picture = Picture(client, config or SchedulerConfig())

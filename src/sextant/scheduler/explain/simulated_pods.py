@@ -1,4 +1,4 @@
-"""The pods that manifests would make, as controllers and admission would make them."""
+"""Simulates the pods that controllers and admission would create from manifests."""
 
 import math
 import uuid
@@ -90,7 +90,7 @@ class Rehearsal:
         }
 
     async def _admitted(self, resource: ResourceType, document: JSONObject) -> JSONObject:
-        """The dry run has another name, as the object may exist, and the default namespace if its own does not."""
+        """Dry-run an object under another name, since it may exist; use the default namespace if its own is missing."""
         meta = self._located(resource, document)["metadata"]
         trial = {
             "generateName": f"{meta['name'][:40].rstrip('.')}-",
@@ -149,7 +149,7 @@ class Rehearsal:
         return model
 
     def _instances(self, kind: str, spec: JSONObject, model: PodInfo) -> list[tuple[str, str]]:
-        """For each pod the end of its name, and its node where that is fixed."""
+        """Return each pod's name suffix, and its node if that is predetermined."""
         columns = self._snapshot.columns
         if kind == "Pod":
             return [("", model.node_name)]

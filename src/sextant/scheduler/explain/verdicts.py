@@ -1,4 +1,4 @@
-"""Why a pod went where it is, or why it goes nowhere."""
+"""Explains why a pod was placed on its node, or why it is unschedulable."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
@@ -15,13 +15,13 @@ from sextant.scheduler.podinfo import PodInfo
 
 @dataclass(slots=True)
 class NodeVerdict:
-    """What the plug-ins say of one node: who refused it and why, or what each gave it."""
+    """The plug-ins' results for one node: the rejecting filter and its reasons, or the scores."""
 
     node: str
     refused_by: str = ""
     reason: str = ""
     scores: dict[str, int] = field(default_factory=dict)
-    """Weighted, by plug-in."""
+    """Weighted scores by plug-in."""
 
     @property
     def total(self) -> int:
@@ -31,7 +31,7 @@ class NodeVerdict:
 @dataclass(slots=True)
 class Explanation:
     node: str
-    """Where the pod is, if anywhere."""
+    """The pod's current node, or "" if it has none."""
     summary: str
     verdicts: list[NodeVerdict]
 
@@ -56,7 +56,7 @@ def judge(
 
 
 async def explain(document: JSONObject, placer: Placer) -> Explanation:
-    """Judge a pod as if it were placed now, with all others where they are."""
+    """Filter and score all nodes for a pod as if it were scheduled now, with all other pods in place."""
     node, columns = document["spec"].get("nodeName", ""), placer.snapshot.columns
     pod = replace(PodInfo.of(document, placer.snapshot.pod_fields), node_name="")
     profile = placer.profiles.get(pod.scheduler)

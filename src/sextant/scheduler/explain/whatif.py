@@ -1,4 +1,4 @@
-"""What would happen if nodes went or came, or manifests were applied. Each question changes the picture that it is given."""
+"""What-if simulations: draining nodes, adding nodes and applying manifests. Each modifies the given snapshot."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -17,12 +17,12 @@ from sextant.scheduler.profiles import PREEMPTION
 
 
 class WhatIfError(SextantError):
-    """The question cannot be asked of this cluster."""
+    """The simulation cannot be run on this cluster."""
 
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """Where a pod would go; ``target`` is empty where it would find no node, for ``reason``."""
+    """A pod's simulated placement. If it is unschedulable, ``target`` is empty and ``reason`` says why."""
 
     pod: PodInfo
     source: str

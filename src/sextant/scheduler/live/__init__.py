@@ -1,1 +1,1 @@
-"""The scheduler on a running cluster: caches in, attempts, bindings and reports out."""
+"""The running scheduler: informer caches, scheduling attempts, bindings and status updates."""

@@ -1,4 +1,4 @@
-"""What the scheduler writes to the API: bindings, reasons for waiting, evictions of less important pods."""
+"""The scheduler's API writes: bindings, scheduling conditions and the deletion of preemption victims."""
 
 import asyncio
 from collections.abc import Iterable
@@ -26,7 +26,7 @@ GROUP_SCHEDULED = "PodGroupInitiallyScheduled"
 
 
 class Report(NamedTuple):
-    """Why a pod or a PodGroup waits, or that it no longer does."""
+    """A scheduling condition of a pod or PodGroup: why it is pending, or that it no longer is."""
 
     reason: str
     message: str
@@ -76,19 +76,19 @@ class Writer:
                 return str(found["spec"].get("nodeName", "")) if found["metadata"]["uid"] == pod.uid else ""
 
     def explain(self, pod: PodInfo, document: JSONObject, report: Report) -> None:
-        """Tell why a pod waits: a FailedScheduling event and the PodScheduled condition."""
+        """Report an unschedulable pod with a FailedScheduling event and the PodScheduled condition."""
         self._events[pod.scheduler].warning(_reference(pod), "FailedScheduling", report.message)
         self.report(PODS, document, report)
 
     def report(self, resource: ResourceType, document: JSONObject, report: Report) -> None:
-        """Write a condition soon. Of several reports that wait for their turn, only the last is written."""
+        """Queue a condition update. Of several queued updates of an object, only the last is written."""
         uid = document["metadata"]["uid"]
         if uid not in self._reports:
             self._tasks.spawn(self._keep_reporting(resource, document), name="report")
         self._reports[uid] = report
 
     async def _keep_reporting(self, resource: ResourceType, document: JSONObject) -> None:
-        """Writes are conditional, so that a late report never marks a bound pod as unschedulable."""
+        """Write queued conditions with preconditions, so that a late one never marks a bound pod unschedulable."""
         uid, (namespace, name) = document["metadata"]["uid"], split_key(key_of(document))
         written, conflicts = None, 0
         try:
@@ -113,7 +113,7 @@ class Writer:
             del self._reports[uid]
 
     def _news(self, resource: ResourceType, document: JSONObject, report: Report) -> JSONObject:
-        """The part of the status that the report changes. What has been scheduled stays so."""
+        """Return the status changes for a report. A scheduled object never reverts to unscheduled."""
         kind, status = "PodScheduled" if resource is PODS else GROUP_SCHEDULED, document.get("status") or {}
         old: JSONObject = next(
             (condition for condition in status.get("conditions") or () if condition["type"] == kind), {}
@@ -130,7 +130,7 @@ class Writer:
         return {"conditions": [condition], **nomination}
 
     async def evict(self, victim: PodInfo, preemptor: PodInfo, node: str) -> None:
-        """Delete a pod, which says first, in its conditions, that it was preempted."""
+        """Mark a victim as preempted in its conditions, then delete it."""
         text = f"{preemptor.scheduler}: preempting to accommodate a higher priority pod"
         condition = self._condition("DisruptionTarget", "True", "PreemptionByScheduler", text)
         try:

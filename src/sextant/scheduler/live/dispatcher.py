@@ -34,7 +34,7 @@ from sextant.scheduler.thirdparty import PluginError
 from sextant.scheduler.volumes.binding import VolumeBinder, VolumeError
 
 TURN_SECONDS = 0.005
-"""For how long attempts follow each other before other tasks run."""
+"""How long scheduling attempts may run back to back before yielding to the event loop."""
 FREE_ATTEMPTS = 3
 
 
@@ -60,7 +60,7 @@ class Dispatcher:
         self._assumed: set[str] = set()
         self._preparing: dict[str, asyncio.Timeout] = {}
         self._doomed: set[str] = set()
-        """Victims, from the decision until they are gone; the cache shows their deletion only later."""
+        """Preemption victims that are not yet gone from the cache."""
 
     async def start(self) -> None:
         self._tasks.spawn(self._snapshot.informers.run(), name="informers")
@@ -255,7 +255,7 @@ class Dispatcher:
             self._preempt(pod, victims)
 
     def _give_up_room(self, group: str) -> None:
-        """Members are woken, so that their status shows it."""
+        """Clear a group's nominations and requeue its members, so that their status is updated."""
         if not self._nominations.by_node:
             return
         for member in self._queue.members(group):
@@ -264,7 +264,7 @@ class Dispatcher:
                 self._wake_pod(member.pod)
 
     def _preempt(self, pod: PodInfo, victims: Victims) -> None:
-        """Keep the room for ``pod``; less important pods that waited for the same node have to look again."""
+        """Nominate ``pod`` and preempt its victims. Lower-priority pods nominated for the node are requeued."""
         for other in self._nominations.outranked_by(pod, victims.node):
             self._nominations.remove(other.uid)
             self._wake_pod(other)

@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 
 class ExtenderError(SextantError):
-    """An extender did not answer, answered nonsense, or reported an error."""
+    """An extender was unreachable, or returned an invalid response or an error."""
 
 
 class Refusal(NamedTuple):
@@ -136,7 +136,7 @@ class Extender:
 
 
 def _folded(fields: JSONMapping) -> JSONObject:
-    """Go reads the names of fields in any case, and extenders rely on it."""
+    """Normalize the case of field names. Go decodes them case-insensitively, and extenders rely on that."""
     return {key.lower(): value for key, value in fields.items()}
 
 
@@ -148,7 +148,7 @@ def _result(answer: Any) -> JSONObject:
 
 
 class Answer(Plugin):
-    """What an extender said about one pod, as a plug-in. It knows nodes by name, as slots may have changed meanwhile."""
+    """Wraps an extender's results for one pod as a plug-in. Nodes are keyed by name, since slots may have changed."""
 
     def __init__(self, name: str, asked: Collection[str]) -> None:
         self.name, self._asked = name, asked

@@ -1,4 +1,4 @@
-"""The room that preemption has made, kept for the pods that it was made for."""
+"""Nominated nodes: the resources freed by preemption, reserved for the preempting pods."""
 
 from collections.abc import Callable
 
@@ -7,7 +7,7 @@ from sextant.scheduler.podinfo import PodInfo
 
 
 class Nominations:
-    """``released`` is told of room that is no longer kept."""
+    """Tracks nominated pods. ``released`` is called when a nomination is removed."""
 
     def __init__(self, released: Callable[[Change], None]) -> None:
         self.by_node: dict[str, dict[str, PodInfo]] = {}

@@ -1,6 +1,6 @@
-"""Choosing nodes and victims with a pod's profile and the extenders. It writes nothing to the API.
+"""Selects nodes and preemption victims using a pod's profile and the extenders, without API writes.
 
-Only a call to an extender suspends; the columns may have changed after it.
+It suspends only to call an extender; the columns may change during that call.
 """
 
 import logging
@@ -137,7 +137,7 @@ class Placer:
         return await ask(extenders, self.snapshot.document(pod), nodes)
 
     async def victims(self, pod: PodInfo, decision: Decision) -> Outcome:
-        """Whom to preempt for a pod that failed with ``decision``."""
+        """Find preemption victims for a pod that failed with ``decision``."""
         outcome = self._preempt(pod, decision)
         for extender in self.extenders:
             if outcome.candidates and extender.config.preempt_verb and extender.is_interested(pod):
@@ -153,7 +153,7 @@ class Placer:
         return outcome
 
     def gang_victims(self, pods: Sequence[PodInfo], group: PodGroup) -> list[tuple[PodInfo, Victims]]:
-        """Whom to preempt so that a gang reaches its minimum. Extenders cannot be asked about a state that is only tried."""
+        """Find preemption victims so that a gang reaches its minimum. Extenders are not consulted for this."""
         if any(extender.is_interested(pod) for extender in self.extenders for pod in pods):
             return []
         needed = group.min_count - placed_count(pods[0].group, self._columns)

@@ -1,4 +1,4 @@
-"""The scheduler's picture of the cluster: columns kept current by informers, and what completes a pod before it is placed."""
+"""The scheduler cache: columns kept current by informers, plus pods' volume and spreading data."""
 
 import math
 from collections.abc import Callable, Iterator, Sequence
@@ -48,23 +48,23 @@ SPREAD_OWNERS = {
 }
 
 Follower = Callable[[JSONObject | None, JSONObject | None], None]
-"""Is told an object's old and new state; None where there is none."""
+"""A callback with an object's old and new state; either may be None."""
 
 
 class Listener(Protocol):
     def happened(self, change: Change) -> None: ...
 
     def waits(self, pod: PodInfo) -> None:
-        """A pod without a node appeared or changed."""
+        """Called when an unscheduled pod is added or updated."""
 
     def settled(self, uid: str, node: str) -> None:
-        """A pod is bound; without ``node`` it is gone."""
+        """Called when a pod is bound, or, with no ``node``, deleted."""
 
     def group_changed(self, key: str) -> None: ...
 
 
 class Snapshot:
-    """Objects are trimmed to what ``plugins`` read, unless they are needed ``whole``."""
+    """The scheduler cache. Objects are trimmed to the fields that ``plugins`` read, unless ``whole`` is set."""
 
     def __init__(self, client: RestClient, listener: Listener, plugins: Sequence[Plugin], *, whole: bool) -> None:
         self._listener = listener
@@ -93,7 +93,7 @@ class Snapshot:
         self._attachments.add_index("node", lambda one: [one["spec"]["nodeName"]])
 
     async def fill(self) -> None:
-        """Return when the columns show the cluster; ``informers`` must be running. What pods refer to is read first."""
+        """Wait until the cache has synced, loading pods last. ``informers`` must be running."""
         followers: dict[ResourceType, Follower] = {
             NAMESPACES: self._namespace,
             NODES: self._node,
@@ -119,14 +119,14 @@ class Snapshot:
         return {"metadata": {"namespace": pod.namespace, "name": pod.name, "uid": pod.uid}, "spec": {}}
 
     def complete(self, pod: PodInfo) -> PodInfo:
-        """Add what the cluster knows of a pod now: where its volumes are, and among which pods it is spread by default."""
+        """Return the pod with its current volume constraints and default topology spread selector."""
         if pod.claims:
             pod = self.storage.complete(pod)
         siblings = () if pod.spread else self._siblings(pod)
         return replace(pod, siblings=Selector(siblings)) if siblings else pod
 
     def assume(self, pod: PodInfo, node: str) -> None:
-        """Count a pod, and set its volumes aside, before it is bound."""
+        """Assume a pod on a node and reserve its volumes, before it is bound."""
         if pod.volumes.unbound:
             chosen = volumes_on(node, pod, self.columns).items()
             self.storage.promises[pod.uid] = {
@@ -155,7 +155,7 @@ class Snapshot:
             )
 
     def _siblings(self, pod: PodInfo) -> tuple[Requirement, ...]:
-        """Return what the services of a pod and its controller select, together."""
+        """Return the combined selector of a pod's Services and controller, for default spreading."""
         wanted: dict[str, str] = {}
         for key, value in pod.labels.items():
             for service in self.services.by_index("selects", f"{pod.namespace}/{key}={value}"):
@@ -255,7 +255,7 @@ def _handler(follower: Follower) -> EventHandler:
 
 
 async def _is_served(client: RestClient, resource: ResourceType) -> bool:
-    """A kube-apiserver on which a resource is switched off also withholds the permission to read it."""
+    """Whether a resource is served. For a disabled one, kube-apiserver may respond Forbidden."""
     try:
         await client.list(resource, limit=1)
     except StatusError as error:

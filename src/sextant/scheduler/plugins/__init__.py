@@ -47,7 +47,7 @@ BUILT_IN: Mapping[type[Plugin], type[Section] | None] = {
     ImageLocality: None,
     NodeDeclaredFeatures: None,
 }
-"""In upstream's order, with the type of their arguments."""
+"""The built-in plug-ins in upstream's order, each with the type of its arguments."""
 
 
 def default_filters() -> Sequence[Plugin]:

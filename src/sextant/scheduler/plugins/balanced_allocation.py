@@ -1,4 +1,4 @@
-"""NodeResourcesBalancedAllocation: prefer nodes that the pod makes more even in the use of their resources, not less."""
+"""NodeResourcesBalancedAllocation: prefers nodes whose resource utilization the pod makes more balanced."""
 
 from collections.abc import Sequence
 

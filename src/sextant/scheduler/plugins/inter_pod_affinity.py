@@ -1,6 +1,7 @@
-"""InterPodAffinity: near some pods and away from others, whichever of them came first.
+"""InterPodAffinity: pod affinity and anti-affinity, in both directions.
 
-Required terms filter: those of the pod, and the anti-affinity of pods that are there already. Preferred terms of both sides score.
+The filter checks the pod's required terms and the required anti-affinity of existing pods. The score uses the preferred
+terms of both.
 """
 
 from collections.abc import Iterator, Sequence
@@ -53,7 +54,7 @@ class InterPodAffinity(Plugin):
         )
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
-        """The sum of all wishes for a node, scaled between the worst and the best feasible one."""
+        """Return each node's sum of preferred term weights, normalized between the worst and best feasible node."""
         wishes = np.zeros(columns.capacity)
         for weight, key, counts in self._wishes(pod, columns):
             wishes += weight * _spread_out(counts, key, columns)
@@ -110,7 +111,7 @@ def _far_from_friends(pod: PodInfo, columns: Columns) -> Mask:
 
 
 def _matching(terms: Sequence[AffinityTerm], columns: Columns) -> Numbers:
-    """Return how many pods on each node match all ``terms``."""
+    """Return the number of pods on each node that match all ``terms``."""
     parts = tuple(question_of(term.pods, columns.namespaces) for term in terms)
     return columns.census.per_node(Question(parts, counts_leaving=True))
 

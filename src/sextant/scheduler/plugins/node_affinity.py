@@ -50,7 +50,7 @@ class NodeAffinity(Plugin):
 
 
 def eligible(pod: PodInfo, columns: Columns) -> Mask:
-    """Return the nodes that the pod's selector and required terms allow. Not to be changed."""
+    """Return the mask of nodes that the pod's node selector and required terms allow. Do not modify it."""
     mask = columns.matching(node_terms(pod.node_affinity.get(REQUIRED)))
     if pod.node_selector:
         wanted = tuple(Requirement(key, "=", (value,)) for key, value in pod.node_selector.items())

@@ -29,7 +29,7 @@ class NodeResourcesFit(Plugin):
         self._shape = shape_table(strategy.requested_to_capacity_ratio.shape) if is_shaped else None
 
     def needs(self, pod: PodInfo) -> dict[str, int]:
-        """What must be free on a node."""
+        """Return the resources that must be free on a node for the pod to fit."""
         return {PODS: 1} | {name: value for name, value in pod.requests.items() if value and not self._ignores(name)}
 
     def _ignores(self, resource: str) -> bool:
@@ -69,7 +69,7 @@ class NodeResourcesFit(Plugin):
         )
 
     def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
-        """Only if the pod fits that node now, or might after preemption."""
+        """Retry only if the pod now fits the changed node, or might after preemption."""
         slot = columns.slot_of.get(change.node)
         if slot is None:
             return False
@@ -108,7 +108,7 @@ class NodeResourcesFit(Plugin):
         return total // (weights or 1.0)
 
     def _of_resource(self, used: Numbers, allocatable: Numbers) -> tuple[Numbers, Mask]:
-        """The scores, and where they count for the mean."""
+        """Return one resource's scores, and the mask of nodes where they count towards the mean."""
         if self._shape is not None:
             scores = self._shape[utilization(used, allocatable).astype(np.intp)] * (allocatable > 0)
             return scores, scores > 0

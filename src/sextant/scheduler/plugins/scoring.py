@@ -25,7 +25,7 @@ def utilization(used: Numbers, capacity: Numbers) -> Numbers:
 
 
 def shape_table(shape: Sequence[ShapePoint]) -> Numbers:
-    """The score for each utilization of 0..100 by a broken line whose points score 0..10."""
+    """Return the score for each utilization from 0 to 100, interpolated linearly from points that score 0 to 10."""
     table = np.full(101, shape[0].score * 10.0)
     for left, right in itertools.pairwise(shape):
         run = right.utilization - left.utilization

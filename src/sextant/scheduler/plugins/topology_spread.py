@@ -1,6 +1,7 @@
-"""PodTopologySpread: pods of one kind lie evenly over zones, nodes or whatever a label names.
+"""PodTopologySpread: spreads matching pods evenly across topology domains such as zones or nodes.
 
-Hard constraints filter, soft ones score. A pod without constraints of its own is spread with those of its service and its controller.
+Hard constraints filter and soft ones score. A pod without constraints is spread among the pods of its Services and
+controller.
 """
 
 import math
@@ -78,7 +79,7 @@ class TopologySpread(Plugin):
         return Scope.CLUSTER if self._constraints(pod, hard=False) else Scope.NONE
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
-        """The fewer pods of the kind lie in a node's domains the higher, scaled so that the emptiest has 100."""
+        """Score nodes higher the fewer matching pods their domains have; the emptiest gets 100."""
         constraints = self._constraints(pod, hard=False)
         if not constraints:
             return np.zeros(columns.capacity)

@@ -81,14 +81,14 @@ def volumes_on(node: str, pod: PodInfo, columns: Columns) -> dict[str, str]:
 
 
 def _match(pod: PodInfo, columns: Columns) -> list[tuple[UnboundClaim, NDArray[np.intp]]]:
-    """On every node each claim, the smallest first, takes the smallest volume that is left."""
+    """Match claims to volumes on every node: smallest claim first, each taking the smallest remaining volume."""
     taken: dict[str, list[int]] = {}
     claims = sorted(pod.volumes.unbound, key=lambda claim: claim.size)
     return [(claim, _first_offer(claim.volumes, columns, taken)) for claim in claims]
 
 
 def _first_offer(offers: Sequence[Offer], columns: Columns, taken: dict[str, list[int]]) -> NDArray[np.intp]:
-    """The index of the first offer that each node reaches; ``taken`` has, and gets, the slots where an offer is used up."""
+    """Return the index of the first offer accessible from each node. ``taken`` tracks where an offer is used up."""
     chosen = np.full(columns.capacity, NO_OFFER, dtype=np.intp)
     unserved = columns.live.copy()
     for number, offer in enumerate(offers):
@@ -103,5 +103,5 @@ def _first_offer(offers: Sequence[Offer], columns: Columns, taken: dict[str, lis
 
 
 def _sizes(offers: Sequence[Offer]) -> Numbers:
-    """By index; the last, for ``NO_OFFER``, is 0."""
+    """Return the offers' sizes by index, with a final 0 for ``NO_OFFER``."""
     return np.array([*(offer.size for offer in offers), 0], dtype=np.float64)

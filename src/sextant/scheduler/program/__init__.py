@@ -1,1 +1,1 @@
-"""The scheduler in kube-scheduler's place: its flags and its secure port."""
+"""A drop-in replacement for kube-scheduler, with its flags and secure port."""

@@ -1,4 +1,4 @@
-"""The program ``kube-scheduler``. As there, flags of the election override the file, and the file overrides ``--kubeconfig``."""
+"""The ``kube-scheduler`` command. Leader election flags override the file, which overrides ``--kubeconfig``."""
 
 import argparse
 import sys
@@ -40,7 +40,7 @@ _WITHOUT_EFFECT = (
     "log-flush-frequency",
     "http2-max-streams-per-connection",
 )
-"""They tune the original's speed and logs."""
+"""Flags that are accepted but ignored; they tune the original's performance and logging."""
 
 
 class _Parser(argparse.ArgumentParser):

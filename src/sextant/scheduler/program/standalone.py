@@ -1,4 +1,4 @@
-"""A scheduler with a connection and a port of its own."""
+"""A standalone scheduler, with its own API connection and secure port."""
 
 from contextlib import AsyncExitStack
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""Binding the claims that waited for a pod: set volumes aside or ask for new ones, then wait for the volume controller."""
+"""Binds WaitForFirstConsumer claims: pre-binds volumes or triggers provisioning, then waits for the controller."""
 
 import asyncio
 from collections.abc import Mapping
@@ -17,7 +17,7 @@ BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
 
 
 class VolumeError(SextantError):
-    """A claim did not get a volume that the chosen node reaches."""
+    """A claim was not bound to a volume that is accessible from the chosen node."""
 
 
 class VolumeBinder:
@@ -26,7 +26,7 @@ class VolumeBinder:
         self._changed = asyncio.Event()
 
     def notify(self) -> None:
-        """Claims, volumes or nodes have changed."""
+        """Wake waiting bindings after a claim, volume or node has changed."""
         self._changed.set()
         self._changed.clear()
 
@@ -48,7 +48,7 @@ class VolumeBinder:
         raise VolumeError(f'binding volumes: persistentvolumeclaim "{key}" not found')
 
     async def _write(self, claim: JSONObject, promise: Promise) -> None:
-        """Return when the caches show the write. It is conditional, so that no other scheduler's choice is overwritten."""
+        """Write a claim's binding and wait for the caches. The write is conditional, to respect other schedulers."""
         claims, volumes, *_ = self._storage.informers
         volume = volumes.store.get(promise.volume)
         if volume and not claim_of(volume):

@@ -1,4 +1,4 @@
-"""Where the claims of a pod let it go, from the claims, volumes and storage classes that are known."""
+"""Computes a pod's volume constraints from the cached claims, volumes and storage classes."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -30,20 +30,20 @@ ZONE_LABELS = {
     "failure-domain.beta.kubernetes.io/zone": "topology.kubernetes.io/zone",
     "failure-domain.beta.kubernetes.io/region": "topology.kubernetes.io/region",
 }
-"""Each with the label that stands in for it on a node that lacks it."""
+"""The zone and region labels, each with the label used as a fallback on nodes that lack it."""
 _WITHOUT_ZONE = NodeTerm(tuple(Requirement(key, "!") for key in ZONE_LABELS), ())
 _EVERY_NODE = (Requirement("metadata.name", "notin"),)
 
 
 class Promise(NamedTuple):
-    """What an assumed pod's claim is about to get: an existing volume, or without one a new one for ``node``."""
+    """An assumed binding of a claim: to an existing volume, or to one to be provisioned for ``node``."""
 
     volume: str
     node: str
 
 
 class _NotNowError(Exception):
-    """No node will do; the text says why."""
+    """The pod is currently unschedulable on any node; the message says why."""
 
 
 class Storage:
@@ -63,7 +63,7 @@ class Storage:
         )
         self.volumes.add_index("claim", lambda volume: [claim_of(volume)])
         self.promises: dict[str, dict[str, Promise]] = {}
-        """By the UID of the pod and the key of the claim."""
+        """The assumed bindings, by pod UID and claim key."""
 
     def complete(self, pod: PodInfo) -> PodInfo:
         """Return the pod with what its claims ask of its node."""
@@ -166,7 +166,7 @@ class Storage:
 
 
 def is_bound(claim: JSONObject) -> bool:
-    """Anybody may name a volume; only the volume controller says that the claim has got it."""
+    """Whether the volume controller has completed the claim's binding. Naming a volume is not enough."""
     return bool(claim["spec"].get("volumeName")) and BIND_COMPLETED in annotations(claim)
 
 
@@ -242,7 +242,7 @@ def _topology(term: JSONMapping) -> NodeTerm:
 
 
 def _zones_of(volume: JSONObject) -> Iterator[tuple[NodeTerm, ...]]:
-    """A label may name several zones, parted by ``__``. A node without any zone label is in all of them."""
+    """Yield node terms for a volume's zone labels, split at ``__``. A node without zone labels matches all."""
     for key, value in (volume["metadata"].get("labels") or {}).items():
         if key in ZONE_LABELS:
             inside = Requirement(key, "in", tuple(sorted(value.split("__"))))

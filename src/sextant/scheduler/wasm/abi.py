@@ -1,4 +1,4 @@
-"""The extension's interface: calls take no arguments, and the guest fetches pod and nodes as protobuf when it wants them."""
+"""The kube-scheduler-wasm-extension ABI: calls take no arguments, and the guest fetches data as protobuf."""
 
 import logging
 from collections.abc import Callable
@@ -13,13 +13,13 @@ from sextant.wasm.errors import WasmError
 from sextant.wasm.guest import Guest, HostFunctions, Limits, Module
 
 LOG_LINES = 20
-"""For one pod."""
+"""The maximum number of guest log lines per pod."""
 NODE_FIELDS = frozenset(
     {"spec"}
     | {f"metadata.{key}" for key in ("uid", "labels", "annotations")}
     | {f"status.{key}" for key in ("allocatable", "capacity", "addresses", "images", "nodeInfo")}
 )
-"""What a guest sees of a node: not what changes with each heartbeat."""
+"""The node fields visible to a guest. Fields that change with each heartbeat are excluded."""
 _CORE = "k8s.io.api.core.v1."
 _LEVELS = {0: logging.INFO, 1: logging.WARNING}
 
@@ -38,7 +38,7 @@ class Code(IntEnum):
 
 
 class SchedulerGuest(Guest):
-    """Its attributes are what the next call may fetch, and what the last one left."""
+    """A WebAssembly guest instance. Its attributes hold the next call's inputs and the last call's outputs."""
 
     def __init__(self, module: Module, limits: Limits, config: str, severity: int) -> None:
         self.config, self.severity = config, severity
@@ -46,13 +46,13 @@ class SchedulerGuest(Guest):
         self.pod: JSONMapping = {}
         self.node = self.reason = ""
         self.scores: dict[str, int] = {}
-        """By the names of the feasible nodes."""
+        """The scores of the feasible nodes, by name."""
         self.only_nodes: set[str] = set()
         self.lines_logged = 0
         super().__init__(module, limits)
 
     def ask(self, point: str, *expected: Code) -> tuple[Code, int]:
-        """Return the status and the number packed beside it; a point that the module lacks succeeds."""
+        """Call an extension point; return its status and packed value. One that the module lacks succeeds."""
         self.reason = ""
         number, code = divmod(self.call(point) if point in self.module.functions else 0, 1 << 32)
         if point == "permit":

@@ -1,4 +1,4 @@
-"""A guest as a plug-in: it is asked node by node, and its answers become masks and scores."""
+"""Adapts a WebAssembly guest to a plug-in: calls it per node and converts the results to masks and scores."""
 
 import asyncio
 from collections import defaultdict
@@ -21,7 +21,10 @@ from sextant.wasm.guest import Limits
 from sextant.wasm.loading import load_module
 
 REST_FACTOR = 20
-"""A module that fails is not asked for this many times as long as the failure took: it runs in the scheduler's own thread."""
+"""After a failure, the module is skipped for this multiple of the failed call's duration.
+
+It runs on the scheduler's own thread.
+"""
 _REFUSALS = (Code.UNSCHEDULABLE, Code.UNRESOLVABLE)
 
 
@@ -31,7 +34,7 @@ class WasmArgs(Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
     log_severity: int = 0
     image_policy: str = ""
     timeout_seconds: Annotated[float, Meta(gt=0)] = 1.0
-    """For one extension point, over all nodes."""
+    """The time limit for one extension point, across all nodes."""
 
 
 def wasm_factory(name: str) -> Factory[WasmArgs, Plugin]:
@@ -39,7 +42,7 @@ def wasm_factory(name: str) -> Factory[WasmArgs, Plugin]:
 
 
 class WasmPlugin(Plugin):
-    """A failure is an error of that pod's attempt; the next attempt has a new instance."""
+    """A WebAssembly plug-in. A failure fails that pod's attempt, and the next attempt uses a new instance."""
 
     pod_fields = ("metadata", "spec")
     node_fields = tuple(NODE_FIELDS)
@@ -97,7 +100,7 @@ class WasmPlugin(Plugin):
         return scores
 
     def reserve(self, pod: PodInfo, node: str) -> None:
-        """The later points are asked at once, while the guest still has this pod's state."""
+        """Call Reserve and the later extension points at once, while the guest still has this pod's state."""
         with self._turn(pod) as guest:
             guest.node = node
             for point in ("reserve", "permit", "prebind"):
@@ -117,7 +120,7 @@ class WasmPlugin(Plugin):
 
     @contextmanager
     def _turn(self, pod: PodInfo) -> Iterator[SchedulerGuest]:
-        """Yield the guest after its ``prefilter``, which is also what makes it forget the last pod."""
+        """Yield the guest after calling its ``prefilter``, which also resets its state from the previous pod."""
         begun = self._clock.monotonic()
         if begun < self._rests_until:
             raise WasmError(self._failure)

@@ -1,5 +1,5 @@
-"""Users, roles and what they may do: etcd's role-based access control.
+"""etcd's authentication and role-based access control.
 
-Promises: a request without the permission has no effect and learns nothing; changes are durable before they count.
-Does not: JWT. Upstream counterpart: etcd's ``server/auth``.
+An unauthorized request has no effect and reveals nothing. Changes take effect only once they are durable. JWT tokens
+are not supported. Upstream counterpart: etcd's ``server/auth``.
 """

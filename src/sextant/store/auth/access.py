@@ -1,4 +1,4 @@
-"""Who is calling, and whether they may: asked before every request, on every way in."""
+"""Authentication and authorization of every request, over gRPC and JSON alike."""
 
 import asyncio
 import secrets
@@ -19,14 +19,14 @@ DOCUMENT = "auth"
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """What a request says of who sends it: a token, or the common name of a verified client certificate."""
+    """A request's credentials: a token, or the common name of a verified client certificate."""
 
     token: str = ""
     common_name: str = ""
 
 
 class Access:
-    """The directory in force and the tokens given out. Tokens live in memory: after a restart one logs in again."""
+    """The auth store: the active users and roles, and the issued tokens. Tokens do not survive a restart."""
 
     def __init__(self, clock: Clock, directory: Directory | None = None, token_seconds: float = TOKEN_SECONDS) -> None:
         self._clock = clock
@@ -42,7 +42,7 @@ class Access:
         return self.directory.is_enabled
 
     def replace(self, directory: Directory) -> None:
-        """Put a changed directory in force; tokens of users who are gone or have a new password end."""
+        """Activate changed users and roles, revoking the tokens of deleted users and of those with a new password."""
         before, self.directory = self.directory, directory
         for token, (name, _) in list(self._tokens.items()):
             old, new = before.users.get(name), directory.users.get(name)
@@ -52,7 +52,7 @@ class Access:
     # who
 
     async def authenticate(self, name: str, password: str) -> str:
-        """Return a token."""
+        """Check a user's password and return a new token."""
         if not self.is_enabled:
             raise RefusedError(Reason.AUTH_NOT_ENABLED)
         while True:
@@ -75,10 +75,10 @@ class Access:
         return token
 
     def name_of(self, caller: Caller) -> str:
-        """Return the user's name, "" for nobody.
+        """Return the caller's user name, or "" if anonymous.
 
         Raises:
-            RefusedError: the token is not, or no longer, one of ours.
+            RefusedError: the token is invalid or expired.
 
         """
         if not caller.token:
@@ -109,7 +109,7 @@ class Access:
             raise RefusedError(Reason.PERMISSION_DENIED)
 
     def require_admin_or(self, caller: Caller, is_own: Callable[[str], bool]) -> None:
-        """Let administrators pass, and those whose own affair it is."""
+        """Require an administrator, or a caller for whom ``is_own`` holds."""
         if self.is_enabled:
             name = self.name_of(caller)
             if not (name and is_own(name)):

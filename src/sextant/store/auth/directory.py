@@ -1,4 +1,4 @@
-"""The users and roles: one value that changes as a whole and is stored as a whole. Pure, but for the hashing of passwords."""
+"""etcd's users and roles, as a single value that is replaced and stored atomically."""
 
 import base64
 import hashlib
@@ -15,18 +15,18 @@ from sextant.store.errors import Code, CodedError, Reason, RefusedError
 
 ROOT = "root"
 _COST = 10
-"""As etcd's: some 50 ms."""
+"""The bcrypt cost, as in etcd. A hash takes about 50 ms."""
 MOST_PASSWORD_BYTES = 72
-"""Beyond it bcrypt would not look."""
+"""The maximum password length; bcrypt ignores anything beyond it."""
 NOBODYS_PASSWORD = b"$2b$%d$%b" % (_COST, b"." * 53)
-"""What no password hashes to, but takes as long to compare with."""
+"""A dummy hash that matches no password but takes as long to check as a real one."""
 _SCRYPT = {"n": 2**14, "r": 8, "p": 1}
 _SCRYPT_SALT_BYTES = 16
 
 
 @dataclass(slots=True)
 class User:
-    """``password`` is its bcrypt hash, as etcd keeps it; empty for a user who can only come with a certificate."""
+    """An etcd user. ``password`` is a bcrypt hash, empty for a user who authenticates only by certificate."""
 
     password: bytes = b""
     roles: list[str] = field(default_factory=list)
@@ -34,7 +34,7 @@ class User:
 
 @dataclass(slots=True)
 class Directory:
-    """Users and roles by name. Each change counts ``revision`` up, as etcd does."""
+    """Users and roles by name. As in etcd, each change increments the auth ``revision``."""
 
     is_enabled: bool = False
     revision: int = 1
@@ -108,7 +108,7 @@ class Directory:
         self.revision += 1
 
     def role(self, name: str) -> list[Permission]:
-        """Return the permissions of a role; the one of root is everything, whatever was granted to it."""
+        """Return a role's permissions. The root role always has all permissions."""
         if name not in self.roles:
             raise RefusedError(Reason.ROLE_NOT_FOUND)
         return [Permission(PermissionType.READWRITE, b"", b"\0")] if name == ROOT else self.roles[name]
@@ -188,7 +188,7 @@ class Directory:
 
 
 def hash_password(password: str) -> bytes:
-    """Return what to keep of a password. Takes tens of milliseconds, on purpose: not for the event loop."""
+    """Return a password's bcrypt hash. It takes tens of milliseconds, so do not call it on the event loop."""
     data = password.encode()
     if len(data) > MOST_PASSWORD_BYTES:
         raise CodedError(
@@ -198,7 +198,7 @@ def hash_password(password: str) -> bytes:
 
 
 def is_password(password: str, kept: bytes) -> bool:
-    """Whether ``kept`` is of this password. As slow as ``hash_password``."""
+    """Whether the password matches the hash ``kept``. As slow as ``hash_password``."""
     data = password.encode()
     if kept.startswith(b"$2"):
         return bcrypt.checkpw(data[:MOST_PASSWORD_BYTES], kept)

@@ -20,13 +20,13 @@ class Permission(NamedTuple):
 
 
 def is_valid(permission: Permission) -> bool:
-    """Whether a permission names any key."""
+    """Whether a permission's key range is non-empty."""
     _, key, range_end = permission
     return bool(key) and (not range_end or range_end == TO_THE_END or key < range_end)
 
 
 class Permitted:
-    """What one user may do."""
+    """The key ranges that one user may read and write."""
 
     def __init__(self, permissions: Iterable[Permission]) -> None:
         granted = list(permissions)

@@ -1,7 +1,7 @@
-"""bbolt's database files, in which etcd keeps what it stores: read as they are, and written as a whole.
+"""Reads and writes bbolt database files, etcd's backend format.
 
-Promises: what is written passes bbolt's own check, and etcd goes on with it; a damaged file is an error, whatever is in it. Does
-not: change files, read buckets within buckets. Upstream counterpart: go.etcd.io/bbolt.
+Written files pass bbolt's check and can be used by etcd. A damaged file always raises an error. Modifying files and
+nested buckets are not supported. Upstream counterpart: go.etcd.io/bbolt.
 """
 
 from sextant.store.bbolt.reading import Database, DatabaseError

@@ -1,24 +1,24 @@
-"""The layout of pages. All numbers are little-endian; see go.etcd.io/bbolt/internal/common.
+"""bbolt's page layout. All numbers are little-endian; see go.etcd.io/bbolt/internal/common.
 
-A file is pages of one size; a *page* here may go on over the ``overflow`` ones after it. The first two describe the file, and
-that of the higher transaction counts.
+A file consists of fixed-size pages, each of which may extend over ``overflow`` following ones. The first two are meta
+pages; the one with the higher transaction id is current.
 """
 
 import struct
 from typing import Final, NamedTuple
 
 PAGE_BYTES: Final = 4096
-"""Of files written here: those of etcd have the size of its machine's pages."""
+"""The page size of files written here. etcd uses its machine's page size."""
 PAGE: Final = struct.Struct("<QHHI")
-"""Number, kind, count of elements, overflow."""
+"""The page header: id, flags, element count, overflow."""
 BRANCH, LEAF, META, FREELIST = 1, 2, 4, 16
 LEAF_ELEMENT: Final = struct.Struct("<IIII")
-"""Flags, place of the key from this element on, length of the key, length of the value, which follows it."""
+"""A leaf element: flags, key offset relative to the element, key length, length of the value that follows the key."""
 BRANCH_ELEMENT: Final = struct.Struct("<IIQ")
-"""Place of the key from this element on, its length, number of the page that begins with it."""
+"""A branch element: key offset relative to the element, key length, id of the child page."""
 IS_BUCKET: Final = 1
 BUCKET: Final = struct.Struct("<QQ")
-"""The value of a bucket: number of its first page, sequence. If that is 0, the page follows."""
+"""A bucket header: root page id and sequence. If the root is 0, the page is inline and follows."""
 
 _META: Final = struct.Struct("<IIIIQQQQQ")
 _CHECKSUM: Final = struct.Struct("<Q")
@@ -28,14 +28,14 @@ META_BYTES: Final = _META.size + _CHECKSUM.size
 
 
 class Meta(NamedTuple):
-    """What a file says of itself."""
+    """The contents of a meta page."""
 
     page_bytes: int
     root: int
-    """The number of the page with the names of buckets."""
+    """The page id of the root bucket."""
     free_list: int
     end: int
-    """How many pages there are."""
+    """The number of pages in the file."""
     transaction: int
 
     def encode(self) -> bytes:
@@ -44,7 +44,7 @@ class Meta(NamedTuple):
 
 
 def decode_meta(data: bytes) -> Meta | None:
-    """Return what bytes after a page's head say, None if they say nothing."""
+    """Decode the bytes after a meta page's header. Returns None if they are invalid."""
     if len(data) < META_BYTES:
         return None
     magic, version, page_bytes, _, root, _, *rest = _META.unpack_from(data)

@@ -25,11 +25,11 @@ _MOST_LEVELS: Final = 40
 
 
 class DatabaseError(SextantError):
-    """The file is damaged, or none of bbolt's."""
+    """The file is damaged or is not a bbolt database."""
 
 
 class Database:
-    """The file at ``path``, which must not change meanwhile. Something may follow its last page."""
+    """A read-only bbolt database. The file must not change while open; data after the last page is ignored."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

@@ -1,4 +1,4 @@
-"""Writing a whole database file, in one go from its first page to its last."""
+"""Writes a complete bbolt database file in one sequential pass."""
 
 from collections.abc import Iterable, Mapping
 from typing import BinaryIO, Final
@@ -22,9 +22,9 @@ _EMPTY_BUCKET: Final = BUCKET.pack(0, 0) + PAGE.pack(0, LEAF, 0, 0)
 
 
 def write_database(file: BinaryIO, buckets: Mapping[bytes, Iterable[tuple[bytes, bytes]]]) -> None:
-    """Write buckets by their names, each with its keys and values in the order of keys, to an empty file.
+    """Write named buckets, each a sorted sequence of keys and values, to an empty file.
 
-    Memory is needed for one key in forty, not for values.
+    Memory use is about one key in forty; values are not retained.
     """
     pages = _Pages(file)
     pages.add(FREELIST, 0, b"")
@@ -85,7 +85,7 @@ def _write_leaf(pages: _Pages, items: list[tuple[bytes, bytes]], flags: int = 0)
 
 
 def _write_tree(pages: _Pages, level: list[tuple[bytes, int]]) -> int:
-    """Write the pages that lead to those of ``level``, by their first keys, and return the number of the topmost one."""
+    """Write the branch pages above ``level``, given by first keys; return the root page's id."""
     while len(level) > 1:
         longest = max(len(key) for key, _ in level)
         width = max(2, (PAGE_BYTES - PAGE.size) // (BRANCH_ELEMENT.size + longest))

@@ -1,8 +1,8 @@
-"""The newest file of the log, as it is written to.
+"""Appends frames to the log's active segment.
 
-Frames go into zeros that were written before: overwriting is quicker to sync than growing, as the file system has nothing to
-note. For large frames, though, the disk would have twice the work: their space is only reserved. Whole pages are written, with what
-the first one holds already and zeros after the frame, so none must be read.
+Frames overwrite preallocated zeros, which syncs faster than growing the file because no metadata changes. For large
+frames that would double the I/O, so their space is only reserved. Whole pages are written, padded with the first page's
+existing data and trailing zeros, so no page has to be read.
 """
 
 import errno
@@ -18,15 +18,15 @@ from sextant.store.disk.frame import Frame
 from sextant.store.disk.segment import HEADER_BYTES, OpenFile, Segment
 
 ROOM_BYTES: Final = 1 << 20
-"""Zeros written at once."""
+"""The number of zero bytes preallocated at a time."""
 LARGE_BYTES: Final = 32 << 10
-"""Space is reserved for frames from this size on."""
+"""Frames of at least this size get reserved space instead of written zeros."""
 FULL_DISK: Final = (errno.ENOSPC, errno.EDQUOT)
 _ZEROS: Final = memoryview(mmap(-1, ROOM_BYTES))
 
 
 class Appender:
-    """Writes to the file at ``path``, of which there are ``room`` bytes, zeros from ``end`` on."""
+    """Appends to the file at ``path``, which has ``room`` bytes and is zero-filled from ``end`` on."""
 
     def __init__(self, path: Path, file: OpenFile, end: int, room: int) -> None:
         self.end = end
@@ -37,7 +37,7 @@ class Appender:
         self._page = os.pread(file.descriptor, end % PAGE_BYTES, end - end % PAGE_BYTES)
 
     def write(self, frame: bytearray, *, durably: bool) -> None:
-        """Write a frame; return when it is in the system's cache, or durable."""
+        """Write a frame to the page cache and, if ``durably``, to the disk."""
         end = self.end + len(frame)
         self.reach(end)
         padding = _ZEROS[: max(min(-end % PAGE_BYTES, self.room - end), 0)]
@@ -47,7 +47,7 @@ class Appender:
         self.wrote(frame)
 
     def begin(self, writer: DurableWriter, frame: bytearray) -> bool:
-        """Have ``writer`` write a frame, after which ``wrote`` must be called; False if it would have to wait."""
+        """Start an asynchronous write of a frame, to be followed by ``wrote``. Returns False if it would block."""
         is_quick = self._direct is not None and self.end + len(frame) + PAGE_BYTES <= self.room
         if self._direct is None or not is_quick or len(frame) + 2 * PAGE_BYTES > writer.most_bytes:
             return False
@@ -59,7 +59,7 @@ class Appender:
         return True
 
     def wrote(self, frame: bytearray) -> None:
-        """Note that a frame is in its place."""
+        """Record that a frame has been written."""
         self.end += len(frame)
         self._written = len(frame)
         begun = self.end % PAGE_BYTES
@@ -71,7 +71,7 @@ class Appender:
         return self.room < self.end + 2 * self._written
 
     def prepare(self, limit: int) -> None:
-        """Make room for what comes, the more the more came, while nobody waits; frames begin before ``limit``."""
+        """Preallocate space while idle, in proportion to recent writes. Frames start before ``limit``."""
         # space that was only reserved costs next to nothing
         frames = 32 if self._is_large else 4
         ahead = max(frames * self._written, self.end // 2)
@@ -80,7 +80,7 @@ class Appender:
             self.reach(min(self.end + ahead, limit + self._written))
 
     def reach(self, needed: int) -> None:
-        """Have the file written up to ``needed``; a disk that is full may still take the frame itself."""
+        """Try to extend the file with zeros to ``needed``. If the disk is full, the frame itself may still fit."""
         try:
             if self._is_large and self.room < needed:
                 self._reserve(needed - self.room)
@@ -115,10 +115,10 @@ class Appender:
 
 
 def settle_tail(newest: Segment, last: Frame) -> int:
-    """Write a file's last frame again, of relaxed writes all, and zeros after it; return where the file ends then.
+    """Rewrite a segment's last frame (all frames if relaxed) and zero the rest; return the file's new size.
 
-    A sync that failed may have left them in memory alone, where they are read from: what is served must be on the disk, and
-    what is not must never come back.
+    After a failed sync they may exist only in the page cache. What is served must be on disk, and what is not served
+    must never reappear.
     """
     start = HEADER_BYTES if newest.header.is_relaxed else last.start
     content = os.pread(newest.file.descriptor, last.end - start, start)

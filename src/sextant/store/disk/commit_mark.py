@@ -1,7 +1,7 @@
-"""What was acknowledged last, in a file beside the log.
+"""The commit mark: a file beside the log with the number of the last acknowledged frame.
 
-It is written after the log was synced, and not synced itself: it may be behind, never ahead. A log that holds less has lost
-something; without a mark, damage to the last frame could not be told from a write that a crash tore.
+It is written after the log is synced and is not synced itself, so it may lag but never lead. A log that ends before the
+mark has lost data. Without it, a corrupt last frame would look like a torn write.
 """
 
 import os
@@ -15,7 +15,7 @@ _MARK = Struct("<Q")
 
 
 class Mark:
-    """The file at ``path``, which may be deleted: then one check less is made."""
+    """The commit mark file at ``path``. Deleting it only disables that check."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -25,7 +25,7 @@ class Mark:
         self._lock = threading.Lock()
 
     def read(self) -> int:
-        """Return the number of the frame that was noted; 0 where there is none, or what a power loss left of it."""
+        """Return the recorded frame number, or 0 if the mark is missing or torn."""
         try:
             content = self.path.read_bytes()
         except FileNotFoundError:
@@ -36,7 +36,7 @@ class Mark:
         return int(number)
 
     def write(self, number: int) -> None:
-        """Note a frame, unless a later one is. A disk that takes no more leaves an older mark: a weaker one, but true."""
+        """Record a frame number unless a later one is recorded. On a full disk the older, still valid mark remains."""
         content = _MARK.pack(number)
         with self._lock, suppress(OSError):
             if number <= self._noted:

@@ -1,4 +1,4 @@
-"""Sealed files: several files of the log as one, without what is not needed any more."""
+"""Segment compaction: merges log segments into one sealed segment without their obsolete rows."""
 
 import os
 from array import array
@@ -11,22 +11,22 @@ from sextant.store.disk.segment import HEADER_BYTES, Header, OpenFile, Segment, 
 from sextant.store.log import TOMBSTONE, Row
 
 BATCH_BYTES = 256 * 1024
-"""Copied at once; other threads run in between."""
+"""The number of bytes copied at a time. Other threads run between batches."""
 NO_ROW = (1 << 63) - 1
-"""Comes after every row."""
+"""A sentinel greater than every row id."""
 
 
 class Part(NamedTuple):
-    """A file as it was at some moment, without what was not needed then.
+    """A point-in-time view of a segment's live rows.
 
-    Of deletions only those are left out that come before row ``forgets``: a later one may hide a row in a file before this
-    one, which would be there again without it.
+    Only tombstones before the row ``forgets`` are dropped, because a later one may still hide a row in an earlier
+    segment.
     """
 
     segment: Segment
     size: int
     needed: "array[int]"
-    """Of each row, in order: 0 if it is not needed."""
+    """For each row in order, its size, or 0 if it is obsolete."""
     forgets: int
 
     def rows(self) -> Iterable[list[Row]]:
@@ -38,12 +38,12 @@ class Part(NamedTuple):
 
 
 def part_of(segment: Segment, forgets: int = NO_ROW) -> Part:
-    """Note how ``segment`` is now. Quick: the writer waits."""
+    """Take a point-in-time view of ``segment``. It must be quick, because it blocks the writer."""
     return Part(segment, segment.size, segment.needed(), forgets)
 
 
 class SealedFile:
-    """A file being written at ``path``, which must not exist."""
+    """Writes a new sealed segment at ``path``, which must not exist."""
 
     def __init__(self, path: Path, header: Header) -> None:
         self._file = OpenFile(path, os.O_RDWR | os.O_CREAT | os.O_EXCL)
@@ -61,7 +61,7 @@ class SealedFile:
             self.flush()
 
     def flush(self, change: bytes = b"") -> None:
-        """Write the rows added, and a change of the ledger, as a frame."""
+        """Write the added rows and a metadata change as one frame."""
         frame = encode_frame(self._header.salt, self._number, self._rows, change)
         write_all(self._file, [frame], self._end)
         self._number += 1
@@ -69,7 +69,7 @@ class SealedFile:
         self._rows, self._bytes = [], 0
 
     def seal(self, following: int | None = None) -> None:
-        """Make the file whole and durable. ``following`` is the number of the log's next frame, if some were left out."""
+        """Finish and sync the file. ``following`` is the log's next frame number, if frames were dropped."""
         if self._rows:
             self.flush()
         header = self._header._replace(end=self._end, next=self._number if following is None else following)
@@ -78,9 +78,9 @@ class SealedFile:
 
 
 def rewrite(parts: Sequence[Part], following: int, swept: int, path: Path) -> Segment:
-    """Write what is kept of neighbouring files to the new file ``path`` and return it, its rows noted.
+    """Merge the live rows of adjacent segments into a new segment at ``path``; return it, with its rows indexed.
 
-    ``following`` is the number of the frame after them; ``swept`` the row before which everything dead has been dropped.
+    ``following`` is the next frame number. All obsolete rows before the row ``swept`` have been dropped.
     """
     first = parts[0].segment.header
     target = SealedFile(path, Header(new_salt(), first.store, 0, first.first, swept=swept, forgets=parts[0].forgets))
@@ -100,7 +100,7 @@ def rewrite(parts: Sequence[Part], following: int, swept: int, path: Path) -> Se
 def write_all(
     file: OpenFile, pieces: Sequence[bytes | bytearray | memoryview], at: int, *, durably: bool = False
 ) -> None:
-    """Write ``pieces`` one after another: a system may take less at once, and says why only when asked again."""
+    """Write all ``pieces``, retrying short writes; the system reports the cause only on the next attempt."""
     left = sum(map(len, pieces))
     flags = os.RWF_DSYNC if durably else 0
     while left:

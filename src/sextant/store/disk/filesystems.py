@@ -1,4 +1,4 @@
-"""Which file system a directory is on: a store needs one whose fsync and locks mean what they say."""
+"""File system detection. The store needs one with reliable fsync and locks."""
 
 import os
 from pathlib import Path
@@ -31,14 +31,14 @@ NETWORK = frozenset(
 
 
 OVERWRITES_ASIDE = frozenset({"ext3", "ext4", "xfs"})
-"""They begin to overwrite a file and return; elsewhere whoever asks for it may wait for the disk.
+"""File systems on which an asynchronous overwrite does not block the caller.
 
-ext2 does too, but may call a direct write durable before the file's new size is.
+ext2 also qualifies, but may report a direct write as durable before the new file size is.
 """
 
 
 class NetworkFileSystemError(SextantError):
-    """The directory is on a file system that may lose acknowledged writes or have two owners."""
+    """The directory is on a network file system, which may lose acknowledged writes or ignore locks."""
 
 
 def file_system_of(directory: Path, mounts: str) -> str:
@@ -54,7 +54,7 @@ def file_system_of(directory: Path, mounts: str) -> str:
 
 
 def overwrites_aside(directory: Path, mountinfo: Path = MOUNTINFO) -> bool:
-    """Whether the system can write pages into the directory's files without keeping the caller."""
+    """Whether the directory's file system supports non-blocking asynchronous overwrites."""
     # of larger blocks a page is a part, which some disks refuse
     if not mountinfo.exists() or os.statvfs(directory).f_bsize > PAGE_BYTES:
         return False
@@ -62,7 +62,7 @@ def overwrites_aside(directory: Path, mountinfo: Path = MOUNTINFO) -> bool:
 
 
 def refuse_network(directory: Path, mountinfo: Path = MOUNTINFO) -> None:
-    """Check that a store may live in ``directory``; where mounts are not told, nothing is refused.
+    """Reject a data directory on a network file system. Without mount information, nothing is rejected.
 
     Raises:
         NetworkFileSystemError: it is on a network file system.

@@ -1,8 +1,8 @@
-"""The log's binary form. No I/O.
+"""The binary encoding of log frames.
 
-A frame is what became durable together: a head of 24 bytes, its rows, and, after them, what it changes in the ledger. All
-numbers are little-endian. Its checksum begins with the file's own random number, the *salt*, which also marks where a frame
-begins: one that was copied from another file, or lies where none was written, is none.
+A frame is the unit of durability: a 24-byte header, its rows, then its metadata (ledger) changes. All numbers are
+little-endian. The checksum covers the segment's random *salt*, which also marks the start of a frame, so data copied
+from another file or left over on disk is never taken for a valid frame.
 """
 
 import struct
@@ -15,21 +15,21 @@ from sextant.store.errors import CorruptLogError
 from sextant.store.log import Row
 
 HEAD: Final = struct.Struct("<IIIIQ")
-"""CRC-32 of all that follows, salt, bytes after the head, number of rows, the frame's number in the whole log."""
+"""The frame header: CRC-32 of the rest, salt, body length, row count, and the frame's sequence number."""
 ROW: Final = struct.Struct("<qqqqIIB")
-"""Id, create revision, version, lease, length of the key, length of the value, kind; the key and the value follow."""
+"""A row header: id, create revision, version, lease, key length, value length, kind. Key and value follow."""
 HEAD_BYTES: Final = 24
 ROW_BYTES: Final = 41
 
 
 class Frame(NamedTuple):
-    """A frame that was found whole."""
+    """A complete frame with a valid checksum."""
 
     number: int
     row_count: int
     body: bytes
     start: int
-    """Where it begins in its file."""
+    """The frame's offset in its segment."""
 
     @property
     def end(self) -> int:
@@ -50,7 +50,7 @@ def encode_frame(salt: int, number: int, rows: Sequence[Row], change: bytes = b"
 
 
 def decode_head(head: bytes, salt: int) -> tuple[int, int, int, int] | None:
-    """Return checksum, body's length, number of rows and frame's number; None where no frame of this file begins."""
+    """Return checksum, body length, row count and frame number, or None if this is not a frame of this segment."""
     if len(head) < HEAD_BYTES:
         return None
     crc, found, size, count, number = HEAD.unpack(head)
@@ -62,7 +62,7 @@ def is_whole(head: bytes, body: bytes, crc: int, salt: int) -> bool:
 
 
 def decode_rows(frame: Frame) -> tuple[list[Row], bytes]:
-    """Return a frame's rows, and what it changes in the ledger."""
+    """Return a frame's rows and its encoded metadata change."""
     body, at = frame.body, 0
     rows: list[Row] = []
     try:

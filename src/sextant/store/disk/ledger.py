@@ -1,4 +1,7 @@
-"""What is durable besides keys: numbers by name, leases, documents. Few and small, so every file of the log begins with all."""
+"""The log's non-key metadata: named numbers, leases and documents.
+
+It is small, so every segment starts with a full copy.
+"""
 
 import os
 
@@ -9,7 +12,7 @@ from sextant.store.log import LogBatch
 
 
 class LedgerChange(msgspec.Struct, array_like=True, frozen=True):
-    """What one frame changes, or, with ``is_whole``, everything there is from then on."""
+    """One frame's metadata change or, with ``is_whole``, a full replacement."""
 
     granted: list[tuple[int, int]] = []
     revoked: list[int] = []
@@ -23,7 +26,7 @@ _DECODER = msgspec.msgpack.Decoder(LedgerChange)
 
 
 class Ledger:
-    """All of it, in memory."""
+    """The log's metadata (named numbers, leases and documents) in memory."""
 
     def __init__(self) -> None:
         self.leases: dict[int, int] = {}
@@ -40,12 +43,12 @@ class Ledger:
         self.documents |= change.documents
 
     def encode(self) -> bytes:
-        """Return a change that makes any ledger equal to this one."""
+        """Encode the metadata as a full replacement."""
         return _ENCODER.encode(LedgerChange(list(self.leases.items()), [], self.meta, self.documents, is_whole=True))
 
 
 def new_identity() -> dict[str, int]:
-    """Return numbers that tell a store from every other one."""
+    """Return random ids for a new store."""
     return {name: int.from_bytes(os.urandom(8), "big") >> 1 for name in ("cluster_id", "member_id")}
 
 

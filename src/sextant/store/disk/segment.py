@@ -1,7 +1,7 @@
-"""One file of the log: a header of 128 bytes, then frames, then zeros that wait to be overwritten.
+"""A log segment: a 128-byte header, then frames, then preallocated zeros.
 
-A file grows until the next one begins, or is *sealed*: written as a whole, its end in its header. Files are created under
-another name, synced and renamed, so one with a broken header is damaged, never unfinished.
+A segment either grows until the next one starts or is *sealed*: written in one go, with its end in the header. Files
+are created under a temporary name, synced and renamed, so a bad header means corruption, never an unfinished write.
 """
 
 import os
@@ -23,36 +23,36 @@ from sextant.store.log import Row
 VERSION: Final = 1
 HEADER_BYTES: Final = 128
 BLOCK_BYTES: Final = 256 * 1024
-"""Read at once. Reading lets other threads run, so none waits for longer than this much takes."""
+"""The read block size. Other threads run during reads, so this bounds how long they wait."""
 SCRATCH_PREFIX: Final = ".snapshot."
-"""Of the directories beside the log in which a snapshot is taken."""
+"""The name prefix of the temporary directories in which snapshots are taken."""
 OLDER_STORE: Final = "state.db"
-"""The whole log of a store from before there were files of its own for it; taken over when the store is opened."""
+"""The SQLite database of earlier releases, which is converted when the store is opened."""
 _MAGIC: Final = b"sextant\0"
 _HEADER: Final = struct.Struct("<8sIIIIQQQQQ")
 
 
 class Header(NamedTuple):
-    """What a file says of itself; numbers are those of frames in the whole log."""
+    """A segment's header. Frame numbers count across the whole log."""
 
     salt: int
     store: int
-    """A random number that all files of a store have."""
+    """A random id shared by all segments of a store."""
     is_relaxed: int
     """1 if its frames were not synced one by one: after a power loss any of them may be missing."""
     first: int
     """The number of its first frame."""
     end: int = 0
-    """Where its frames end, in bytes, if it is sealed."""
+    """For a sealed segment, the offset at which its frames end."""
     next: int = 0
-    """The number of the frame after it, if it is sealed: frames that were left out have numbers too."""
+    """For a sealed segment, the number of the next frame. Dropped frames keep their numbers."""
     swept: int = 0
-    """Rows that were replaced or deleted before this one was written are not in it."""
+    """The segment holds no rows that were overwritten or deleted before this row id."""
     forgets: int = 0
-    """Deletions before this row may have been left out, so the files before it must be swept as far."""
+    """Tombstones before this row id may have been dropped, so earlier segments must be swept at least that far."""
 
     def has_replaced(self, later: "Header") -> bool:
-        """Whether the file was put in the place of several, that of ``later`` among them."""
+        """Whether this segment is the result of a merge that included ``later``."""
         return self.first < later.first < self.next
 
     def encode(self) -> bytes:
@@ -82,7 +82,7 @@ def new_salt() -> int:
 
 
 class OpenFile:
-    """A descriptor that is closed with its last user: a read goes on in a file that has been replaced."""
+    """A shared file descriptor, closed with its last reference, so that reads continue after a segment is replaced."""
 
     __slots__ = ("descriptor",)
 
@@ -96,9 +96,9 @@ class OpenFile:
 
 
 class Segment:
-    """One file and, once its rows have been read, which of them are still needed.
+    """One segment file and, once it has been read, an index of its live rows.
 
-    Where frames begin and how large rows are is kept in arrays, about 16 bytes for a row.
+    Frame offsets and row sizes are kept in arrays, at about 16 bytes per row.
     """
 
     def __init__(self, path: Path, header: Header, file: OpenFile, size: int) -> None:
@@ -106,10 +106,10 @@ class Segment:
         self.header = header
         self.file = file
         self.size = size
-        """Where its frames end."""
+        """The offset at which the frames end."""
         self.live_bytes = 0
         self.held_bytes = 0
-        """Of what is not needed, and could not be left out when it was written."""
+        """Bytes of obsolete rows that could not be dropped when the segment was written."""
         self._rows = array("q")
         self._sizes = array("I")
         self._frame_rows = array("q")
@@ -139,7 +139,7 @@ class Segment:
         self.live_bytes += sum(sizes)
 
     def drop(self, rows: Sequence[int]) -> None:
-        """Note that those of ``rows``, in order, that are in it are not needed any more."""
+        """Mark as obsolete those of the sorted ``rows`` that are in this segment."""
         if not self._rows:
             return
         for row in rows[bisect_left(rows, self._rows[0]) : bisect_right(rows, self._rows[-1])]:
@@ -149,7 +149,7 @@ class Segment:
                 self._sizes[at] = 0
 
     def needed(self) -> "array[int]":
-        """Return for each row, in order, whether it is needed: its size, or 0."""
+        """Return, for each row in order, its size, or 0 if it is obsolete."""
         return self._sizes[:]
 
     def dropped(self, needed: "array[int]") -> list[int]:
@@ -165,7 +165,7 @@ class Segment:
         """Yield the frames from ``start`` up to ``end``.
 
         Raises:
-            CorruptLogError: there is something else in between.
+            CorruptLogError: the range holds anything but valid frames.
 
         """
         for frame in self.frames(end, start):
@@ -191,7 +191,7 @@ class Segment:
             start = frame.end
 
     def has_frame_after(self, place: int, number: int) -> bool:
-        """Whether a frame can be read that was written after the one with ``number``, which begins, or should, at ``place``."""
+        """Whether a valid frame later than ``number`` exists after ``place``, the offset expected for that frame."""
         salt, rest = self.header.salt.to_bytes(4, "little"), os.pread(self.file.descriptor, self.size - place, place)
         frames = intact_records(
             rest,
@@ -205,7 +205,7 @@ class Segment:
 
 
 class Block:
-    """What was read of a file last."""
+    """A read buffer that holds the last block read from a file."""
 
     def __init__(self, file: OpenFile) -> None:
         self._file = file

@@ -1,8 +1,8 @@
-"""The log in a directory of files that are only appended to.
+"""The durable log, as a directory of append-only segment files.
 
-A commit is one write and one sync of the newest file, into blocks that were written before, so that the file system has
-nothing else to sync. Files of which little is needed any more are rewritten in the background, neighbours together. The format
-is described in ``docs/format/store.md``.
+A commit is one write and one sync of the active segment, into preallocated blocks, so no file system metadata needs
+syncing. Mostly obsolete segments are merged with their neighbours in the background. The format is described in
+``docs/format/store.md``.
 """
 
 import errno
@@ -42,13 +42,16 @@ from sextant.store.mvcc import SUB_BITS
 from sextant.store.ranges import is_in_range
 
 SEGMENT_BYTES: Final = 16 << 20
-"""A file that has more is followed by a new one."""
+"""The segment size beyond which a new segment is started."""
 MOST_BEGUN_BYTES: Final = 4 << 20
-"""Larger frames are written by the thread."""
+"""The largest frame written with asynchronous I/O. Larger ones go to the writer thread."""
 
 
 class Durability(Enum):
-    """When a commit counts as done: ``FULL``, on the disk; ``RELAXED``, in the system's cache: power loss may take it."""
+    """When a commit is acknowledged: ``FULL`` once on disk, ``RELAXED`` once in the page cache.
+
+    A power loss may lose ``RELAXED`` commits.
+    """
 
     FULL = "full"
     RELAXED = "relaxed"
@@ -56,21 +59,21 @@ class Durability(Enum):
 
 @dataclass(frozen=True, slots=True)
 class FileOptions:
-    """How the files are kept."""
+    """Settings of the log's segment files."""
 
     durability: Durability = Durability.FULL
     allow_network_file_system: bool = False
 
 
 class Begun(NamedTuple):
-    """A frame on its way to the disk, and its rows."""
+    """A frame whose asynchronous write is in progress, and its rows."""
 
     frame: bytearray
     rows: Sequence[Row]
 
 
 class SegmentLog:
-    """The log in one directory, held by one process at a time."""
+    """The segmented log in one directory, locked by one process at a time."""
 
     def __init__(self, directory: Path, options: FileOptions | None = None) -> None:
         self._directory = directory
@@ -128,7 +131,7 @@ class SegmentLog:
             raise
 
     def close(self) -> None:
-        """Let go of the files and the lock. Safe twice."""
+        """Close the files and release the lock. Idempotent."""
         with self._rewriting:
             self._forget()
         if self._writer is not None:
@@ -138,7 +141,7 @@ class SegmentLog:
         self._lock.release()
 
     def _check_place(self) -> None:
-        """Refuse to touch files by name once the directory was moved away: those of another store may be there now."""
+        """Raise if the directory has been moved, since its old path may now hold another store's files."""
         found = self._directory.stat()
         self._place = self._place or (found.st_dev, found.st_ino)
         if self._place != (found.st_dev, found.st_ino):
@@ -172,7 +175,7 @@ class SegmentLog:
         self._begin_segment(1, int.from_bytes(os.urandom(4), "big"))
 
     def _recover(self, newest: Segment) -> None:
-        """Find where the log ends, and read the ledger, with which every newest file begins."""
+        """Find the end of the log, and load the metadata with which the newest segment starts."""
         first = last = None
         for frame in newest.verified(newest.size) if newest.is_sealed else newest.frames(newest.size):
             _, change = decode_rows(frame)
@@ -205,9 +208,9 @@ class SegmentLog:
             )
 
     def _check_tail(self, newest: Segment, end: int) -> None:
-        """Refuse a log that ends before it should.
+        """Raise if the log is truncated.
 
-        A frame was synced before the next one was written, so a crash can tear only the last, of which nobody was told.
+        Each frame is synced before the next is written, so a crash can tear only the last, unacknowledged one.
         """
         if newest.has_frame_after(end, self._next):
             raise CorruptLogError(f"{newest.path} is damaged at byte {end}: later writes can be read, this one cannot")
@@ -276,7 +279,7 @@ class SegmentLog:
                 yield from (row for row in rows if low <= row.id < high)
 
     def _check_open(self) -> None:
-        """Refuse to read from a log that could not be opened again: it seems empty."""
+        """Raise if the log failed to reopen, since it would appear empty."""
         if not self._segments:
             raise RefusedError(Reason.STOPPED)
 
@@ -392,7 +395,7 @@ class SegmentLog:
         self._size = LogSize(sum(segment.size for segment in self._segments), HEADER_BYTES + live)
 
     def _sync_relaxed(self) -> None:
-        """Make durable what other files are about to rest on; with full durability it is."""
+        """Sync relaxed writes before other files come to depend on them. Not needed with full durability."""
         if self._lost is not None:
             raise self._lost
         if self._segments and not self._is_full:
@@ -409,7 +412,7 @@ class SegmentLog:
     # keeping it small
 
     def checkpoint(self) -> bool:
-        """Rewrite one file of which less than half is needed, with neighbours that fit into one file with it."""
+        """Compact one segment that is less than half live, merging it with neighbours that fit into one file."""
         with self._rewriting:
             closed = self._segments[:-1] if self._is_read else []
             wasteful = most_wasteful(closed, self._swept)
@@ -418,7 +421,7 @@ class SegmentLog:
         return wasteful is not None
 
     def defragment(self) -> LogSize:
-        """Rewrite everything but what the files need. A crash leaves each old file or the new one, both whole."""
+        """Rewrite the log without its obsolete rows. A crash leaves either the old or the new segments intact."""
         with self._rewriting, disk_full_told(self._directory):
             self._begin_segment(self._segments[-1].number + 1, self._segments[-1].header.store)
             at = 0
@@ -440,7 +443,7 @@ class SegmentLog:
             return Contents(dict(ledger.meta), dict(ledger.leases), dict(ledger.documents), rows)
 
     def _replace(self, run: Sequence[Segment]) -> None:
-        """Put one file in the place of neighbouring ones, none of them the newest."""
+        """Replace a run of adjacent segments, not including the active one, with a single segment."""
         self._check_place()
         with self._files:
             at = self._segments.index(run[0])
@@ -479,7 +482,7 @@ def durable_writer() -> DurableWriter | None:
 
 
 def holds_store(directory: Path) -> bool:
-    """Whether there is a log in ``directory``, or what one is made from when it is opened."""
+    """Whether ``directory`` holds a log, or data that is converted to one on opening."""
     return any(directory.glob("*.log")) or (directory / OLDER_STORE).exists()
 
 
@@ -495,10 +498,10 @@ def disk_full_told(directory: Path) -> Iterator[None]:
 
 
 def check_neighbour(segment: Segment, before: Sequence[Segment]) -> None:
-    """Refuse a file that cannot have followed those ``before`` it.
+    """Check that a segment is consistent with those ``before`` it.
 
     Raises:
-        CorruptLogError: it belongs to another store, or one before it is an older copy, with rows that are gone.
+        CorruptLogError: it belongs to another store, or an earlier segment is a stale copy with deleted rows.
 
     """
     if before and segment.header.store != before[0].header.store:
@@ -509,7 +512,7 @@ def check_neighbour(segment: Segment, before: Sequence[Segment]) -> None:
 
 
 def most_wasteful(segments: Sequence[Segment], swept: int) -> int | None:
-    """Return the place of a file that is worth rewriting: half of it can go, or keeps half of the others from going."""
+    """Return the index of a segment worth compacting: half obsolete, or blocking the compaction of others."""
     for at, segment in enumerate(segments):
         if segment.size - HEADER_BYTES - segment.held_bytes > 2 * segment.live_bytes:
             return at

@@ -1,11 +1,11 @@
-"""Taking over a store whose log was an SQLite database, ``state.db``.
+"""Upgrade from the SQLite log of earlier releases, ``state.db``.
 
-While ``state.db`` has its name, it is the store: the log is written beside it and made durable, and only then the database is
-renamed to ``state.db.old``. So a crash at any moment leaves the one or the other; what it interrupted is done again.
+``state.db`` stays authoritative until the new log is durable, and is then renamed to ``state.db.old``. A crash
+therefore leaves one or the other, and an interrupted upgrade is redone.
 
-Verified before that: SQLite's own integrity check, the checksum of every row and document, the database's sum over everything in
-it (since schema 3), that no revision after the compacted one is missing, and that nothing is which the older mark says was
-acknowledged. Nothing is written to the database until all of it has been found right.
+The upgrade first verifies SQLite's integrity check, every row and document checksum, the total checksum (since schema
+3), that no revision after the compacted one is missing, and that everything the old commit mark acknowledges is
+present. Nothing is written to the database until all checks pass.
 """
 
 import logging
@@ -36,7 +36,7 @@ _MARK: Final = struct.Struct("<qqI")
 
 
 def take_over(database: Path) -> None:
-    """Make the first file of a log from ``database``, beside it, and rename the database.
+    """Convert ``database`` to the first segment of a log beside it, and rename the database.
 
     Raises:
         CorruptLogError: the database is damaged, or there is a log already.
@@ -62,7 +62,7 @@ def take_over(database: Path) -> None:
 
 
 def _refuse_two_stores(database: Path, log: Path, retired: Path) -> None:
-    """Let only pass what an interrupted takeover leaves: one sealed file, which no store has gone on from yet."""
+    """Raise if a log exists, unless it is the single sealed, unused segment left by an interrupted upgrade."""
     logs = sorted(log.parent.glob("*.log"))
     if logs and (logs != [log] or not open_segment(log).is_sealed):
         raise CorruptLogError(
@@ -100,7 +100,7 @@ def _retire(database: Path, retired: Path) -> None:
 
 
 class _Database:
-    """What an older store holds, verified as it is read."""
+    """An old SQLite store, verified as it is read."""
 
     def __init__(self, path: Path, connection: sqlite3.Connection) -> None:
         self._path = path
@@ -114,7 +114,7 @@ class _Database:
             raise CorruptLogError(f"{path} has schema version {self._meta.get('schema')}; 1 to 3 can be taken over")
 
     def ledger(self) -> Ledger:
-        """Return what is not rows."""
+        """Return the store's metadata: everything except rows."""
         ledger = Ledger()
         for key, value in self._meta.items():
             if key not in _SUM_KEYS:
@@ -145,7 +145,7 @@ class _Database:
             yield row
 
     def check(self, revision: int) -> None:
-        """Refuse a database that lacks something of which nothing else is left, all of it having been read."""
+        """After reading everything, raise if the database is missing data."""
         if self._meta.get("seal", _UNSEALED) not in (_UNSEALED, self._total % (1 << 62)):
             raise CorruptLogError(f"{self._path}: rows are missing or were changed: the file is damaged")
         mark = self._path.with_name("state.db.mark")

@@ -1,5 +1,5 @@
-"""etcd's v3 API over an engine: gRPC services, and the same methods as JSON.
+"""etcd's v3 API on top of an engine, as gRPC services and as JSON.
 
-Promises: etcd's messages, codes and error texts, so that etcdctl and etcd's clients work unchanged; authorisation on every
-way in. Does not: members (there is one), JWT. Upstream counterpart: etcd's ``v3rpc``.
+Messages, codes and error texts are etcd's, so etcdctl and etcd's clients work unchanged, and every request is
+authorized. There is only one member, and JWT is not supported. Upstream counterpart: etcd's ``v3rpc``.
 """

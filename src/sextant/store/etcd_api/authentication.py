@@ -1,4 +1,4 @@
-"""The Auth service: every change is made on a copy, stored, and then in force."""
+"""The Auth service. Each change is applied to a copy, persisted, and only then activated."""
 
 import asyncio
 from collections.abc import Callable

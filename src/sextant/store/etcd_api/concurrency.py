@@ -1,4 +1,4 @@
-"""The Lock and Election services: etcd's recipes, run where the keys are."""
+"""The Lock and Election services: etcd's concurrency recipes, run on the server."""
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
@@ -21,7 +21,7 @@ class Locks:
         self.unary: dict[str, Unary] = {"v3lockpb.Lock/Lock": self.lock, "v3lockpb.Lock/Unlock": self.unlock}
 
     async def lock(self, caller: Caller, fields: Fields) -> Answer:
-        """Return once the caller has the lock; giving up frees its place."""
+        """Wait until the caller holds the lock. Cancellation removes the caller from the queue."""
         key, own, owner, revision = await join(self._api, caller, fields, b"")
         prefix = fields.get("name", b"") + b"/"
         async with _Place(self._api, key, own.create_revision):
@@ -50,7 +50,7 @@ class Elections:
         }
 
     async def campaign(self, caller: Caller, fields: Fields) -> Answer:
-        """Return once the caller is the leader; giving up frees its place."""
+        """Wait until the caller is the leader. Cancellation removes the caller from the queue."""
         name, value = fields.get("name", b""), fields.get("value", b"")
         key, own, _, revision = await join(self._api, caller, fields, value)
         async with _Place(self._api, key, own.create_revision):
@@ -90,7 +90,7 @@ class Elections:
         return {"header": self._api.header(revision)}
 
     async def observe(self, caller: Caller, fields: Fields) -> AsyncGenerator[Fields, None]:
-        """Yield the leader's key whenever the leader or its value changes; the newest for certain."""
+        """Yield the leader's key whenever the leader or its value changes. The latest state is always delivered."""
         prefix = fields.get("name", b"") + b"/"
         request = wait_queue.oldest(prefix)
         self._api.require(caller, request)
@@ -127,9 +127,9 @@ class Elections:
 
 
 async def join(api: Api, caller: Caller, fields: Fields, value: bytes) -> tuple[bytes, KeyValue, KeyValue, int]:
-    """Put the caller's key into the queue; return its name, itself, the owner's, and the revision.
+    """Add the caller's key to the wait queue; return its name, its KeyValue, the owner's, and the revision.
 
-    Who comes without a lease gets one.
+    A lease is granted if the request has none.
     """
     lease = fields.get("lease", 0)
     if not lease:
@@ -152,7 +152,7 @@ def _leader_of(fields: Fields) -> Fields:
 
 
 class _Place:
-    """A place in the queue, given up when what is done in it fails or is cancelled."""
+    """A position in the wait queue, released if the block fails or is cancelled."""
 
     def __init__(self, api: Api, key: bytes, create_revision: int) -> None:
         self._api = api
@@ -160,7 +160,7 @@ class _Place:
         self._create_revision = create_revision
 
     async def __aenter__(self) -> None:
-        """Nothing to do: the place is there."""
+        """Do nothing: the key is already in the queue."""
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if error is None:

@@ -1,4 +1,4 @@
-"""What every service of the API holds, and what its methods return."""
+"""The context shared by the etcd API's services, and their result types."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
@@ -20,7 +20,7 @@ Unary = Callable[[Caller, Fields], Awaitable[Answer]]
 
 @dataclass(slots=True)
 class Api:
-    """One member: its engine, who may use it, how it calls itself."""
+    """The context of the API's services: the member's engine, auth state and identity."""
 
     engine: EmbeddedEngine
     access: Access
@@ -41,7 +41,7 @@ class Api:
         return cls(engine, access, host, Headers(*engine.identity, RAFT_TERM))
 
     def header(self, revision: int | None = None) -> Fields:
-        """Return a header's fields; by default of the revision now."""
+        """Return a response header's fields, by default with the current revision."""
         return {
             "cluster_id": self.headers.cluster_id,
             "member_id": self.headers.member_id,

@@ -1,4 +1,4 @@
-"""What is asked most, answered without a task."""
+"""The fast path: serves the most frequent requests without creating a task."""
 
 from collections.abc import Awaitable
 from typing import Final
@@ -20,7 +20,7 @@ _RANGE: Final = SCHEMA["RangeRequest"]
 
 
 class QuickCalls:
-    """Handlers for KV/Put, KV/Range and KV/Txn while anybody may ask them."""
+    """Fast-path handlers for KV/Put, KV/Range and KV/Txn, used while authentication is disabled."""
 
     def __init__(self, api: Api) -> None:
         self._api = api

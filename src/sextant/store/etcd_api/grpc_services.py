@@ -57,7 +57,7 @@ class GrpcServices:
         return called
 
     def _caller(self, call: ServerCall) -> Caller:
-        """Return who calls; nobody while it makes no difference."""
+        """Return the caller's credentials, or an anonymous caller while authentication is disabled."""
         if not self._api.access.is_enabled:
             return _NOBODY
         token = next((str(value) for name, value in call.metadata if name in TOKEN_NAMES), "")

@@ -86,7 +86,7 @@ class Maintenance:
         }
 
     async def move_leader(self, caller: Caller, fields: Fields) -> Answer:
-        """The only member leads already."""
+        """MoveLeader, which has nothing to do: the only member is already the leader."""
         self._api.access.require_admin(caller)
         if fields.get("targetID", 0) != self._api.headers.member_id:
             raise RefusedError(Reason.BAD_TRANSFEREE)

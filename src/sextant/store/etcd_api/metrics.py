@@ -1,7 +1,7 @@
-"""What ``/metrics`` tells, by etcd's names, so that its dashboards and alerts work unchanged.
+"""The store's ``/metrics``, with etcd's names, so that its dashboards and alerts work unchanged.
 
-Source of the names: etcd's own list of metrics and the queries of its monitoring mixin. The log is both what etcd keeps in its
-write-ahead log and what it keeps in its database, so both histograms of syncs are the log's.
+The names follow etcd's metrics list and its monitoring mixin. The log is both write-ahead log and backend, so both sync
+histograms report the log's syncs.
 """
 
 import resource
@@ -13,7 +13,7 @@ from sextant.store.etcd_api.context import Api
 
 
 async def metrics(api: Api) -> str:
-    """Return the whole page."""
+    """Return the metrics in the Prometheus text format."""
     lines = [*_member(api), *await _database(api), *_writes(api), *_operations(api), *process_lines(), *_files()]
     lines += [line for exposition in api.exposition for line in exposition()]
     return "\n".join(lines) + "\n"

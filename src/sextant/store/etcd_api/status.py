@@ -1,4 +1,4 @@
-"""What a client is told of an error."""
+"""Maps store errors to the status returned to clients."""
 
 from sextant.store.engine import StoreError
 from sextant.store.errors import code_of

@@ -1,6 +1,7 @@
-"""Waiting in a queue of keys: the common part of locks and elections.
+"""The wait queue shared by locks and elections.
 
-Everybody puts a key of his own under a prefix; who has the oldest is the owner; the others wait for the next older to go.
+Each waiter puts its own key under a prefix. The oldest key is the owner, and the others wait for their predecessor's
+deletion.
 """
 
 from sextant.store.engine import (
@@ -39,7 +40,7 @@ def is_unchanged(key: bytes, create_revision: int) -> Compare:
 
 
 def joining(prefix: bytes, key: bytes, value: bytes, lease: int) -> TxnRequest:
-    """Return the transaction that puts ``key`` unless it is there, and asks for it and for the owner's."""
+    """Return the transaction that creates ``key`` if it is absent and reads both it and the owner's key."""
     asked = (RangeRequest(key), oldest(prefix))
     return TxnRequest((is_absent(key),), (PutRequest(key, value, lease), *asked), asked)
 

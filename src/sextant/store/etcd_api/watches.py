@@ -35,7 +35,7 @@ _RESPONSE: Final = SCHEMA["WatchResponse"]
 
 
 class EncodedBatch:
-    """A batch as bytes, made once for all watches that share it."""
+    """An encoded watch batch, shared by all watches that receive it."""
 
     def __init__(self, batch: WatchBatch, header: bytes) -> None:
         # holding the batch keeps its id its own
@@ -46,7 +46,7 @@ class EncodedBatch:
         self._framed: dict[int, bytes] = {}
 
     def framed(self, watch_id: int) -> bytes:
-        """Return the whole reply for a watch, framed: watches of many streams have the same few ids."""
+        """Return the framed response for a watch id. It is cached, since many streams use the same few ids."""
         known = self._framed.get(watch_id)
         if known is None:
             known = frame(b"".join((self.header, watch_field(watch_id), self.events)))
@@ -56,7 +56,7 @@ class EncodedBatch:
 
 
 class EventEncoder:
-    """The batches that were sent last."""
+    """Encodes watch batches, caching the most recent ones."""
 
     def __init__(self, headers: Headers) -> None:
         self._headers = headers
@@ -87,7 +87,7 @@ class WatchService:
 
 
 def refusal(api: Api, caller: Caller, fields: Fields, taken: Container[int]) -> str:
-    """Say why a watch is not opened, "" if it may be; its stream, whose ``taken`` ids others have, lives on."""
+    """Return why a watch cannot be created, or "". ``taken`` holds the stream's used ids; the stream stays open."""
     key, range_end = fields.get("key") or b"\0", fields.get("range_end", b"")
     try:
         api.access.require_read(caller, key, range_end)
@@ -105,7 +105,7 @@ def refusal(api: Api, caller: Caller, fields: Fields, taken: Container[int]) -> 
 
 
 class WatchStream:
-    """One stream. Its callbacks are the transport's."""
+    """One gRPC watch stream, driven by transport callbacks."""
 
     def __init__(self, api: Api, call: StreamCall, caller: Caller, encode: EventEncoder) -> None:
         self._api = api
@@ -157,7 +157,7 @@ class WatchStream:
         return self._call.pending <= MAX_PENDING_BYTES and not self._call.is_done
 
     async def wait_for_room(self) -> None:
-        """Return when the client has taken most of what was sent; also when the call is over."""
+        """Wait until the stream's send buffer has mostly drained, or the call has ended."""
         while self._call.pending > MAX_PENDING_BYTES and not self._call.is_done:
             if self._room is None or self._room.is_set():
                 self._room = asyncio.Event()
@@ -176,16 +176,16 @@ class WatchStream:
         self._call.send(start + last)
 
     def send_history(self, watch_id: int, batch: WatchBatch, *, in_fragments: bool) -> None:
-        """Send what the watch had missed, with the store's own revision: it tells how far the watch is behind."""
+        """Send catch-up events. The header has the store's current revision, which shows how far the watch lags."""
         self.send_events(watch_id, WatchBatch(self._api.engine.revision, batch.events), in_fragments=in_fragments)
 
     def send(self, watch_id: int, revision: int | None = None, **fields: object) -> None:
         self._call.send(_RESPONSE.encode({"header": self._api.header(revision), "watch_id": watch_id, **fields}))
 
     def tell_progress(self) -> None:
-        """Answer a request for progress once every watch of the stream has been sent everything.
+        """Answer a progress request once all watches of the stream are synced.
 
-        Not while one waits for a revision to come: it would hear of an earlier one than it asked for.
+        It is delayed while a watch starts at a future revision, which must not be told an earlier one.
         """
         if self._owes_progress and all(watch.is_synced and watch.has_begun for watch in self._watches.values()):
             self._owes_progress = False
@@ -193,7 +193,7 @@ class WatchStream:
                 self.send(NO_ID)
 
     def fail(self, error: StoreError) -> None:
-        """End the stream: the store cannot go on."""
+        """End the stream after a fatal store error."""
         self._call.fail(GrpcError(Status(code_of(error)), str(error)))
 
     def spawn(self, work: Coroutine[Any, Any, None], *, name: str) -> None:
@@ -232,7 +232,7 @@ class WatchStream:
 
 
 class OneWatch:
-    """One watch of a stream: fed while it keeps up, caught up by a task when not."""
+    """One watch of a stream. Events are pushed while it is synced; otherwise a task catches it up."""
 
     def __init__(self, stream: WatchStream, watch_id: int, watch: StoreWatch, *, in_fragments: bool) -> None:
         self._stream = stream
@@ -301,7 +301,7 @@ class OneWatch:
 
 
 def _parts(fields: list[bytes]) -> list[bytes]:
-    """Return the events in parts below the limit, or of a single event."""
+    """Split events into fragments below the size limit; a larger single event is a fragment of its own."""
     parts: list[bytes] = []
     part: list[bytes] = []
     size = 0

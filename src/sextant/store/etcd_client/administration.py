@@ -1,4 +1,4 @@
-"""Requests of those who run a cluster: its users and roles, its members, the care of its files."""
+"""Administrative requests: users, roles, members and maintenance."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ _GET, _DEACTIVATE = 0, 2
 
 @dataclass(frozen=True, slots=True)
 class AuthStatus:
-    """Whether users are asked who they are; ``revision`` grows with every change of users and roles."""
+    """Whether authentication is enabled. ``revision`` increases with every change to users and roles."""
 
     is_enabled: bool
     revision: int
@@ -29,7 +29,7 @@ class HashKV:
 
 
 class Administration:
-    """The requests as methods; each raises ``StoreError`` where it is refused."""
+    """The client's Auth, Cluster and Maintenance methods. Each raises ``StoreError`` if the server rejects it."""
 
     async def call(self, path: str, fields: Fields) -> Fields:
         raise NotImplementedError
@@ -41,7 +41,7 @@ class Administration:
         return AuthStatus(reply.get("enabled", False), reply.get("authRevision", 0))
 
     async def auth_enable(self) -> None:
-        """Ask everybody who they are from now on; there must be a user ``root``, who is given the role ``root``."""
+        """Enable authentication. A user ``root`` must exist, and is granted the role ``root``."""
         try:
             await self._auth("AuthEnable")
         except RefusedError as error:
@@ -97,13 +97,13 @@ class Administration:
         return [permission_of(fields) for fields in (await self._auth("RoleGet", role=name)).get("perm", ())]
 
     async def role_grant_permission(self, name: str, permission: Permission) -> None:
-        """Allow a role a key or a range; the type of one that it has already is changed."""
+        """Grant a role access to a key or range, replacing the type of an existing permission for it."""
         kind, key, range_end = permission
         perm = {"permType": kind.value, "key": key, "range_end": range_end}
         await self._auth("RoleGrantPermission", name=name, perm=perm)
 
     async def role_revoke_permission(self, name: str, key: bytes, range_end: bytes = b"") -> None:
-        """Take exactly this key or range from a role."""
+        """Revoke a role's permission for exactly this key or range."""
         await self._auth("RoleRevokePermission", role=name, key=key, range_end=range_end)
 
     async def _auth(self, method: str, **fields: object) -> Fields:
@@ -124,11 +124,11 @@ class Administration:
         await self.call("etcdserverpb.Cluster/MemberUpdate", {"ID": member_id, "peerURLs": peer_urls})
 
     async def member_promote(self, member_id: int) -> None:
-        """Let a learner vote."""
+        """Promote a learner to a voting member."""
         await self.call("etcdserverpb.Cluster/MemberPromote", {"ID": member_id})
 
     async def move_leader(self, member_id: int) -> None:
-        """Make another member the leader; only the leader can be asked."""
+        """Transfer leadership to another member. The request must go to the current leader."""
         await self.call("etcdserverpb.Maintenance/MoveLeader", {"targetID": member_id})
 
     # the member in use
@@ -140,7 +140,7 @@ class Administration:
         return HashKV(reply.get("hash", 0), compacted, reply.get("hash_revision", 0))
 
     async def defragment(self) -> None:
-        """Give free space of the store's files back; the member answers nobody meanwhile."""
+        """Defragment the member's storage. The member serves no requests meanwhile."""
         await self.call("etcdserverpb.Maintenance/Defragment", {})
 
     async def alarms(self) -> list[tuple[int, Alarm]]:

@@ -1,4 +1,4 @@
-"""One request to whichever member can serve it: failover, retries, tokens."""
+"""Request execution with endpoint failover, retries and auth tokens."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -32,7 +32,7 @@ _EMPTY: Fields = {}
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """Who the client is, where the cluster asks."""
+    """The user name and password for a cluster with authentication enabled."""
 
     name: str
     password: str
@@ -40,7 +40,7 @@ class Credentials:
 
 @dataclass(frozen=True, slots=True)
 class Patience:
-    """Bounds of one request, in seconds: of each attempt, and of all; of all while no member has answered this client ever."""
+    """Request timeouts in seconds: per attempt, in total, and in total before any member has ever responded."""
 
     attempt_seconds: float
     total_seconds: float
@@ -48,7 +48,7 @@ class Patience:
 
 
 class Calls:
-    """Requests by method."""
+    """Sends RPCs to the cluster, with failover, retries and authentication."""
 
     def __init__(
         self, endpoints: Endpoints, clock: Clock, credentials: Credentials | None, patience: Patience, spawn: Spawn
@@ -59,11 +59,11 @@ class Calls:
         self.patience = patience
         self._credentials = credentials
         self._token: str | None = None
-        """None before the first login, empty where the cluster asks nobody who he is."""
+        """The auth token: None before the first login, empty if authentication is disabled."""
         self._logging_in = asyncio.Lock()
         self._is_closed = False
         self.newest_revision = 0
-        """The newest that any reply has told."""
+        """The highest revision seen in any response."""
 
     async def call(
         self,
@@ -74,12 +74,12 @@ class Calls:
         is_read: bool,
         attempt_seconds: float | None = None,
     ) -> Fields:
-        """Ask until a member answers. What ``is_read`` may be asked again though it was sent.
+        """Send a request, retrying until a member responds. Only an ``is_read`` request is resent once it was sent.
 
         Raises:
-            UnknownOutcomeError: a write was sent and its answer lost.
-            UnavailableError: no member could be asked in time.
-            StoreError: the answer is an error.
+            UnknownOutcomeError: a write was sent and its response was lost.
+            UnavailableError: no member could be reached in time.
+            StoreError: the server returned an error.
 
         """
         request, response = messages
@@ -140,7 +140,7 @@ class Calls:
         return self.endpoints.current()
 
     def _consider(self, error: GrpcError, member: Endpoint, asked_at: float, *, is_read: bool) -> None:
-        """Return if the request may be tried again."""
+        """Raise unless the failed request may be retried."""
         if not is_transient(error):
             self.endpoints.has_answered = True
             raise store_error(error) from error
@@ -169,7 +169,7 @@ class Calls:
         return [("token", self._token)] if self._token else []
 
     def _forget(self, metadata: list[tuple[str, str]]) -> None:
-        """Drop the token that was refused, unless another request has brought a new one meanwhile."""
+        """Drop a rejected token, unless another request has already replaced it."""
         refused = metadata[0][1] if metadata else ""
         if self._token == refused:
             self._token = None
@@ -188,10 +188,10 @@ class Calls:
 
     @asynccontextmanager
     async def stream(self, method: str) -> AsyncIterator[ClientCall]:
-        """Open a call of any shape on the member in use; a failure within the block counts against that member.
+        """Open a streaming call on the current member. A failure in the block marks that member as failed.
 
         Raises:
-            GrpcError: it ended.
+            GrpcError: the call ended.
             ClientClosedError: the client is closed.
 
         """
@@ -213,7 +213,7 @@ class Calls:
             member.calls -= 1
 
     def refuse(self) -> None:
-        """Begin no more requests."""
+        """Reject all further requests."""
         self._is_closed = True
         self._failover.close()
 
@@ -223,7 +223,7 @@ class Calls:
 
 
 def encoded(message: Message, fields: Fields) -> bytes:
-    """Return a request's bytes; text where bytes are wanted, the likeliest mistake, is named."""
+    """Encode a request, with a clear error if a str is given where bytes are required."""
     try:
         return message.encode(fields)
     except TypeError as error:

@@ -1,4 +1,4 @@
-"""The client: etcd's requests as methods."""
+"""EtcdClient and its options."""
 
 import logging
 from collections.abc import AsyncIterator, Sequence
@@ -59,18 +59,18 @@ _SLOW = frozenset({"Defragment", "Hash", "HashKV", "Compact"})
 
 @dataclass(frozen=True, slots=True)
 class EtcdOptions:
-    """How patient the client is, in seconds, and what it shows to the servers."""
+    """The client's timeouts, in seconds, and its security settings."""
 
     dial_seconds: float = 2.0
-    """How long a member has to take a connection."""
+    """The timeout for connecting to a member."""
     attempt_seconds: float = 3.0
-    """How long it has to answer a request before another one is asked."""
+    """The timeout of one attempt, after which another member is tried."""
     total_seconds: float = 15.0
-    """How long a request is tried again where that is safe."""
+    """The total time for which a request is retried, where retrying is safe."""
     connect_seconds: float = 5.0
-    """The same for a client that has never reached anybody: most likely its endpoints are wrong."""
+    """The total retry time before any member has ever responded, when the endpoints are probably wrong."""
     sync_seconds: float = 0.0
-    """How often the members are asked who else there is; 0 never asks."""
+    """The interval for refreshing the endpoints from the member list; 0 disables it."""
     tls: ClientTLS | None = None
     """Whom to trust and which certificate to show; with it, endpoints without a scheme are ``https``."""
     credentials: Credentials | None = None
@@ -103,7 +103,7 @@ class EtcdClient(Granter, Keys, Administration):
         await self.close()
 
     async def close(self) -> None:
-        """End watches and connections. Safe twice."""
+        """Close all watches and connections. Idempotent."""
         self._calls.refuse()
         for session in self._sessions:
             session.close(WatchClosedError("the client was closed"))
@@ -116,13 +116,13 @@ class EtcdClient(Granter, Keys, Administration):
         return self._calls.endpoints.targets
 
     async def call(self, path: str, fields: Fields, *, is_read: bool = False) -> Fields:
-        """Call any method of one request and one reply, ``package.Service/Method``, with its fields.
+        """Call any unary method, named ``package.Service/Method``, with the given fields.
 
-        What changes nothing, ``is_read``, may be asked again; of methods that never do it is known.
+        ``is_read`` marks the request as safe to retry; known read-only methods need not set it.
 
         Raises:
-            UnknownOutcomeError: it may have happened.
-            StoreError: it was refused, or nobody could be asked.
+            UnknownOutcomeError: the request may or may not have been applied.
+            StoreError: it was rejected, or no member was reachable.
 
         """
         name = path.rpartition("/")[2]
@@ -143,16 +143,16 @@ class EtcdClient(Granter, Keys, Administration):
     def watch(self, request: bytes, *, prefix: bool = False, start_revision: int = 0) -> Opening: ...
 
     def watch(self, request: WatchRequest | bytes, *, prefix: bool = False, start_revision: int = 0) -> Opening:
-        """Open a watch of a key, or of every key that starts with it: ``async with client.watch(b"a/", prefix=True) as watch``.
+        """Watch a key or a prefix: ``async with client.watch(b"a/", prefix=True) as watch``.
 
-        From now on (``start_revision`` 0) means after the revision the store has at this moment.
+        ``start_revision`` 0 starts after the store's current revision.
         """
         if not isinstance(request, WatchRequest):
             request = WatchRequest(request or b"\0", prefix_end(request) if prefix else b"", start_revision)
         return Opening(self._open(request))
 
     def mirror(self, prefix: bytes) -> Mirror:
-        """Return the keys that start with ``prefix``, to be kept up to date in an ``async with`` block."""
+        """Return a local mirror of the keys under ``prefix``, kept up to date inside an ``async with`` block."""
         return Mirror(self, prefix)
 
     async def _open(self, request: WatchRequest) -> ClientWatch:
@@ -177,13 +177,13 @@ class EtcdClient(Granter, Keys, Administration):
         return LeaseStatus(reply.get("ID", 0), ttl, ttl)
 
     async def lease_revoke(self, lease_id: int) -> int:
-        """End a lease and delete its keys. It is tried again until it is answered: the second time there is nothing to do."""
+        """Revoke a lease and delete its keys. It is idempotent, so it is retried until it gets a response."""
         reply = await self.call("etcdserverpb.Lease/LeaseRevoke", {"ID": lease_id}, is_read=True)
         revision: int = reply.get("header", {}).get("revision", 0)
         return revision
 
     async def lease_keep_alive(self, lease_id: int) -> LeaseStatus:
-        """Give a lease its full time again; ``lease`` does that by itself."""
+        """Renew a lease once. ``lease`` does this automatically."""
         return await self._keep_alives.renew(lease_id)
 
     async def lease_time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseStatus:
@@ -202,33 +202,36 @@ class EtcdClient(Granter, Keys, Administration):
     # concurrency
 
     def lock(self, name: bytes, lease: Lease | None = None, *, ttl: int = TTL) -> Lock:
-        """Return a lock to be held in an ``async with`` block, which is cancelled if the lock is lost.
+        """Return a distributed lock for an ``async with`` block, which is cancelled if the lock is lost.
 
-        Without a lease it has its own, of ``ttl`` seconds: so long others wait when this program vanishes.
+        Without ``lease``, it uses its own lease of ``ttl`` seconds, which is how long others wait after a crash.
         """
         return Lock(self, name, lease, ttl)
 
     def leadership(self, name: bytes, value: bytes, lease: Lease | None = None, *, ttl: int = TTL) -> Leadership:
-        """Return the leadership of an election, to be held as a lock is; others see ``value``."""
+        """Return an election's leadership, to hold in an ``async with`` block like a lock. Observers see ``value``."""
         return Leadership(self, name, value, lease, ttl)
 
     async def campaign(self, name: bytes, value: bytes, lease: Lease) -> Leadership:
-        """Return once this client leads the election, until it resigns; ``leadership`` does both for a block."""
+        """Wait until this client is the leader, which it stays until it resigns.
+
+        ``leadership`` does both for a block.
+        """
         return await self.leadership(name, value, lease).campaign()
 
     async def leader(self, name: bytes) -> KeyValue | None:
-        """Return the leader's key, whose value is what it said of itself; None if nobody leads."""
+        """Return the leader's key and proclaimed value, or None if there is no leader."""
         found = await self.range(wait_queue.oldest(name + b"/"))
         return found.kvs[0] if found.kvs else None
 
     def observe(self, name: bytes) -> AsyncIterator[KeyValue]:
-        """Yield the leader's key and value: now, if there is one, and whenever they are others."""
+        """Yield the current leader's key and value, if any, and again on every change."""
         return observe(self, name)
 
     # the cluster
 
     async def status(self) -> EngineStatus:
-        """Return the status of the member in use; what compaction has reached, etcd tells nobody: 0."""
+        """Return the current member's status. The compacted revision is 0, because etcd does not report it."""
         reply = await self.call("etcdserverpb.Maintenance/Status", {})
         alarms = tuple(alarm for alarm in Alarm if any(alarm.name in text for text in reply.get("errors", ())))
         return EngineStatus(
@@ -242,13 +245,13 @@ class EtcdClient(Granter, Keys, Administration):
         )
 
     async def members(self, *, linearizable: bool = False) -> list[Fields]:
-        """Return the members as the one in use knows them, or as a majority does."""
+        """Return the member list, as the current member knows it or, if ``linearizable``, as a quorum does."""
         reply = await self.call("etcdserverpb.Cluster/MemberList", {"linearizable": linearizable})
         found: list[Fields] = reply.get("members", [])
         return found
 
     async def sync(self) -> None:
-        """Ask who the members are, and use all of them from now on."""
+        """Refresh the client's endpoints from the cluster's member list."""
         members = await self.members()
         urls = [url for member in members if not member.get("isLearner") for url in member.get("clientURLs", ())]
         if urls:

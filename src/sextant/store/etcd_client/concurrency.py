@@ -1,9 +1,9 @@
-"""Locks and elections with fencing tokens.
+"""Distributed locks and elections with fencing tokens.
 
-A lock is a promise about keys, not about the outside world: a holder that stands still longer than its lease loses it without
-knowing. What the lock protects must therefore compare ``fencing_token``, which grows with every owner, and refuse older ones.
+A holder that stalls for longer than its lease loses the lock without noticing. A protected resource must therefore
+check ``fencing_token``, which increases with every owner, and reject older tokens.
 
-Each step may be repeated: a lost answer costs time, not a place in the queue that nobody leaves.
+Every step is idempotent, so a lost response never leaves an abandoned key in the wait queue.
 """
 
 import asyncio
@@ -33,12 +33,12 @@ from sextant.store.etcd_client.leases import Lease
 from sextant.store.etcd_client.tasks import finish
 
 TTL = 10
-"""Seconds after which others may have what a vanished owner held."""
+"""The default lease TTL in seconds, after which a crashed owner's lock is released."""
 _LOGGER = logging.getLogger("sextant.store.client")
 
 
 class Store(Engine, Protocol):
-    """What locks and elections ask of the client."""
+    """The client methods that locks and elections need."""
 
     async def txn(self, request: TxnRequest, *, is_repeatable: bool = False) -> TxnResponse: ...
 
@@ -46,7 +46,7 @@ class Store(Engine, Protocol):
 
 
 class Place:
-    """A key of one's own in the queue under a name; whose key is the oldest is the owner."""
+    """A waiter's key in the wait queue of a lock or election. The oldest key is the owner."""
 
     def __init__(self, store: Store, name: bytes, lease: Lease) -> None:
         self._store = store
@@ -60,7 +60,7 @@ class Place:
         return wait_queue.is_unchanged(self.key, self.create_revision)
 
     async def take(self, value: bytes) -> KeyValue:
-        """Join the queue and return the own key; whoever is interrupted has left it again."""
+        """Join the queue and return the waiter's key. If interrupted, it leaves the queue again."""
         self._lease.check()
         request = wait_queue.joining(self._prefix, self.key, value, self._lease.id)
         return await finish(self._join(request), undo=self.withdraw)
@@ -71,10 +71,10 @@ class Place:
         return own
 
     async def wait(self) -> None:
-        """Return when the place is the first.
+        """Wait until this waiter is first in the queue.
 
         Raises:
-            LeaseLostError: the place was lost while waiting.
+            LeaseLostError: its key was lost while waiting.
 
         """
         while True:
@@ -88,12 +88,12 @@ class Place:
             raise LeaseLostError(f"lease {self._lease.id:x} was lost while waiting for {self.key!r}")
 
     async def leave(self) -> None:
-        """Delete the own key, and nobody else's; with a lost lease it is gone already."""
+        """Delete this waiter's key, never another's. If the lease was lost, it is already gone."""
         if not self._lease.lost.is_set():
             await self._store.txn(TxnRequest((self.is_held,), (DeleteRangeRequest(self.key),)), is_repeatable=True)
 
     async def withdraw(self) -> None:
-        """Leave because something else went wrong, and leave the word to that."""
+        """Leave the queue after another error, without masking that error."""
         try:
             await finish(self.leave())
         except StoreError as error:
@@ -101,7 +101,7 @@ class Place:
 
 
 class Guard:
-    """Cancels the block that a lease protects when the lease is lost, as ``asyncio.timeout`` does one that takes too long."""
+    """Cancels a block when its lease is lost, as ``asyncio.timeout`` does on a timeout."""
 
     def __init__(self, lease: Lease) -> None:
         self._lease = lease
@@ -118,16 +118,16 @@ class Guard:
             self._task.cancel()
 
     def end(self, kind: type[BaseException] | None) -> None:
-        """Let go of the block, which ended with ``kind``; raise LeaseLostError if the loss was the reason."""
+        """Stop guarding a block that ended with ``kind``. Raises LeaseLostError if the lease loss cancelled it."""
         self._lease.on_lost.discard(self._cancel)
         if self._has_cancelled and self._task.uncancel() <= self._cancelling and kind is asyncio.CancelledError:
             self._lease.check()
 
 
 class Holding:
-    """Something held under a lease in an ``async with`` block. Without a lease it has one of its own.
+    """Base class of locks and leaderships, held under a lease in an ``async with`` block.
 
-    When the lease is lost the block is cancelled and ends with LeaseLostError.
+    It grants its own lease if none is given. If the lease is lost, the block is cancelled and raises LeaseLostError.
     """
 
     def __init__(self, store: Store, name: bytes, lease: Lease | None, ttl: int) -> None:
@@ -188,7 +188,7 @@ class Holding:
             await self._end_lease()
 
     async def _end_lease(self) -> None:
-        """End an own lease, and with it the place."""
+        """Revoke the lease if this object granted it, which also deletes its queue key."""
         if self._own_lease is not None:
             await self._own_lease.__aexit__(None, None, None)
 
@@ -199,12 +199,12 @@ class Lock(Holding):
     _turn: asyncio.Lock | None = None
 
     async def acquire(self) -> int:
-        """Return the fencing token once the lock is held; for those who do not use ``async with``, under a lease they have."""
+        """Acquire the lock and return its fencing token. For use without ``async with``, under an existing lease."""
         await self._take()
         return self.fencing_token
 
     async def release(self) -> None:
-        """Let go; nothing happens if the lock is somebody else's by now."""
+        """Release the lock. Does nothing if another client holds it by now."""
         await self._leave()
 
     async def _take(self) -> None:
@@ -238,7 +238,7 @@ class Lock(Holding):
 
 
 class Leadership(Holding):
-    """Being the leader of an election, whose ``value`` others see."""
+    """The leadership of an election. Observers see its ``value``."""
 
     def __init__(self, store: Store, name: bytes, value: bytes, lease: Lease | None = None, ttl: int = TTL) -> None:
         super().__init__(store, name, lease, ttl)
@@ -258,7 +258,7 @@ class Leadership(Holding):
             raise LeaseLostError(f"{self.key!r} is not the leader any more")
 
     async def resign(self) -> None:
-        """Let others lead."""
+        """Give up the leadership."""
         await self._leave()
 
     async def campaign(self) -> Self:
@@ -284,7 +284,7 @@ class Leadership(Holding):
 
 
 async def observe(engine: Engine, name: bytes) -> AsyncIterator[KeyValue]:
-    """Yield the leader's key and value: now, if there is one, and whenever they are others."""
+    """Yield the current leader's key and value, if any, and again on every change."""
     prefix = name + b"/"
     found = await engine.range(wait_queue.oldest(prefix))
     watch = await engine.watch(WatchRequest(prefix, prefix_end(prefix), found.revision + 1))

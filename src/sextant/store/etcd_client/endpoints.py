@@ -1,4 +1,4 @@
-"""The members a client knows: which one it uses, and which it avoids for a while."""
+"""The client's endpoints: the current one, and those avoided after a recent failure."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -26,18 +26,18 @@ class Endpoint:
         self.channel = channel
         self.avoided_until = 0.0
         self.chosen_at = float("-inf")
-        """When it last showed that it can serve."""
+        """When the member last proved healthy."""
         self.calls = 0
-        """Calls under way: while there are any, the connections stay."""
+        """The number of calls in progress. Connections stay open while there are any."""
 
     def __repr__(self) -> str:
         return f"Endpoint({self.target!r})"
 
 
 class Endpoints:
-    """The members. The one in use stays in use until it fails.
+    """The cluster's endpoints. The current one is used until it fails.
 
-    Those that the user named are never forgotten: what a cluster says of itself may not be reachable from here.
+    User-supplied endpoints are never dropped, because the cluster's advertised URLs may be unreachable.
     """
 
     def __init__(self, targets: Sequence[str], tls: ClientTLS | None, dial_seconds: float, clock: Clock) -> None:
@@ -74,9 +74,9 @@ class Endpoints:
         return min(self._members, key=lambda member: member.avoided_until)
 
     def failed(self, member: Endpoint, asked_at: float) -> bool:
-        """Avoid a member that failed a request sent at ``asked_at``; others come first from now on.
+        """Mark a member as failed for a request sent at ``asked_at``, so that others are preferred.
 
-        Return whether it was the one in use. One that was chosen since then is not blamed for what was before.
+        Returns whether it was the current member. One that was chosen again after ``asked_at`` is not marked.
         """
         if asked_at < member.chosen_at or member not in self._members:
             return False
@@ -99,7 +99,7 @@ class Endpoints:
             self._members.insert(0, member)
 
     async def replace(self, targets: Sequence[str]) -> None:
-        """Know these members from now on. Connections to those that stay are kept, and others until their last call ends."""
+        """Replace the endpoints. Connections to removed ones are closed after their last call ends."""
         wanted = {self._url(target): target for target in [*self._named, *targets]}
         kept = [member for member in self._members if member.url in wanted]
         known = {member.url for member in kept}
@@ -115,7 +115,7 @@ class Endpoints:
             await member.channel.close()
 
     def _url(self, target: str) -> str:
-        """Return ``target`` in full: the port is etcd's, and TLS is spoken where the client has been told how."""
+        """Return ``target`` as a full URL, defaulting to etcd's port, and to https if TLS is configured."""
         if target.startswith("unix:"):
             return target
         scheme, separator, address = target.rpartition("://")

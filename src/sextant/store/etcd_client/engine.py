@@ -1,4 +1,4 @@
-"""A store on another machine, or on three: etcd, or ``sextant run store``, behind the interface of every store."""
+"""The Engine implementation for a remote store: an etcd cluster or ``sextant run store``."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -8,7 +8,7 @@ from sextant.store.etcd_client.client import EtcdClient, EtcdOptions
 
 
 class EtcdEngine(EtcdClient):
-    """An ``Engine`` and a ``Component``: the client, started once a member has answered."""
+    """An ``Engine`` and ``Component`` backed by the etcd client."""
 
     def __init__(self, endpoints: Sequence[str], options: EtcdOptions | None = None) -> None:
         options = options or EtcdOptions()
@@ -16,7 +16,7 @@ class EtcdEngine(EtcdClient):
         super().__init__(endpoints, replace(options, connect_seconds=options.total_seconds))
 
     async def start(self, host: Host) -> None:
-        """Return when a member has answered; one that cannot be reached is named by the error."""
+        """Wait until a member responds. The error names an unreachable endpoint."""
         try:
             await self.__aenter__()
             await self.status()

@@ -1,4 +1,4 @@
-"""What the server's statuses mean, in the store's own errors."""
+"""The client's errors, and the mapping from gRPC statuses to store errors."""
 
 from typing import Final
 
@@ -20,9 +20,9 @@ _TOKEN_REASONS: Final = {Reason.INVALID_AUTH_TOKEN.text, Reason.AUTH_OLD_REVISIO
 
 
 class UnknownOutcomeError(StoreError):
-    """Nobody knows whether a write happened: the connection or the member was lost after it had been sent.
+    """A write may or may not have been applied: the connection or the member failed after it was sent.
 
-    Reading the key's revision tells; writing again is safe only under a compare.
+    Read the key's revision to find out. Retrying is safe only with a compare.
     """
 
 
@@ -38,7 +38,7 @@ class ClientClosedError(StoreError):
 
 
 class LeaseLostError(StoreError):
-    """A lease has run out or was revoked: what it protected may belong to somebody else."""
+    """A lease expired or was revoked, so another client may now hold what it protected."""
 
 
 def store_error(error: GrpcError) -> StoreError:
@@ -54,7 +54,7 @@ def store_error(error: GrpcError) -> StoreError:
 
 
 def unavailable(error: GrpcError, target: str) -> UnavailableError:
-    """Return the error for a request that was tried for long enough; ``error`` is how the last attempt, at ``target``, ended."""
+    """Return the error for a request that ran out of retries. ``error`` is from the last attempt, at ``target``."""
     text = error.message or error.code.name
     return UnavailableError(_code(error), text if target in text else f"{target}: {text}")
 
@@ -64,15 +64,15 @@ def _code(error: GrpcError) -> Code:
 
 
 def is_transient(error: GrpcError) -> bool:
-    """Whether another member, or the same one later, may do better."""
+    """Whether the request may succeed on another member or later."""
     return error.code in _LOST or error.message in _NOT_DONE | _GAVE_UP
 
 
 def is_undone(error: GrpcError) -> bool:
-    """Whether the server has certainly not acted on the request."""
+    """Whether the server certainly did not apply the request."""
     return error.is_unprocessed or error.message in _NOT_DONE
 
 
 def wants_token(error: GrpcError) -> bool:
-    """Whether the request was refused for its token alone."""
+    """Whether the request was rejected only because of its auth token."""
     return error.message in _TOKEN_REASONS or error.code is Status.UNAUTHENTICATED

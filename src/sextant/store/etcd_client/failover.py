@@ -1,7 +1,7 @@
-"""Finding a member that can serve, when the one in use has failed.
+"""Endpoint failover: finds a healthy member after the current one fails.
 
-The next one on the list may be cut off as well, or wait for a leader; to learn that from requests costs each of them its time, and
-writes their outcome. So every member is asked at once whether it knows a leader, and the first that does is used.
+Trying members in turn with real requests would cost a timeout each and leave writes with unknown outcomes. Instead, all
+members are probed at once, and the first that knows a leader is used.
 """
 
 import asyncio
@@ -14,7 +14,10 @@ from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.grpc import GrpcError
 
 SEARCH_SECONDS = 2.0
-"""Elections take one or two. Requests wait no longer: those that need no majority are served without one."""
+"""How long requests wait for a failover; a leader election takes a second or two.
+
+After that, requests that need no quorum are served without one.
+"""
 PROBE_SECONDS = 0.5
 PAUSE_SECONDS = 0.05
 _METHOD = "/etcdserverpb.Maintenance/Status"
@@ -22,7 +25,7 @@ _REQUEST, _RESPONSE = SCHEMA["StatusRequest"], SCHEMA["StatusResponse"]
 
 
 class Failover:
-    """One search at a time."""
+    """Searches for a healthy member, running at most one search at a time."""
 
     def __init__(self, endpoints: Endpoints, clock: Clock, spawn: Spawn) -> None:
         self._endpoints = endpoints
@@ -40,14 +43,14 @@ class Failover:
             await self._search.wait()
 
     def failed(self, member: Endpoint, asked_at: float) -> None:
-        """Take note that a request, sent at ``asked_at``, failed for the member's sake."""
+        """Report that a member failed a request sent at ``asked_at``."""
         is_lost = self._endpoints.failed(member, asked_at)
         if is_lost and self._search is None and len(self._endpoints) > 1:
             self._search = asyncio.Event()
             self._spawn(self._find(self._search), name="etcd failover")
 
     def close(self) -> None:
-        """Let go of those who wait."""
+        """Release all waiters."""
         if self._search is not None:
             self._search.set()
 

@@ -34,7 +34,7 @@ def unchanged(kv: KeyValue) -> Compare:
 
 
 class Keys:
-    """The requests for keys. Each takes what etcd's own message can say; beside them is the usual case by name."""
+    """The client's KV methods: etcd's full requests, and shortcuts for the common cases."""
 
     async def call(self, path: str, fields: Fields, *, is_read: bool = False) -> Fields:
         raise NotImplementedError
@@ -48,13 +48,12 @@ class Keys:
         return _typed(DeleteRangeResponse, convert.reply_of("response_delete_range", reply))
 
     async def txn(self, request: TxnRequest, *, is_repeatable: bool = False) -> TxnResponse:
-        """Carry out a transaction.
+        """Run a transaction.
 
-        One without writes is tried again until it is answered, and so is one that ``is_repeatable``: that does the same however
-        often it happens.
+        It is retried until it gets a response if it is read-only or ``is_repeatable`` (idempotent).
 
         Raises:
-            UnknownOutcomeError: it may have happened.
+            UnknownOutcomeError: it may or may not have been applied.
 
         """
         fields = convert.request_fields(request)
@@ -62,13 +61,13 @@ class Keys:
         return _typed(TxnResponse, convert.reply_of("response_txn", reply))
 
     async def compact(self, revision: int, *, physical: bool = False) -> None:
-        """Forget every version of a key that was replaced before ``revision``."""
+        """Compact the history: discard all versions superseded before ``revision``."""
         await self.call("etcdserverpb.KV/Compact", {"revision": revision, "physical": physical})
 
     async def get(self, key: bytes, *, revision: int = 0, serializable: bool = False) -> KeyValue | None:
-        """Return the key as it is, or was at ``revision``; None if there is none.
+        """Return a key, currently or at ``revision``, or None if it does not exist.
 
-        ``serializable`` is cheaper: the member in use answers by itself, perhaps with what was true a moment ago.
+        A ``serializable`` read is cheaper, because one member serves it locally, but may be stale.
         """
         found = await self.range(RangeRequest(key, revision=revision, serializable=serializable))
         return found.kvs[0] if found.kvs else None
@@ -84,10 +83,10 @@ class Keys:
     async def put(self, request: bytes, value: bytes, *, lease: Lease | int = 0) -> PutResponse: ...
 
     async def put(self, request: PutRequest | bytes, value: bytes = b"", *, lease: Lease | int = 0) -> PutResponse:
-        """Set a key, ``put(key, value)``; under a lease it goes with that.
+        """Set a key: ``put(key, value)``. With ``lease``, the key is deleted when the lease ends.
 
         Raises:
-            UnknownOutcomeError: it may have been set.
+            UnknownOutcomeError: it may or may not have been set.
 
         """
         if not isinstance(request, PutRequest):

@@ -1,4 +1,4 @@
-"""Leases that are kept alive, on one stream for all of them, and that say when they are lost."""
+"""Leases with automatic keep-alive over one shared stream, and notification when they are lost."""
 
 import asyncio
 import logging
@@ -30,7 +30,7 @@ _LOGGER = logging.getLogger("sextant.store.client")
 
 
 class KeepAlives:
-    """The stream. Renewing is safe to repeat, so a lost stream costs a caller only time."""
+    """The shared keep-alive stream. Renewal is idempotent, so a broken stream only causes a delay."""
 
     def __init__(self, calls: Calls, spawn: Spawn) -> None:
         self._calls = calls
@@ -42,7 +42,7 @@ class KeepAlives:
         self._is_running = False
 
     async def renew(self, lease_id: int, attempt_seconds: float | None = None) -> LeaseStatus:
-        """Give a lease its full time again; a member that is silent for ``attempt_seconds`` is left for another.
+        """Renew a lease to its full TTL, failing over if a member is silent for ``attempt_seconds``.
 
         Raises:
             RefusedError: there is no such lease.
@@ -78,7 +78,7 @@ class KeepAlives:
         return LeaseStatus(lease_id, ttl, ttl)
 
     def close(self) -> None:
-        """End every wait."""
+        """End all pending renewals."""
         self._fail(ClientClosedError())
 
     async def _run(self) -> None:
@@ -149,7 +149,7 @@ class KeepAlives:
 
 
 class Granter:
-    """What a lease asks of the client."""
+    """The client methods that a lease needs."""
 
     async def lease_grant(self, ttl: int, lease_id: int = 0) -> LeaseStatus:
         raise NotImplementedError
@@ -159,10 +159,10 @@ class Granter:
 
 
 class Lease:
-    """A lease for the time of an ``async with`` block: granted, renewed every third of its time, revoked at the end.
+    """A lease for an ``async with`` block: granted on entry, renewed every third of its TTL, revoked on exit.
 
-    It is lost when the store says so, and also when its time is over and nobody could be asked: then others may have what it
-    protected. ``lost`` is set at that moment; ``check`` raises from then on.
+    It is lost when the server says so, or when its TTL passes without a successful renewal. ``lost`` is then set and
+    ``check`` raises.
     """
 
     def __init__(self, granter: Granter, keep_alives: KeepAlives, clock: Clock, ttl: int, lease_id: int = 0) -> None:
@@ -174,9 +174,9 @@ class Lease:
         self.id = lease_id
         self.lost = asyncio.Event()
         self.on_lost: set[Callable[[], None]] = set()
-        """Called at the moment of the loss."""
+        """Callbacks to run when the lease is lost."""
         self.turns: WeakValueDictionary[bytes, asyncio.Lock] = WeakValueDictionary()
-        """For tasks that want the same lock under this lease: the store takes them for one owner."""
+        """Local locks by name. They serialize tasks that share this lease, which the server treats as one owner."""
         self._renewing: asyncio.Task[None] | None = None
 
     def __repr__(self) -> str:
@@ -193,7 +193,7 @@ class Lease:
         await finish(self._end())
 
     def check(self) -> None:
-        """Raise LeaseLostError if the lease is lost, or may be: this program may have stood still for longer than it lasts."""
+        """Raise LeaseLostError if the lease is lost, or may have expired while this process was stalled."""
         if self._renewing is not None and self._clock.monotonic() >= self._ends_at:
             self._lose()
         if self.lost.is_set():
@@ -213,7 +213,7 @@ class Lease:
             await self._revoke()
 
     async def _revoke(self) -> None:
-        """End the lease now. Where no member can be asked it ends by itself, as nobody renews it any more."""
+        """Revoke the lease. If no member is reachable, it expires by itself."""
         try:
             async with timeout(self._clock, max(self._ends_at - self._clock.monotonic(), 0)):
                 await self._granter.lease_revoke(self.id)
@@ -222,7 +222,7 @@ class Lease:
                 _LOGGER.warning("lease %x was not revoked and will run out: %s", self.id, one_sentence(error))
 
     async def _renew(self) -> None:
-        """Renew until the lease is gone, or could have run out without anybody having told."""
+        """Keep renewing until the lease is gone or may have expired."""
         try:
             while (left := self._ends_at - self._clock.monotonic()) > 0:
                 async with timeout(self._clock, left):
@@ -237,7 +237,7 @@ class Lease:
         self._lose()
 
     async def _ask(self) -> None:
-        """Renew once, trying again after whatever does not end the lease."""
+        """Renew once, retrying after errors that do not mean the lease is gone."""
         while True:
             try:
                 await self._keep_alives.renew(self.id, self._ttl / 6)

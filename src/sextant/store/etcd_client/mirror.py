@@ -1,6 +1,6 @@
-"""The keys under a prefix, kept in the program as they are in the store: the whole way of a watcher, with its traps.
+"""A local mirror of the keys under a prefix.
 
-Read everything, watch from the next revision on, and read everything again where compaction has passed the watch.
+It reads all keys, watches from the next revision, and reads them again if the watch is compacted.
 """
 
 from collections.abc import Coroutine, Iterator, Mapping
@@ -29,7 +29,7 @@ class Readable(Protocol):
 
 
 class Source(Readable, Protocol):
-    """What a mirror asks of the client."""
+    """The client methods that a mirror needs."""
 
     def watch(self, request: WatchRequest) -> Coroutine[Any, Any, ClientWatch]: ...
 
@@ -53,10 +53,9 @@ async def _read_pages(source: Readable, request: RangeRequest) -> RangeResponse:
 
 
 class Mirror(Mapping[bytes, bytes]):
-    """Keys and their values. ``async for changes in mirror`` waits for the next changes, takes them in and tells them.
+    """A mapping of mirrored keys. ``async for changes in mirror`` waits for changes, applies and yields them.
 
-    It goes on over restarts of the store and over compactions; only the changes themselves may then come as one: of a key that was
-    written twice meanwhile, the last.
+    It survives store restarts and compactions. Changes may then be coalesced to the last write of each key.
     """
 
     def __init__(self, source: Source, prefix: bytes) -> None:
@@ -65,7 +64,7 @@ class Mirror(Mapping[bytes, bytes]):
         self._watch: ClientWatch | None = None
         self.kvs: dict[bytes, KeyValue] = {}
         self.revision = 0
-        """What is here is how the store was at this revision."""
+        """The store revision that the mirror reflects."""
 
     def __getitem__(self, key: bytes) -> bytes:
         return self.kvs[key].value
@@ -98,7 +97,7 @@ class Mirror(Mapping[bytes, bytes]):
             raise StopAsyncIteration from None
 
     async def next(self) -> list[Event]:
-        """Return the next changes; none if the store only told how far it is.
+        """Wait for and return the next changes. The list is empty for a progress notification.
 
         Raises:
             WatchClosedError: the client was closed.

@@ -1,4 +1,4 @@
-"""The client's work that outlives the call that began it."""
+"""Background tasks of the client, which outlive the call that started them."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -10,15 +10,15 @@ _UNFINISHED: set[asyncio.Task[Any]] = set()
 
 
 class Spawn(Protocol):
-    """Begins a task that ends with the client at the latest."""
+    """Starts a task that is cancelled when the client closes."""
 
     def __call__(self, coro: Coroutine[Any, Any, None], *, name: str) -> None: ...
 
 
 async def finish(work: Coroutine[Any, Any, R], undo: Callable[[], Coroutine[Any, Any, None]] | None = None) -> R:
-    """Return what ``work`` does. It goes on to its end though whoever waits here is cancelled: others wait for what it frees.
+    """Await ``work``, shielded from the caller's cancellation, since others may wait for what it releases.
 
-    What it takes instead is given back by ``undo`` then, as nobody knows that he has it.
+    If the caller is cancelled, ``undo`` releases whatever ``work`` acquired.
     """
     task = _begin(work)
     try:

@@ -1,13 +1,12 @@
-"""Watches that go on over lost connections: many on one stream, each resumed after the last revision it was given.
+"""Resumable watches, multiplexed on one stream. After a disconnect, each resumes from its last revision.
 
-Events come in the order of revisions, each once, whole revisions at a time. A watch whose reader is slow is cancelled at the
-server and opened again from where its reader is, so that it holds up no other and nothing grows without bound.
+Events are delivered once, in revision order, in whole revisions. A watch with a slow reader is cancelled on the server
+and reopened later, so that it blocks no other watch and buffers stay bounded. Idle watches get periodic progress
+notifications, so that they can resume after a compaction.
 
-A watch that hears nothing is told from time to time how far the store is, so that it can go on from there after a compaction.
-
-Older versions of etcd tell progress ahead of the events that it covers (etcd#15220). Believed, it would lose those events. On such a
-server a watch that was asked for its progress hears of every key from then on and picks out its own: then the revisions themselves
-tell how far it is.
+Older etcd versions send progress before the events that it covers (etcd#15220), which would lose them. On those, a
+watch that requests progress switches to watching all keys and filters locally, so that event revisions show its
+progress.
 """
 
 import asyncio
@@ -91,9 +90,9 @@ class ClientWatch:
         return batch
 
     def request_progress(self) -> None:
-        """Ask for an empty batch with the revision up to which everything has been delivered.
+        """Request a progress notification: an empty batch with the revision up to which all was delivered.
 
-        That is at least the newest one that this client had heard of when it asked: answers to older questions do not count.
+        That revision is at least the newest one that the client had seen at the time of the request.
         """
         self.owes_progress = self.wants_progress = True
         self._owed_revision = self._session.newest_revision
@@ -126,7 +125,7 @@ class ClientWatch:
         return self._end is not None
 
     def take(self, fields: Fields) -> bool:
-        """Take in a reply with events; False if there is too much that is not read."""
+        """Buffer a response's events. Returns False if the reader is too far behind."""
         self._parts += [convert.event_of(event) for event in fields.get("events", ())]
         if fields.get("fragment"):
             return True
@@ -161,13 +160,13 @@ class ClientWatch:
             self._push(WatchBatch(revision, []), 0)
 
     def _answer(self, revision: int) -> None:
-        """Tell how far the watch is, if somebody has asked and this is far enough."""
+        """Deliver a progress notification if one was requested and ``revision`` is recent enough."""
         if self.owes_progress and revision >= self._owed_revision:
             self.owes_progress = False
             self._push(WatchBatch(revision, []), 0)
 
     def lost(self) -> None:
-        """Forget what has come in part: the stream is gone."""
+        """Discard partially received data after the stream broke."""
         self._parts.clear()
         self.is_opened = False
 
@@ -182,7 +181,7 @@ class ClientWatch:
 
 
 class Opening(Coroutine[Any, Any, ClientWatch]):
-    """A watch to come: ``async with`` opens it and cancels it at the end of the block, ``await`` only opens it."""
+    """A watch to be opened: ``async with`` opens it and cancels it on exit; ``await`` only opens it."""
 
     def __init__(self, opening: Coroutine[Any, Any, ClientWatch]) -> None:
         self._opening = opening
@@ -212,7 +211,7 @@ class Opening(Coroutine[Any, Any, ClientWatch]):
 
 
 class WatchSession:
-    """One stream and its watches; opened again, elsewhere if need be, until the last of them is cancelled."""
+    """One watch stream and its watches. It reconnects, with failover, until the last watch is cancelled."""
 
     def __init__(self, calls: Calls, spawn: Spawn) -> None:
         self._calls = calls
@@ -225,7 +224,7 @@ class WatchSession:
         self._outbox: deque[Fields] = deque()
         self._has_mail = asyncio.Event()
         self._creating: deque[int] = deque()
-        """Numbers of watches whose creation is not answered yet: the answers come in their order."""
+        """The ids of watches awaiting their create response. Responses arrive in request order."""
         self._version = ""
         self._tells_early = False
 
@@ -278,7 +277,7 @@ class WatchSession:
             self._spawn(self._keep_asking(), name="etcd progress")
 
     async def _keep_asking(self) -> None:
-        """Repeat the question while it is open: a server with watches that are behind drops it."""
+        """Repeat a pending progress request, since a server with unsynced watches drops it."""
         try:
             while True:
                 await self._calls.clock.sleep(PROGRESS_AGAIN_SECONDS)
@@ -297,9 +296,9 @@ class WatchSession:
 
     @staticmethod
     def _creation(watch: ClientWatch) -> Fields:
-        """Return the request that opens a watch, one revision early; what comes of that is dropped.
+        """Return a watch's create request, starting one revision early; that revision's events are dropped.
 
-        A watch that starts in the future, as one from now on does, keeps etcd from telling progress to its whole stream.
+        A watch that starts at a future revision would block etcd's progress notifications for the whole stream.
         """
         fields = convert.watch_fields(watch.request)
         start = watch.next_revision if watch.starts_exactly else max(1, watch.next_revision - 1)
@@ -309,7 +308,7 @@ class WatchSession:
         return {"create_request": fields}
 
     async def _learn_version(self) -> None:
-        """Find out whether this etcd can be believed about progress."""
+        """Check the server's version to learn whether its progress notifications are reliable."""
         try:
             reply = await self._calls.call(f"/{_STATUS}", messages_of(_STATUS), {}, is_read=True)
         except UnavailableError as error:
@@ -422,9 +421,9 @@ class WatchSession:
         self._over(watch, _refusal(fields))
 
     def _may_be_for_token(self, watch: ClientWatch, reason: str) -> bool:
-        """Whether a new stream, with a new token, may be allowed what this one is not.
+        """Whether a watch failure may be due to an expired token, so that a new stream could succeed.
 
-        Older versions of etcd call it a lack of permission that the stream's token has run out: what they say on a new one is true.
+        Older etcd versions report an expired stream token as permission denied.
         """
         if self._calls.has_credentials and reason == Reason.PERMISSION_DENIED.text and not watch.was_denied:
             watch.was_denied = True

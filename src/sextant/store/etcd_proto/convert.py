@@ -1,4 +1,4 @@
-"""Between the fields of messages and the engine's requests and replies."""
+"""Conversion between protobuf message fields and the engine's request and response types."""
 
 import dataclasses
 from enum import Enum
@@ -219,7 +219,7 @@ def _inner_header(response: Reply) -> Fields:
 
 
 def reply_of(kind: str, fields: Fields) -> Reply:
-    """Return the reply that ``fields`` of a ``response_…`` message of this kind say."""
+    """Convert the ``fields`` of a ``response_…`` message of this kind to an engine response."""
     revision = fields.get("header", {}).get("revision", 0)
     if kind == "response_range":
         kvs = [kv_of(kv) for kv in fields.get("kvs", ())]

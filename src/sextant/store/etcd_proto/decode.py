@@ -1,4 +1,4 @@
-"""The requests that are sent most, decoded without a detour over dictionaries."""
+"""Fast decoders for the most frequent requests, without intermediate dictionaries."""
 
 from typing import Final
 
@@ -19,7 +19,7 @@ _put_request: Final = maker(PutRequest)
 
 
 def decode_put(message: bytes) -> PutRequest:
-    """Return the request; a key of less than 128 bytes and a value, as nearly every client sends them, take the short way."""
+    """Decode a PutRequest, with a fast path for just a value and a key shorter than 128 bytes."""
     end = len(message)
     if end > 2 and message[0] == _KEY and 0 < message[1] < 0x80:
         after_key = 2 + message[1]
@@ -31,7 +31,7 @@ def decode_put(message: bytes) -> PutRequest:
 
 
 def decode_txn(message: bytes) -> TxnRequest:
-    """Return the request; one that only puts, as programs write many keys at once, takes the short way."""
+    """Decode a TxnRequest, with a fast path for transactions that contain only puts."""
     puts: list[PutRequest] = []
     at, end = 0, len(message)
     while at < end and message[at] == _SUCCESS:

@@ -1,6 +1,6 @@
-"""The replies that are sent often, encoded without a detour over dictionaries.
+"""Fast encoders for the most frequent responses, without intermediate dictionaries.
 
-A key value is encoded in one step and joined; the numbers of the fields are those of ``messages``, which a test compares.
+The field numbers duplicate those in ``messages``; a test compares them.
 """
 
 from typing import Final
@@ -24,7 +24,7 @@ _USUAL: Final = b"\n%c%b\x10%b\x18%b\x20%c*%b"
 
 
 class Headers:
-    """The header of every reply of one member."""
+    """Encodes the response headers of one member."""
 
     def __init__(self, cluster_id: int, member_id: int, raft_term: int) -> None:
         self.cluster_id = cluster_id
@@ -49,7 +49,7 @@ def kv_body(kv: KeyValue) -> bytes:
 
 
 def _around_value(kv: KeyValue) -> tuple[bytes, bytes]:
-    """Return what stands before and after the value, which is better copied only once."""
+    """Return the encoded bytes before and after a KeyValue's value, so that the value is copied only once."""
     key, value, create_revision, mod_revision, version, lease = kv
     if key and value and 0 < version < 0x80 and len(key) < 0x80 and create_revision > 0 and mod_revision > 0:
         # nearly every one, and a range has thousands
@@ -80,7 +80,7 @@ def event_field(event: Event) -> bytes:
 
 
 def reply_pieces(response: Reply, header: bytes) -> list[bytes]:
-    """Return the reply in pieces: one as long as a range's answer is better not copied again."""
+    """Encode a response as a list of pieces, to avoid copying a large range result."""
     if isinstance(response, RangeResponse):
         pieces = [header]
         for kv in response.kvs:

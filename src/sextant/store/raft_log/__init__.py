@@ -1,8 +1,8 @@
-"""The write-ahead log of an etcd member, read only: what it holds beyond the member's database.
+"""Reads an etcd member's write-ahead log, for the entries not yet applied to its database.
 
-Promises: what is returned is what an etcd started on these files would carry out; a log that was damaged is refused, with the
-file and the byte; only the last record may be half written, as a crash leaves it. Does not: write such a log, or mend one.
-Upstream counterpart: etcd's ``server/storage/wal`` and the start of ``server/etcdserver``.
+It returns exactly what etcd would apply on startup. A damaged log is rejected with its file and offset; only the last
+record may be torn. Writing and repair are not supported. Upstream counterpart: etcd's ``server/storage/wal`` and the
+startup of ``server/etcdserver``.
 """
 
 from sextant.store.raft_log.entries import RaftLog, read_raft_log

@@ -1,4 +1,4 @@
-"""From the log's records to the requests that its database lacks."""
+"""Extracts from WAL records the raft entries that the database has not applied."""
 
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
@@ -30,25 +30,25 @@ _ADD_VOTER, _UPDATE = 0, 2
 
 
 class RaftLog(NamedTuple):
-    """What a member's log holds beyond its database."""
+    """The unapplied part of an etcd member's raft log."""
 
     cluster_id: int
     member_id: int
     is_alone: bool
-    """Whether the member has no others beside it that vote."""
+    """Whether the member is the only voting member."""
     requests: list[Fields]
     """The fields of each ``InternalRaftRequest``, in order."""
 
 
 def read_raft_log(wal: Path, snapshots: Path, after: int) -> RaftLog:
-    """Return the committed requests with an index above ``after``, the index up to which the database has everything.
+    """Return the committed requests with an index above ``after``, the database's applied index.
 
-    ``wal`` and ``snapshots`` are the directories ``member/wal`` and ``member/snap``. A member that is alone commits by itself, as
-    soon as it is started, all that is in its log; so all of that is returned, whether it was acknowledged or not. Of a member
-    with others beside it, what it knows to be committed is: they may have replaced the rest.
+    ``wal`` and ``snapshots`` are the directories ``member/wal`` and ``member/snap``. A single member commits its whole
+    log on startup, so all entries are returned, acknowledged or not. For a member of a larger cluster, only entries
+    known to be committed are returned.
 
     Raises:
-        CorruptLogError: the log is damaged, or does not fit the database.
+        CorruptLogError: the log is damaged or does not match the database.
 
     """
     index, voters = _newest_snapshot(snapshots)
@@ -63,7 +63,7 @@ def read_raft_log(wal: Path, snapshots: Path, after: int) -> RaftLog:
 
 
 class _Entries:
-    """The log as far as it was read: an entry takes the place of all that have the same index or a later one."""
+    """The raft entries read so far. A new entry replaces all entries with the same or a higher index."""
 
     def __init__(self, after: int, last: int) -> None:
         self._after = after
@@ -128,7 +128,7 @@ _LEAST_FIELDS: Final = {METADATA: 2, ENTRY: 3, STATE: 3, SNAPSHOT: 2}
 
 
 def _request(wal: Path, data: bytes) -> Fields | None:
-    """Return a request's fields; None for one of etcd's second version, which says nothing of keys."""
+    """Return a request's fields, or None for an etcd v2 request, which does not affect keys."""
     if "method" in _SCHEMA["OldRequest"].decode(data):
         return None
     fields = API["InternalRaftRequest"].decode(data)
@@ -138,7 +138,7 @@ def _request(wal: Path, data: bytes) -> Fields | None:
 
 
 def _changed(voters: Iterable[int], changes: Iterable[Fields]) -> set[int]:
-    """Return who votes after ``changes`` of the cluster's members."""
+    """Return the voting members after applying the configuration ``changes``."""
     changed = set(voters)
     for change in changes:
         kind, member = change.get("type", 0), change.get("node_id", 0)
@@ -175,7 +175,7 @@ def _numbers(path: Path) -> tuple[int, int, Path]:
 
 
 def _newest_snapshot(directory: Path) -> tuple[int, Sequence[int]]:
-    """Return the index of the newest whole snapshot of the cluster's members, and who voted then; 0 and nobody without one."""
+    """Return the index and the voters of the newest intact raft snapshot; 0 and no voters if there is none."""
     for path in sorted(directory.glob("*.snap"), reverse=True):
         try:
             file = _SCHEMA["SnapshotFile"].decode(path.read_bytes())

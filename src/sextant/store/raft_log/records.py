@@ -1,8 +1,8 @@
-"""The files of the log as a sequence of verified records.
+"""Reads etcd's WAL files as a sequence of verified records.
 
-A record is a length of 8 bytes, a protobuf message of a kind, a checksum and data, and zeros up to a multiple of 8 bytes. The
-length's upper byte tells how many zeros. Files are made with zeros in advance, so a length of zero ends a file. The checksum
-is the CRC-32C of all data from the beginning of the log to here; each file begins with that of the ones before.
+A record is an 8-byte length, a protobuf message (type, checksum, data) and zero padding to 8 bytes, whose size is in
+the length's top byte. Files are preallocated with zeros, so a zero length ends a file. The checksum is a running
+CRC-32C over the whole log; each file starts with the previous files' value.
 """
 
 from bisect import bisect_left
@@ -60,7 +60,7 @@ def read_records(paths: Sequence[Path]) -> Iterator[tuple[Path, Record]]:
 
 
 def _whole(block: Sequence[Record], crc: int) -> int:
-    """Return how many records of a block are whole; data that is damaged spoils the checksums of all that follow."""
+    """Return the number of intact records in a block. Damaged data invalidates all later checksums."""
 
     def differs(count: int) -> bool:
         return count > 0 and checksum(b"".join(record.data for record in block[:count]), crc) != block[count - 1].crc
@@ -71,7 +71,7 @@ def _whole(block: Sequence[Record], crc: int) -> int:
 
 
 class _File:
-    """One file. ``is_last`` allows for the end that a crash leaves."""
+    """One WAL file. If ``is_last``, a torn final record is tolerated."""
 
     def __init__(self, path: Path, *, is_last: bool) -> None:
         self._path = path
@@ -132,9 +132,9 @@ class _File:
 
 
 def _decode_head(data: bytes, start: int, end: int) -> tuple[int, int, int] | None:
-    """Return kind, checksum and where the data begins; None if no record of just this length is here.
+    """Return a record's type, checksum and data offset, or None if it is malformed.
 
-    Neither is covered by the checksum, so everything but the one form that etcd writes counts as damage.
+    The checksum does not cover the header, so anything but etcd's exact encoding counts as damage.
     """
     head = data[start : min(end, start + _HEAD_BYTES)]
     if len(head) < 4 or head[0] != 0x08 or head[1] not in range(METADATA, SNAPSHOT + 1) or head[2] != 0x10:

@@ -1,4 +1,4 @@
-"""Tells whether a result is the expected one."""
+"""Compares query results with the expected values."""
 
 import math
 from collections.abc import Mapping

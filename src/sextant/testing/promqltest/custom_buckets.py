@@ -1,4 +1,4 @@
-"""Native histograms with custom buckets from the series of classic ones."""
+"""Converts classic histogram series to native histograms with custom buckets."""
 
 import math
 from dataclasses import dataclass, field

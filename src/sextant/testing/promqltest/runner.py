@@ -30,7 +30,7 @@ _OWN_TIMES: Final = re.compile(r"(start|end|range|step)\(\)")
 
 
 class Failure(NamedTuple):
-    """What is wrong, with the line of the test."""
+    """A failed check and its line in the test script."""
 
     line: int
     reason: str
@@ -48,7 +48,7 @@ class _Ask(NamedTuple):
 
 
 class _MismatchError(Exception):
-    """An evaluation gave something else."""
+    """A query's result differs from the expected one."""
 
 
 def run_script(text: str, engine: Engine | None = None) -> Outcome:
@@ -127,7 +127,7 @@ class _Runner:
         return result
 
     def _check_as_range(self, command: Evaluation, ask: _Ask) -> None:
-        """See that the middle of a range of three steps is what the instant gave."""
+        """Check that the middle step of a three-step range query equals the instant query's result."""
         if _OWN_TIMES.search(ask.query):
             return
         minute = 60_000
@@ -172,7 +172,7 @@ def _check_texts(kind: str, query: str, wanted: list[Text], found: tuple[str, ..
 
 
 def _asks(command: Evaluation, dialect: Dialect) -> Iterator[_Ask]:
-    """Yield the query as it is, then with its time written into it, at times that must not matter."""
+    """Yield the query as written, then pinned with ``@`` and evaluated at other times, which must not matter."""
     at = command.matrix[1] if command.matrix else command.start
     yield _Ask(command.query, at)
     try:

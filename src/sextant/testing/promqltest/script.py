@@ -1,4 +1,4 @@
-"""The language of the tests: text to commands."""
+"""The parser of PromQL test scripts."""
 
 import re
 from dataclasses import dataclass, field
@@ -32,7 +32,7 @@ _START_LINE: Final = re.compile(r"(?P<metric>\S+)@st\s+(?P<values>.+)")
 
 
 class ScriptError(ValueError):
-    """The text is no test; ``str()`` begins with the line's number."""
+    """A test script has a syntax error. ``str()`` begins with the line number."""
 
     def __init__(self, line: int, reason: str) -> None:
         super().__init__(f"line {line}: {reason}")
@@ -66,7 +66,7 @@ class Clear:
 
 @dataclass(frozen=True, slots=True)
 class Text:
-    """A text that is expected: as it is, or by a pattern."""
+    """An expected message: literal text or a regular expression."""
 
     text: str = ""
     pattern: Regex | None = None
@@ -89,9 +89,9 @@ class Evaluation:
     step: int
     is_ordered: bool = False
     expects: dict[str, list[Text]] = field(default_factory=dict)
-    """By kind: ``fail``, ``warn``, ``no_warn``, ``info``, ``no_info``."""
+    """Expected messages by kind: ``fail``, ``warn``, ``no_warn``, ``info``, ``no_info``."""
     series: dict[Labels, list[Value]] = field(default_factory=dict)
-    """In the order that an ordered result has."""
+    """The expected series, in the order required of an ordered result."""
     scalar: float | None = None
     text: str | None = None
     matrix: tuple[int, int, int] | None = None
@@ -102,10 +102,10 @@ Command: TypeAlias = Load | Clear | Evaluation
 
 
 def parse_script(text: str) -> list[Command]:
-    """Return the commands of a test.
+    """Parse a test script into commands.
 
     Raises:
-        ScriptError: a line is none.
+        ScriptError: a line is invalid.
 
     """
     lines = [stripped if not (stripped := line.strip()).startswith("#") else "" for line in text.split("\n")]

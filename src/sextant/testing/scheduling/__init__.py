@@ -1,1 +1,1 @@
-"""For tests of schedulers and their plug-ins: nodes that are only documents, and a checker of placements."""
+"""Test helpers for schedulers and their plug-ins: node and pod objects, and a placement checker."""

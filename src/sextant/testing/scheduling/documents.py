@@ -1,4 +1,4 @@
-"""Nodes and pods with no more than a scheduler reads."""
+"""Minimal Node and Pod objects for scheduler tests."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -17,7 +17,7 @@ def node_document(name: str, cpu: str = "4", labels: Mapping[str, str] | None = 
 def pod_document(
     name: str, cpu: str = "1", labels: Mapping[str, str] | None = None, *, memory: str = "500Mi", **spec: Any
 ) -> JSONObject:
-    """It has no grace period, so its deletion needs no kubelet."""
+    """Return a minimal pod. It has no grace period, so deleting it needs no kubelet."""
     container = {
         "name": "c",
         "image": "pause",

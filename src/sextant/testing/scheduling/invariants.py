@@ -1,4 +1,4 @@
-"""What must hold after any scheduler's work, checked on API objects without the scheduler's own code.
+"""Scheduling invariants, checked on API objects independently of the scheduler's code.
 
 It reads the requests of regular containers, and affinity terms that stay within the pod's namespace.
 """
@@ -20,7 +20,10 @@ Placed = Sequence[tuple[JSONObject, JSONObject]]
 
 
 def violations(nodes: Iterable[JSONObject], pods: Iterable[JSONObject], *, undisturbed: bool = True) -> list[str]:
-    """Affinity and even spread hold only if the cluster is ``undisturbed``: nodes came first, and nothing was deleted."""
+    """Return the violated invariants.
+
+    Affinity and spread are checked only if ``undisturbed``: the nodes came first, and nothing was deleted.
+    """
     by_name = {key_of(node): node for node in nodes}
     placed = [(pod, node) for pod in pods if (node := by_name.get(pod["spec"].get("nodeName")))]
     found = [*_overfull(placed), *_port_clashes(placed), *_misplaced(placed), *_too_near(placed)]
