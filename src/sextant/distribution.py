@@ -24,6 +24,8 @@ BUILTIN_FACTORIES: dict[tuple[str, str], str] = {
     ("admission", "image-policy"): "sextant.addons.imagepolicy.admission:verify_images",
     ("admission", "image-policy-digests"): "sextant.addons.imagepolicy.admission:pin_digests",
     ("admission", "image-policy-syntax"): "sextant.addons.imagepolicy.admission:check_policy",
+    ("admission", "otel-sdk"): "sextant.addons.instrumentation.admission:inject_sdk",
+    ("system", "bundled-objects"): "sextant.cluster.bundled.component:FACTORY",
     ("system", "mesh"): "sextant.mesh.factory:FACTORY",
     ("system", "inference"): "sextant.addons.inference.factory:FACTORY",
     ("system", "policies"): "sextant.addons.admissionpolicy.factory:FACTORY",

@@ -81,6 +81,7 @@ CUSTOMRESOURCEDEFINITIONS = ResourceType(
 )
 ENDPOINTSLICES = ResourceType("discovery.k8s.io", "v1", "endpointslices", "EndpointSlice")
 EVENTS = ResourceType("events.k8s.io", "v1", "events", "Event")
+INGRESSCLASSES = ResourceType("networking.k8s.io", "v1", "ingressclasses", "IngressClass", namespaced=False)
 INGRESSES = ResourceType("networking.k8s.io", "v1", "ingresses", "Ingress")
 LEASES = ResourceType("coordination.k8s.io", "v1", "leases", "Lease")
 NETWORKPOLICIES = ResourceType("networking.k8s.io", "v1", "networkpolicies", "NetworkPolicy")

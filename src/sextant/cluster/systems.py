@@ -182,6 +182,7 @@ _PROVIDED = frozenset(
         "resource-metrics",
         "runtime",
         "image-policy",
+        "bundled-objects",
     }
 )
 """Systems that are parts of those above."""

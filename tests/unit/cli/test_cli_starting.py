@@ -160,9 +160,9 @@ def test_a_system_that_a_running_cluster_lacks_is_an_error(tmp_path):
     layout = Layout(tmp_path).create()
     save_settings(layout, ClusterSettings())
     assert SupervisorLock(layout.supervisor_lock).acquire()
-    result = CliRunner().invoke(up, ["--with", "registry", "--data-dir", str(tmp_path)])
+    result = CliRunner().invoke(up, ["--with", "registry", "--with", "pipelines", "--data-dir", str(tmp_path)])
     assert result.exit_code == 1
-    assert "registry cannot be added to a running cluster" in result.output
+    assert "pipelines, registry cannot be added to a running cluster" in result.output
 
 
 def test_a_slow_start_is_given_up_only_when_it_stalls(tmp_path, monkeypatch):

@@ -25,6 +25,20 @@ def test_created_unchanged_configured(kube, manifest):
     assert kube("apply", "-f", path, "-o", "jsonpath={.data.greeting}").out == "Servus"
 
 
+def test_an_unchanged_file_is_no_conflict_with_whoever_applied_it_first(kube, manifest):
+    """The server adds a default to fieldRef, which is atomic."""
+    pod = """
+    apiVersion: v1
+    kind: PodTemplate
+    metadata: {name: shared}
+    template:
+      spec: {containers: [{name: a, image: "%s", env: [{name: N1, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]}]}
+    """
+    assert kube("apply", "-f", manifest(pod % "a:1"), "--field-manager=other").code == 0
+    assert kube("apply", "-f", manifest(pod % "a:1")).out == "podtemplate/shared unchanged\n"
+    assert 'with "other"' in kube("apply", "-f", manifest(pod % "a:2")).err
+
+
 def test_dry_run_creates_nothing(kube, manifest):
     path = manifest(CONFIG_MAP % ("dry", "x"))
     assert kube("apply", "-f", path, "--dry-run=server").out == "configmap/dry created (server dry run)\n"

@@ -68,6 +68,7 @@ async def test_readiness_gates_the_pod_and_kills_nothing(world: World) -> None:
     assert (world.condition(status, "Ready"), status["containerStatuses"][0]["restartCount"]) == ("False", 0)
     commands.codes["ready"] = 0
     await world.until_ready("web", 15)
+    assert not any({"reason", "message"} & found.keys() for found in (await world.status("web"))["conditions"])
     commands.codes["ready"] = 1
 
     async def is_unready() -> bool:

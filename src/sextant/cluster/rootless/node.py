@@ -32,9 +32,9 @@ from sextant.foundation.programs import search_path
 from sextant.node.net.forwarder import MAX_CONNECTIONS, PortForwarder, SocketMaker
 from sextant.node.net.localports import LocalPortPublisher
 from sextant.runtime.net.netns import open_socket
+from sextant.wire.http.accept import IP_FREEBIND
 
 _ENTER = Path(__file__).with_name("enter.py")
-_IP_FREEBIND = 15
 _PORTS_FOR_PODS = (("telemetry", 4317), ("telemetry", 4318), ("mesh", 15012))
 _REGISTRY_PORTS = (("registry", 5000), ("mesh", 15014))  # the mesh serves the image of its proxies
 _MAKING_SECONDS = 30.0
@@ -111,7 +111,7 @@ def _system_forwarders(settings: ClusterSettings, inside: SocketMaker) -> Iterat
 
     def before_the_bridge() -> socket.socket:
         sock = inside()
-        sock.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
+        sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
         return sock
 
     running = {system.name for system in chosen(settings)}

@@ -22,7 +22,8 @@ from sextant.client.kubeconfig import KubeconfigError, load_file
 from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout
 from sextant.cluster.serve import Stage
-from sextant.cluster.settings import GATEWAY, ClusterSettings
+from sextant.cluster.settings import GATEWAY, ClusterSettings, load_settings
+from sextant.cluster.systems import chosen
 from sextant.cluster.wiring.identity import ensure_identity
 from sextant.store.factory import StoreConfig, cluster_at
 from sextant.wire.http.server import TCPListener
@@ -34,8 +35,22 @@ def control_plane_stages(layout: Layout, settings: ClusterSettings, store: str =
     pki = ensure_identity(layout, settings, settings.certificate_names)
     return [
         lambda: api_configs(layout, settings, pki, store),
-        lambda: worker_configs(pki.ca_bundle().decode(), pki) | _scheduler(layout, is_shared=bool(store)),
+        lambda: (
+            worker_configs(pki.ca_bundle().decode(), pki)
+            | _scheduler(layout, is_shared=bool(store))
+            | _bundled(layout, settings)
+        ),
     ]
+
+
+def _bundled(layout: Layout, settings: ClusterSettings) -> dict[str, Any]:
+    """Only a cluster of ``sextant up`` that has a node gets the bundled objects."""
+    if not settings.node or load_settings(layout) is None:
+        return {}
+    from sextant.cluster.bundled.component import BundledConfig
+
+    running = {system.name for system in chosen(settings)}
+    return {"bundled-objects": BundledConfig(settings.gateway if "telemetry" in running else "", "mesh" in running)}
 
 
 def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:

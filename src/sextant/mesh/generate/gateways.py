@@ -9,7 +9,7 @@ from sextant.mesh.gatewayapi.listeners import Listener, gateways_of, listeners_o
 from sextant.mesh.generate import tls
 from sextant.mesh.generate.envoy import BLACK_HOLE, TLS_INSPECTOR, address, extension, provenance
 from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tcp_chain
-from sextant.mesh.generate.httproutes import forwarding, ingress_routes, ranked_routes
+from sextant.mesh.generate.httproutes import forwarding, ingress_routes, localhost_routes, ranked_routes
 from sextant.mesh.generate.routes import (
     EVERY_PATH,
     Site,
@@ -21,7 +21,7 @@ from sextant.mesh.generate.routes import (
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers, intersection, specificity, split_scoped
-from sextant.mesh.model.ingress import ingress_certificates, ingresses_of, topology
+from sextant.mesh.model.ingress import LOCALHOST_NAMES_LABEL, ingress_certificates, ingresses_of, topology
 from sextant.mesh.model.policies import hosts_of, own_ports, virtual_services
 from sextant.mesh.model.services import istio_port
 from sextant.mesh.model.workloads import Workload
@@ -169,7 +169,11 @@ def _add_ingresses(layout: _Layout, ingresses: Sequence[Config]) -> None:
         secure = {"filter_chain_match": {"server_names": certificate.get("hosts") or ()}, "transport_socket": transport}
         layout.add_http(layout.socket(443), tables[443], secure)
     for port, name in tables.items():
-        for host, routes in ingress_routes(Site(world, proxy, port), ingresses).items():
+        site = Site(world, proxy, port)
+        by_host = ingress_routes(site, ingresses)
+        if proxy.labels.get(LOCALHOST_NAMES_LABEL) == "true":
+            by_host = localhost_routes(site, ingresses) | by_host
+        for host, routes in by_host.items():
             _merge_routes(layout, name, port, [host], routes)
 
 

@@ -1,7 +1,7 @@
 """The rules of the Gateway API's routes and of Ingresses as Envoy's routes."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
@@ -59,6 +59,20 @@ def ingress_routes(site: Site, ingresses: Iterable[Config]) -> dict[str, list[JS
         host: [route for _, route in sorted(own, key=lambda pair: pair[0])] + defaults[:1]
         for host, own in ranked.items()
     }
+
+
+def localhost_routes(site: Site, ingresses: Sequence[Config]) -> dict[str, list[JSONObject]]:
+    """Return the routes of each Ingress's first host under ``NAME.localhost`` and ``NAME.NAMESPACE.localhost``.
+
+    Where two namespaces have an Ingress of one name, the older one gets the short form.
+    """
+    by_host: dict[str, list[JSONObject]] = {}
+    for config in sorted(ingresses, key=lambda ingress: ingress.seniority):
+        routes = ingress_routes(site, [config])
+        first = next((rule.get("host") or "*" for rule in config.spec.get("rules") or ()), "*")
+        for name in (config.name, f"{config.name}.{config.namespace}"):
+            by_host.setdefault(f"{name}.localhost", routes.get(first, []))
+    return by_host
 
 
 def _ingress_match(entry: JSONMapping) -> JSONMapping:

@@ -14,7 +14,10 @@ from sextant.mesh.model.settings import SettingsError
 from sextant.mesh.model.workloads import ROUTER, Workload
 from sextant.mesh.model.world import World
 
+LOCALHOST_NAMES_LABEL: Final = "sextant.dev/localhost-names"
+"""On a gateway's pods: each Ingress is also served under the host ``NAME.localhost``."""
 _CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
+_DEFAULT_CLASS_ANNOTATION: Final = "ingressclass.kubernetes.io/is-default-class"
 
 
 class Topology(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
@@ -51,8 +54,13 @@ def entrances(service: Service) -> list[JSONObject]:
 def _is_ours(world: World, ingress: Config) -> bool:
     if _CLASS_ANNOTATION in ingress.annotations:
         return ingress.annotations[_CLASS_ANNOTATION] == "istio"
-    found = world.get("IngressClass", "", ingress.spec.get("ingressClassName", ""))
-    return found is not None and found.spec.get("controller") == "istio.io/ingress-controller"
+    name = ingress.spec.get("ingressClassName")
+    classes = [
+        found
+        for found in world.all("IngressClass")
+        if (found.name == name if name else found.annotations.get(_DEFAULT_CLASS_ANNOTATION) == "true")
+    ]
+    return {found.spec.get("controller") for found in classes} == {"istio.io/ingress-controller"}
 
 
 def ingresses_of(world: World, proxy: Workload) -> Sequence[Config]:

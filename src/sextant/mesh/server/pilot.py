@@ -6,7 +6,6 @@ cluster's start does not wait; ``/ready`` says when it serves.
 
 import asyncio
 import logging
-import socket
 import tempfile
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
@@ -47,14 +46,13 @@ from sextant.mesh.sources.files import DirectorySource
 from sextant.mesh.sources.jwks import KeySets
 from sextant.mesh.xds.discovery import server_limits
 from sextant.wire.grpc.server import GrpcServer
-from sextant.wire.http.accept import BACKLOG, TCPListener
+from sextant.wire.http.accept import TCPListener
 from sextant.wire.http.messages import Reply, Request, TransportError
 from sextant.wire.http.server import HttpServer
 from sextant.wire.limits import raise_open_files
 from sextant.wire.tls import ServerTLS
 
 RELOAD_SECONDS: Final = 10.0
-_IP_FREEBIND: Final = 15
 T = TypeVar("T")
 
 logger = logging.getLogger("sextant.mesh")
@@ -115,7 +113,7 @@ class Pilot:
         services.stream_stream(STREAM_LOAD_STATS, traffic.stream)
         grpc = [*_listeners(config.grpc_address), *_listeners(config.secure_grpc_address, tls=tls)]
         if config.bridge_address:
-            grpc.append(TCPListener(tls=tls, sock=self._bridge_socket(grpc[-1].port)))
+            grpc.append(TCPListener(config.bridge_address, grpc[-1].port, tls, free_bind=True))
         registry = ImageRegistry(self._stack.enter_context(tempfile.TemporaryFile()))  # noqa: SIM115 - closed by the stack
         monitoring = Monitoring(self.control, traffic, self._installation, registry)
         review = partial(webhooks.review, self._world, self._installation)
@@ -130,16 +128,6 @@ class Pilot:
             HttpServer(review, _listeners(config.https_address, tls=replace(tls, client_ca_file=None))),
             HttpServer(plain, _listeners(config.monitoring_address, config.http_address)),
         ]
-
-    def _bridge_socket(self, port: int) -> socket.socket:
-        """The bridge may come up later, or never."""
-        bound = self._stack.enter_context(socket.socket())
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        bound.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
-        bound.bind((self._config.bridge_address, port))
-        bound.listen(BACKLOG)
-        bound.setblocking(False)
-        return bound
 
     def _roots(self) -> str:
         own = self._config.ca_cert_file

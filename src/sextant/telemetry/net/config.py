@@ -148,6 +148,8 @@ class ServerConfig(Config, frozen=True):
     transport: Literal["tcp", "tcp4", "tcp6", "unix"] = "tcp"
     dialer: dict[str, Any] = msgspec.field(default_factory=dict)
     tls: ServerTLSConfig | None = None
+    free_bind: bool = False
+    """Listen even if no interface has the address yet. The original has no such key."""
     include_metadata: bool = False
     middlewares: list[Any] = msgspec.field(default_factory=list)
 

@@ -34,7 +34,7 @@ class KeptListener:
         self._key: Hashable = ("tcp", self._host, self._port or owner)
         self._socket: socket.socket | None = None
 
-    async def open(self, tls: ServerTLS | None = None) -> TCPListener:
+    async def open(self, tls: ServerTLS | None = None, *, free_bind: bool = False) -> TCPListener:
         """Return where to serve; the socket may be another component's that is about to end.
 
         Raises:
@@ -43,7 +43,7 @@ class KeptListener:
         """
         bound = None
         if not self._kept.users(self._key):
-            bound = await bind_tcp(TCPListener(self._host, self._port))
+            bound = await bind_tcp(TCPListener(self._host, self._port, free_bind=free_bind))
         self._socket = self._kept.take(self._key, lambda: _given(bound))
         return TCPListener(self._host, self._port, tls, self._socket.dup())
 

@@ -73,7 +73,7 @@ class _Endpoint:
             text = "%s listens on every network interface: others may send to it"
             self._settings.logger.warning(text, self._endpoint.endpoint)
         tls = self._endpoint.tls
-        return await self._listener.open(None if tls is None else tls.made())
+        return await self._listener.open(None if tls is None else tls.made(), free_bind=self._endpoint.free_bind)
 
     async def _begin(self, server: HttpServer, host: Host) -> None:
         try:

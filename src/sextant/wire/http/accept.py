@@ -14,6 +14,7 @@ from sextant.wire.http.h2.flood_limits import Bucket
 from sextant.wire.http.state import ServerState
 from sextant.wire.tls import ReloadingContext, ServerTLS
 
+IP_FREEBIND = 15
 BACKLOG = 4096
 _OUT_OF_RESOURCES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 _RESOURCE_PAUSE_SECONDS = 0.5
@@ -31,6 +32,8 @@ class TCPListener:
     port: int = 0
     tls: ServerTLS | None = None
     sock: socket.socket | None = None
+    free_bind: bool = False
+    """Bind even if no interface has the address yet (Linux's ``IP_FREEBIND``)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +165,8 @@ async def bind_tcp(listener: TCPListener) -> socket.socket:
     sock = socket.socket(family, kind, protocol)
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if listener.free_bind:
+            sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
         sock.bind(address)
         sock.listen(BACKLOG)
         sock.setblocking(False)

@@ -1,0 +1,123 @@
+"""Admission rule that sets the ``OTEL_*`` variables of pods annotated with ``inject-sdk: "true"``.
+
+The variables point at the cluster's bundled collector. Variables that a container sets itself are kept. Where the real
+operator has an Instrumentation object, the rule does nothing.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+from urllib.parse import quote
+
+from sextant.apimachinery import meta
+from sextant.apimachinery.admission import Review, admission_rule
+from sextant.foundation.jsonio import JSONObject
+
+INJECT_SDK = "instrumentation.opentelemetry.io/inject-sdk"
+COLLECTOR_NAMESPACE = "kube-system"
+COLLECTOR_SERVICE = "otel-collector"
+_CONTAINER_NAMES = (
+    "instrumentation.opentelemetry.io/sdk-container-names",
+    "instrumentation.opentelemetry.io/container-names",
+)
+_RESOURCE_PREFIX = "resource.opentelemetry.io/"
+_ATTRIBUTES = "OTEL_RESOURCE_ATTRIBUTES"
+_DOWNWARD_API = {
+    "OTEL_RESOURCE_ATTRIBUTES_POD_NAME": "metadata.name",
+    "OTEL_RESOURCE_ATTRIBUTES_POD_UID": "metadata.uid",
+    "OTEL_RESOURCE_ATTRIBUTES_NODE_NAME": "spec.nodeName",
+}
+
+
+@admission_rule("pods", name="otel-sdk", operations=("CREATE",), mutating=True)
+async def inject_sdk(review: Review[Any]) -> None:
+    """Configure the OpenTelemetry SDKs of a pod if it or its namespace asks for that."""
+    namespace = await review.objects.find("", "namespaces", "", review.namespace)
+    annotations = {**meta.annotations(namespace or {"metadata": {}}), **meta.annotations(review.object)}
+    choice = annotations.get(INJECT_SDK, "").lower()
+    if choice in ("", "false") or await review.objects.list("opentelemetry.io", "instrumentations"):
+        return
+    if choice != "true":
+        review.warn(f'{INJECT_SDK}: there is no Instrumentation {choice!r}; "true" selects the bundled collector')
+    elif await review.objects.find("", "services", COLLECTOR_NAMESPACE, COLLECTOR_SERVICE) is None:
+        review.warn(f"{INJECT_SDK} has no effect: the cluster runs without its telemetry system")
+    else:
+        for container in _chosen_containers(review, annotations):
+            _configure(container, review.object, review.namespace)
+
+
+def _chosen_containers(review: Review[Any], annotations: Mapping[str, str]) -> list[JSONObject]:
+    """Return the containers that the annotations name, or else the first."""
+    spec = review.object.get("spec") or {}
+    containers: list[JSONObject] = spec.get("containers") or []
+    listed = next((annotations[key] for key in _CONTAINER_NAMES if annotations.get(key)), "")
+    if not listed:
+        return containers[:1]
+    by_name = {container.get("name"): container for container in (*(spec.get("initContainers") or ()), *containers)}
+    names = [name.strip() for name in listed.split(",")]
+    if unknown := [name for name in names if name not in by_name]:
+        review.warn(f"{INJECT_SDK}: the pod has no container {', '.join(unknown)}")
+    return [by_name[name] for name in names if name in by_name]
+
+
+def _configure(container: JSONObject, pod: JSONObject, namespace: str) -> None:
+    variables: list[JSONObject] = container.get("env") or []
+    present = {variable.get("name"): variable for variable in variables}
+    attributes = _resource_attributes(pod, namespace, container.get("name", ""))
+    values = {"OTEL_SERVICE_NAME": attributes.pop("service.name")}
+    if "OTEL_EXPORTER_OTLP_ENDPOINT" not in present:
+        protocol = present.get("OTEL_EXPORTER_OTLP_PROTOCOL", {}).get("value") or "http/protobuf"
+        port = 4317 if protocol == "grpc" else 4318
+        values["OTEL_EXPORTER_OTLP_ENDPOINT"] = f"http://{COLLECTOR_SERVICE}.{COLLECTOR_NAMESPACE}.svc:{port}"
+        values["OTEL_EXPORTER_OTLP_PROTOCOL"] = protocol
+    added: list[JSONObject] = [{"name": name, "value": value} for name, value in values.items()]
+    added += [
+        {"name": name, "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": path}}}
+        for name, path in _DOWNWARD_API.items()
+    ]
+    variables += [variable for variable in added if variable["name"] not in present]
+    own = present.get(_ATTRIBUTES, {})
+    if "valueFrom" not in own:
+        pairs = [pair for pair in (own.get("value") or "").split(",") if pair.strip()]
+        keys = {pair.partition("=")[0].strip() for pair in pairs}
+        pairs += [f"{key}={value}" for key, value in sorted(attributes.items()) if key not in keys]
+        # last in the list, because it refers to the variables before it
+        variables = [variable for variable in variables if variable is not own]
+        variables.append({"name": _ATTRIBUTES, "value": ",".join(pairs)})
+    container["env"] = variables
+
+
+def _resource_attributes(pod: JSONObject, namespace: str, container: str) -> dict[str, str]:
+    """Return the resource attributes by OpenTelemetry's conventions for Kubernetes."""
+    name = "$(OTEL_RESOURCE_ATTRIBUTES_POD_NAME)"
+    workloads = _workloads(pod)
+    fixed_name = None if pod["metadata"].get("generateName") else pod["metadata"].get("name")
+    chosen = {
+        key.removeprefix(_RESOURCE_PREFIX): value if key.endswith("/service.name") else quote(value, safe="")
+        for key, value in meta.annotations(pod).items()
+        if key.startswith(_RESOURCE_PREFIX)
+    }
+    return {
+        "service.name": next(iter(workloads.values()), fixed_name or container),
+        "service.namespace": namespace,
+        "service.instance.id": f"{namespace}.{name}.{container}",
+        "k8s.namespace.name": namespace,
+        "k8s.container.name": container,
+        "k8s.pod.name": name,
+        "k8s.pod.uid": "$(OTEL_RESOURCE_ATTRIBUTES_POD_UID)",
+        "k8s.node.name": "$(OTEL_RESOURCE_ATTRIBUTES_NODE_NAME)",
+        **workloads,
+        **chosen,
+    }
+
+
+def _workloads(pod: JSONObject) -> dict[str, str]:
+    """Return the name attributes of the pod's owners, the outermost first."""
+    found = {}
+    for owner in pod["metadata"].get("ownerReferences") or ():
+        kind, name = owner.get("kind", "").lower(), owner.get("name", "")
+        suffix = f"-{meta.labels(pod).get('pod-template-hash')}"
+        if kind == "replicaset" and name.endswith(suffix):
+            found["k8s.deployment.name"] = name.removesuffix(suffix)
+        if kind in ("replicaset", "statefulset", "daemonset", "job"):
+            found[f"k8s.{kind}.name"] = name
+    return found

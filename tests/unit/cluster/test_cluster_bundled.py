@@ -1,0 +1,130 @@
+"""The objects that ``sextant up`` provides, and the SDK injection that depends on them."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+
+from sextant.addons.instrumentation.admission import INJECT_SDK
+from sextant.client import resources as r
+from sextant.cluster.bundled.collector import sync_collector_service
+from sextant.cluster.bundled.component import BundledConfig, BundledObjects
+from sextant.cluster.bundled.objects import find
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.lifecycle import StandaloneHost
+from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.waits import becomes
+
+
+@pytest.fixture
+async def client():
+    async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
+        client = cluster.client()
+        await client.create(r.SERVICEACCOUNTS, {"metadata": {"name": "default"}}, "default")
+        yield client
+
+
+async def admitted(client, annotations, *containers, **metadata):
+    """The variables of each container of a new pod."""
+    spec = {"containers": [{"image": "a:1", **container} for container in containers or [{"name": "web"}]]}
+    pod = {"metadata": {"generateName": "p-", "annotations": annotations, **metadata}, "spec": spec}
+    stored = await client.create(r.PODS, pod, "default")
+    return [{v["name"]: v.get("value") for v in container.get("env", ())} for container in stored["spec"]["containers"]]
+
+
+async def test_the_first_container_is_pointed_at_the_collector(client):
+    assert await admitted(client, {INJECT_SDK: "true"}) == [{}]
+    await sync_collector_service(client, "10.88.0.1")
+    owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "shop-abc", "uid": "1"}
+    annotations = {INJECT_SDK: "True", "resource.opentelemetry.io/team": "a,b=$(X)"}
+    web, other = await admitted(
+        client,
+        annotations,
+        {"name": "web"},
+        {"name": "other"},
+        ownerReferences=[owner],
+        labels={"pod-template-hash": "abc"},
+    )
+    assert other == {}
+    assert web["OTEL_SERVICE_NAME"] == "shop"
+    assert web["OTEL_EXPORTER_OTLP_ENDPOINT"] == "http://otel-collector.kube-system.svc:4318"
+    assert web["OTEL_EXPORTER_OTLP_PROTOCOL"] == "http/protobuf"
+    assert list(web)[-1] == "OTEL_RESOURCE_ATTRIBUTES"
+    assert set(web["OTEL_RESOURCE_ATTRIBUTES"].split(",")) >= {
+        "k8s.deployment.name=shop",
+        "k8s.pod.name=$(OTEL_RESOURCE_ATTRIBUTES_POD_NAME)",
+        "team=a%2Cb%3D%24%28X%29",
+    }
+
+
+async def test_a_containers_own_variables_are_kept(client):
+    await sync_collector_service(client, "10.88.0.1")
+    own = {
+        "OTEL_RESOURCE_ATTRIBUTES": "k8s.pod.name=x",
+        "OTEL_SERVICE_NAME": "mine",
+        "OTEL_EXPORTER_OTLP_PROTOCOL": "grpc",
+    }
+    container = {"name": "web", "env": [{"name": name, "value": value} for name, value in own.items()]}
+    (web,) = await admitted(client, {INJECT_SDK: "true"}, container)
+    assert web["OTEL_SERVICE_NAME"] == "mine"
+    assert web["OTEL_EXPORTER_OTLP_ENDPOINT"].endswith(":4317")
+    assert [pair for pair in web["OTEL_RESOURCE_ATTRIBUTES"].split(",") if "k8s.pod.name" in pair] == ["k8s.pod.name=x"]
+
+
+async def test_a_namespace_asks_for_its_pods_and_a_pod_may_decline(client):
+    await sync_collector_service(client, "10.88.0.1")
+    await client.patch(r.NAMESPACES, "default", {"metadata": {"annotations": {INJECT_SDK: "true"}}})
+    names = {"instrumentation.opentelemetry.io/container-names": "b"}
+    first, second = await admitted(client, names, {"name": "a"}, {"name": "b"})
+    assert (first, second["OTEL_SERVICE_NAME"]) == ({}, "b")
+    assert await admitted(client, {INJECT_SDK: "false"}) == [{}]
+
+
+async def test_the_collectors_service_goes_with_the_collector_but_a_users_stays(client):
+    await sync_collector_service(client, "10.88.0.1")
+    endpoints = await client.get(r.ENDPOINTSLICES, "otel-collector", "kube-system")
+    assert endpoints["endpoints"][0]["addresses"] == ["10.88.0.1"]
+    await sync_collector_service(client, "")
+    assert await find(client, r.SERVICES, "otel-collector", "kube-system") is None
+
+    service = {"metadata": {"name": "otel-collector"}, "spec": {"ports": [{"port": 1}]}}
+    theirs = await client.create(r.SERVICES, service, "kube-system")
+    for address in ("10.88.0.1", ""):
+        await sync_collector_service(client, address)
+        assert await client.get(r.SERVICES, "otel-collector", "kube-system") == theirs
+
+
+@asynccontextmanager
+async def with_ingress(client, *, has_mesh, **spec):
+    backend = {"service": {"name": "web", "port": {"number": 80}}}
+    await client.create(
+        r.INGRESSES, {"metadata": {"name": "shop"}, "spec": {"defaultBackend": backend, **spec}}, "default"
+    )
+
+    async def events():
+        return [event["message"] for event in (await client.list(r.CORE_EVENTS, "default"))["items"]]
+
+    async with StandaloneHost("test", SystemClock()) as host:
+        await BundledObjects(client, BundledConfig(has_mesh=has_mesh)).start(host)
+        yield events
+
+
+@pytest.mark.parametrize("spec", [{}, {"ingressClassName": "istio"}])
+async def test_the_first_ingress_brings_the_gateway(client, spec):
+    async with with_ingress(client, has_mesh=True, **spec) as events:
+        await becomes(events, ["served at http://shop.localhost:8880"])
+    service = await client.get(r.SERVICES, "istio-ingressgateway", "istio-system")
+    assert not any("nodePort" in port for port in service["spec"]["ports"])
+    assert await find(client, r.DEPLOYMENTS, "istio-ingressgateway", "istio-system")
+    assert await find(client, r.INGRESSCLASSES, "istio")
+
+
+async def test_an_ingress_that_is_not_served_says_why(client):
+    async with with_ingress(client, has_mesh=False) as events:
+        await becomes(events, ["this Ingress is not served: the cluster runs without its mesh system"])
+    assert await find(client, r.INGRESSCLASSES, "istio") is None
+
+
+@pytest.mark.slow
+async def test_an_ingress_of_an_unknown_class_says_so(client):
+    async with with_ingress(client, has_mesh=True, ingressClassName="nginx") as events:
+        await becomes(events, ["there is no IngressClass 'nginx'; the bundled gateway serves the class 'istio'"])

@@ -1,0 +1,110 @@
+"""LoadBalancer Services: their address, and their ports on 127.0.0.1."""
+
+import socket
+
+import pytest
+
+from sextant.client import resources as r
+from sextant.controllers.servicelb import NODE_LABEL
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.lifecycle import StandaloneHost
+from sextant.node.net.localports import PORTS_ANNOTATION, LocalPortPublisher, local_ports
+from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.testing.ports import free_port
+from tests.support.waits import becomes
+
+
+def balancer(name, *ports, annotation=None, **spec):
+    metadata = {"name": name, "annotations": {} if annotation is None else {PORTS_ANNOTATION: annotation}}
+    listed = [{"name": f"p{port}", "port": port} for port in ports]
+    return {"metadata": metadata, "spec": {"type": "LoadBalancer", "ports": listed, **spec}}
+
+
+@pytest.fixture
+async def client():
+    async with Cluster(ClusterOptions(controllers=("service-lb-controller",), scheduler=False)) as cluster:
+        yield cluster.client()
+
+
+async def events(client, reason):
+    found = (await client.list(r.CORE_EVENTS, "default"))["items"]
+    return sorted((event["involvedObject"]["name"], event["message"]) for event in found if event["reason"] == reason)
+
+
+async def test_a_service_gets_its_cluster_ip_once_there_is_a_node_of_ours(client):
+    async def addresses():
+        services = (await client.list(r.SERVICES, "default"))["items"]
+        return {s["metadata"]["name"]: s["status"]["loadBalancer"].get("ingress") for s in services}
+
+    await client.create(r.SERVICES, balancer("classed", 80, loadBalancerClass="example.com/other"), "default")
+    await client.create(r.SERVICES, balancer("taken", 80), "default")
+    theirs = [{"hostname": "lb.example"}]
+    await client.patch(
+        r.SERVICES, "taken", {"status": {"loadBalancer": {"ingress": theirs}}}, "default", subresource="status"
+    )
+    web = await client.create(r.SERVICES, balancer("web", 80, loadBalancerSourceRanges=["10.0.0.0/8"]), "default")
+    assert (await addresses())["web"] is None
+
+    await client.create(r.NODES, {"metadata": {"name": "n", "labels": {NODE_LABEL: "T0"}}})
+    ours = [{"ip": web["spec"]["clusterIP"], "ipMode": "VIP"}]
+    await becomes(addresses, {"kubernetes": None, "classed": None, "taken": theirs, "web": ours})
+    warning = "spec.loadBalancerSourceRanges has no effect: the address is the cluster IP"
+    await becomes(lambda: events(client, "UnsupportedField"), [("web", warning)])
+
+
+@pytest.mark.parametrize(
+    ("service", "expected"),
+    [
+        (balancer("a", 22, 80, 1024, 3000), {22: 8022, 80: 8080, 1024: 1024, 3000: 3000}),
+        (balancer("a", 80, 443, annotation=" 80:8880, "), {80: 8880}),
+        (balancer("a", 80, annotation=""), {}),
+        (balancer("a", 80, type="NodePort"), {}),
+        (balancer("a", 80, loadBalancerClass="example.com/other"), {}),
+    ],
+)
+def test_local_ports(service, expected):
+    assert local_ports(service) == expected
+
+
+@pytest.mark.parametrize("annotation", ["80:22", "81:8080", "80", "80:65536", "80:x", "80:²", "80:" + "9" * 5000])
+def test_a_bad_annotation_is_named(annotation):
+    with pytest.raises(ValueError, match=PORTS_ANNOTATION):
+        local_ports(balancer("a", 80, annotation=annotation))
+
+
+async def test_ports_are_published_unless_reserved_or_taken(client):
+    reserved, port = free_port(), free_port()
+    publisher = LocalPortPublisher(client, "n", {reserved})
+
+    async def names(reason):
+        return [name for name, _ in await events(client, reason)]
+
+    def is_free():
+        with socket.socket() as sock:
+            return _binds(sock, port)
+
+    async with StandaloneHost("test", SystemClock()) as host:
+        await publisher.start(host)
+        await client.create(r.SERVICES, balancer("first", port), "default")
+        await becomes(lambda: names("LocalPortPublished"), ["first"])
+        await client.create(r.SERVICES, balancer("second", port), "default")
+        await client.create(r.SERVICES, balancer("squatter", reserved), "default")
+        await becomes(lambda: names("LocalPortUnavailable"), ["second", "squatter"])
+        (_, taken), (_, refused) = await events(client, "LocalPortUnavailable")
+        assert "address already in use" in taken
+        assert "reserved for the cluster's own systems" in refused
+
+        await client.delete(r.SERVICES, "first", "default")
+        await becomes(lambda: names("LocalPortPublished"), ["first", "second"])
+        assert not is_free()
+        await client.delete(r.SERVICES, "second", "default")
+        await becomes(is_free)
+        await publisher.stop()
+
+
+def _binds(sock, port):
+    try:
+        sock.bind(("127.0.0.1", port))
+    except OSError:
+        return False
+    return True
