@@ -1,23 +1,26 @@
-"""What a component of the collector is, and how to write one.
+"""The interfaces of collector components, and how to write one.
 
-A component has a folder of its own, ``processors/NAME/``, with:
+Each component has its own directory, such as ``processors/NAME/``, with:
 
 ``config.py``
-    the configuration, a ``Config`` with otelcol's keys. Unknown keys are refused, wrong values named by their path. Rules between keys
-    go into ``__post_init__``, which raises ``ValueError``. Durations (``10s``, ``1m30s``) are of the type ``Duration``, a float of seconds.
+    A ``Config`` with otelcol's keys. Unknown keys are rejected, and invalid values are reported with their path.
+    Checks across keys go into ``__post_init__``, which raises ``ValueError``. Durations (``10s``, ``1m30s``) have the
+    type ``Duration``, a float of seconds.
 ``factory.py``
-    ``FACTORY = processor("NAME", NameConfig, build, {Signal.TRACES: Stability.BETA, ...})``, and ``build(signal, config, settings, next)``;
-    the functions ``receiver``, ``exporter``, ``connector``, ``extension`` below say what theirs gets.
+    ``FACTORY = processor("NAME", NameConfig, build, {Signal.TRACES: Stability.BETA, ...})`` and
+    ``build(signal, config, settings, next)``. The functions ``receiver``, ``exporter``, ``connector`` and ``extension``
+    below document the ``build`` of the other kinds.
 ``README.md``, ``testdata/config.yaml``
-    a page for users, and a configuration that the tests load.
+    The user documentation, and a configuration that the tests load.
 
-It is listed as one line in ``sextant.distribution``, or, in a package of somebody else, as an entry point of the group
-``sextant.factories`` named ``telemetry.processor/NAME``. ``processors/batch`` is a whole one to look at.
+Register a built-in component in ``sextant.distribution``, and a third-party one as an entry point named
+``telemetry.processor/NAME`` in the group ``sextant.factories``. ``processors/batch`` is a complete example.
 
-What ``build`` returns follows ``foundation.component``: ``start(host)``, ``stop()``. Exporters, processors and connectors also consume::
+``build`` returns a ``foundation.component`` with ``start(host)`` and ``stop()``. Exporters, processors and connectors
+also implement ``consume``::
 
     class Shout(Processor):
-        needs = Level.FULL                      # how deep it looks
+        needs = Level.FULL                      # how deeply it decodes payloads
         mutates = True                          # whether it calls payload.editable()
 
         async def consume(self, payload: Payload) -> None:
@@ -25,9 +28,10 @@ What ``build`` returns follows ``foundation.component``: ``start(host)``, ``stop
             ...
             await self.next.consume(payload.replaced(message))
 
-``consume`` returns when the payload is taken: sent, or safe in a queue. It raises ``RefusedError`` (try again), ``ThrottledError`` (not before a
-time) or ``PermanentError``; what the next component raises passes through. A payload may be dropped by returning without passing it on.
-Time, logs, measurements, and extensions come from ``settings``; background work is given to ``host.spawn``.
+``consume`` returns once the payload is accepted: sent, or safely queued. It raises ``RefusedError`` (retryable),
+``ThrottledError`` (retryable after a delay) or ``PermanentError``, and errors of the next component propagate. To drop
+a payload, return without passing it on. The clock, logger, meter and extensions come from ``settings``. Start
+background work with ``host.spawn``.
 """
 
 import logging

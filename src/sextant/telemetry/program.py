@@ -1,4 +1,4 @@
-"""The program ``otelcol``: its flags, commands, words and exit codes.
+"""The ``otelcol`` program: its flags, commands, messages and exit codes.
 
 ::
 
@@ -84,7 +84,7 @@ class UsageError(SextantError):
 
 @dataclass(slots=True)
 class Line:
-    """A command line taken apart."""
+    """A parsed command line."""
 
     command: str = ""
     flags: dict[str, list[str]] = field(default_factory=dict)
@@ -95,10 +95,10 @@ class Line:
 
     @property
     def uris(self) -> list[str]:
-        """The places of the configuration, with what ``--set`` says after them.
+        """The configuration URIs, followed by the ``--set`` overrides.
 
         Raises:
-            UsageError: there is none, or a property has no value.
+            UsageError: there is no configuration, or a property has no value.
 
         """
         places = list(self.flags.get("config", []))
@@ -113,7 +113,7 @@ class Line:
 
 
 def parse_line(arguments: Sequence[str]) -> Line:
-    """Take a command line apart, flags before and after the command.
+    """Parse a command line. Flags may come before or after the command.
 
     Raises:
         UsageError: a command or a flag is unknown, or a value is missing.
@@ -149,7 +149,7 @@ def parse_line(arguments: Sequence[str]) -> Line:
 
 
 class Otelcol:
-    """Telemetry in the OpenTelemetry Collector's place: with its flags, commands and configuration files."""
+    """Runs the telemetry pipeline with the OpenTelemetry Collector's flags, commands and configuration files."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
@@ -256,7 +256,7 @@ def _write(text: str) -> None:
 
 
 class ProgramConfig(msgspec.Struct, frozen=True):
-    """Nothing: all is on the command line."""
+    """An empty configuration, as everything comes from the command line."""
 
 
 def create(config: ProgramConfig, deps: Deps) -> Otelcol:

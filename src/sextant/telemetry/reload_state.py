@@ -1,4 +1,4 @@
-"""What outlives the component that made it when the configuration is read again: listening sockets, queues."""
+"""Component state that survives a configuration reload: listening sockets and queues."""
 
 from collections.abc import Callable, Hashable
 from typing import Any, TypeVar
@@ -7,17 +7,17 @@ T = TypeVar("T")
 
 
 class Kept:
-    """Things by key, each with a count of those who use it.
+    """Reference-counted objects by key, which survive a configuration reload.
 
-    While a configuration is exchanged the new component takes what the old one still holds, so that a socket stays open and a queue
-    keeps what is in it. Whoever gives a thing back last disposes of it.
+    During a reload, the new component acquires what the old one still holds, so that sockets stay open and queues keep
+    their content. The last user to release an object disposes of it.
     """
 
     def __init__(self) -> None:
         self._things: dict[Hashable, tuple[Any, int]] = {}
 
     def take(self, key: Hashable, make: Callable[[], T]) -> T:
-        """Return what is kept under ``key``, made now if nobody has it."""
+        """Acquire the object under ``key``, creating it if it has no users."""
         thing, users = self._things.get(key, (None, 0))
         if not users:
             thing = make()
@@ -26,11 +26,11 @@ class Kept:
         return result
 
     def users(self, key: Hashable) -> int:
-        """Return how many use the thing."""
+        """Return the object's reference count."""
         return self._things[key][1] if key in self._things else 0
 
     def give_back(self, key: Hashable) -> bool:
-        """Return whether nobody uses the thing any more: the caller closes it."""
+        """Release the object. Return True if this was its last user, who must then close it."""
         thing, users = self._things[key]
         if users > 1:
             self._things[key] = (thing, users - 1)

@@ -1,4 +1,4 @@
-"""A new component's project: configuration, code, entry point, and a test that passes."""
+"""Generates the project of a new component: configuration, code, entry point and a passing test."""
 
 import re
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The telemetry pipeline as a system: reads its configuration, runs, and reads it again when it changes."""
+"""The collector as a service: loads its configuration, runs, and reloads on change."""
 
 import asyncio
 import signal
@@ -26,9 +26,9 @@ from sextant.telemetry.self_telemetry.metric_readers import MeasurementReaders
 
 
 class SourceConfig(msgspec.Struct, frozen=True):
-    """Where the configuration is, as ``--config`` names it, and which feature gates are switched.
+    """The configuration URIs, as for ``--config``, and the feature gates.
 
-    With ``watch_seconds`` the files among the places are looked at that often, and read again when they have changed.
+    With ``watch_seconds``, configuration files are polled at that interval and reloaded when they change.
     """
 
     uris: tuple[str, ...] = ()
@@ -37,7 +37,7 @@ class SourceConfig(msgspec.Struct, frozen=True):
 
 
 class TelemetryService:
-    """A collector that reads its configuration again on SIGHUP. One that cannot be used is told in the log, and nothing changes."""
+    """A collector that reloads its configuration on SIGHUP. An invalid one is logged and changes nothing."""
 
     def __init__(self, config: SourceConfig, registry: Registry) -> None:
         self._config = config
@@ -95,12 +95,7 @@ class TelemetryService:
             await self._logs.aclose()
 
     async def reload(self) -> None:
-        """Read the configuration again and become what it says.
-
-        Raises:
-            SextantError, OSError: it cannot be used; the collector goes on as before.
-
-        """
+        """Reload the configuration. !SextantError, OSError: it cannot be applied; the previous one keeps running."""
         if self.collector is not None and self.measurements is not None:
             config = await load_config(self._config.uris, self._catalog, self._gates.on)
             await self._apply(config, self.collector, self.measurements)

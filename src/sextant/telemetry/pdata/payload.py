@@ -1,19 +1,18 @@
 """Payloads, the unit of data in pipelines: encoded telemetry that is decoded on demand, at most once.
 
-Reading::
+Reading, at each decoding level::
 
-    for resource in payload.message().resource_spans: ...        # FULL: the whole message, shared, read only
-    for entry in payload.resources().resources: ...              # RESOURCE: entry.resource.attributes; entry.scopes
-      stay bytes
-    payload.item_count, payload.size                             # COUNT: spans, data points or records; bytes
+    for resource in payload.message().resource_spans: ...   # FULL: the whole message, shared and read-only
+    for entry in payload.resources().resources: ...         # RESOURCE: entry.resource is decoded, entry.scopes is not
+    payload.item_count, payload.size                        # COUNT: spans, data points or records; bytes
 
-Changing: take a message that is yours alone, change it, wrap it in the payload that follows::
+To change data, take a message that you own, mutate it, and pass it on in a new payload::
 
-    message = payload.editable()                                 # or payload.editable_resources()
+    message = payload.editable()                            # or payload.editable_resources()
     ...
-    await self.next.consume(payload.replaced(message))           # from here on the message is no longer yours
+    await self.next.consume(payload.replaced(message))      # you no longer own the message
 
-Making one, as a receiver does::
+Creating a payload, as a receiver does::
 
     await self.next.consume(Payload.of(Signal.LOGS, logs_pb2.LogsData(...)))
 """

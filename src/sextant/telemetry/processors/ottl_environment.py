@@ -7,7 +7,7 @@ from sextant.foundation.clock import Clock
 from sextant.telemetry.ottl.signature import Environment
 
 TIMELESS: Final = Environment(now=lambda: 0, random=bytes)
-"""For reading statements whose result nobody wants, to find mistakes."""
+"""A dummy environment, for compiling statements only to validate them."""
 
 
 def environment(clock: Clock) -> Environment:

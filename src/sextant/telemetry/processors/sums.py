@@ -8,7 +8,7 @@ MOST_BUCKETS: Final = 160
 
 
 def add_point(kind: str, total: Any, point: Any) -> None:
-    """Add what ``point`` says to ``total``; ``kind`` is the name of the metric's data."""
+    """Add the delta ``point`` to ``total``. ``kind`` is the metric's data type."""
     if kind == "sum":
         field = "as_double" if point.WhichOneof("value") == "as_double" else "as_int"
         setattr(total, field, getattr(total, field) + getattr(point, field))

@@ -1,4 +1,4 @@
-"""Receivers that work in one of several collectors: the one that holds the lease."""
+"""Runs a receiver only in the collector that holds the leader election lease."""
 
 import asyncio
 from collections.abc import Callable, Mapping

@@ -1,4 +1,4 @@
-"""What receivers count, under otelcol's names."""
+"""Self-metrics of receivers, under otelcol's names."""
 
 from sextant.telemetry.meter import Meter
 from sextant.telemetry.pdata.signal import Signal

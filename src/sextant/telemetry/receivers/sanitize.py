@@ -1,4 +1,4 @@
-"""Values that others wrote, made such that OTLP can carry them. Pure."""
+"""Sanitizes external values so that they are valid in OTLP."""
 
 import json
 from typing import Any, Final

@@ -1,1 +1,1 @@
-"""The collector's telemetry of itself, as ``service::telemetry`` configures it."""
+"""The collector's internal telemetry, configured by ``service::telemetry``."""

@@ -1,4 +1,4 @@
-"""The collector's measurements in Prometheus' text format, as otelcol's own reader writes them."""
+"""The collector's self-metrics in Prometheus' text format, as otelcol writes them."""
 
 import os
 import resource
@@ -13,7 +13,7 @@ _PAGE: Final = resource.getpagesize()
 
 
 def exposition(instruments: Instruments, reader: PrometheusReader, about: Mapping[str, str]) -> str:
-    """Return every measurement; ``about`` are the attributes of the collector itself."""
+    """Render all self-metrics. ``about`` holds the collector's resource attributes."""
     lines = [
         "# HELP target_info Target metadata",
         "# TYPE target_info gauge",
@@ -64,7 +64,7 @@ def _escaped(value: str) -> str:
 
 
 def measure_process(instruments: Instruments, uptime: "Uptime") -> None:
-    """Add what the process uses, under the names that the Collector has for it."""
+    """Register the process metrics, under the Collector's names."""
     meter = instruments.meter()
     meter.gauge("otelcol_process_uptime", "Uptime of the process", "s", uptime)
     meter.gauge("otelcol_process_cpu_seconds", "Total CPU user and system time in seconds", "s", _processor_seconds)
@@ -72,7 +72,7 @@ def measure_process(instruments: Instruments, uptime: "Uptime") -> None:
 
 
 class Uptime:
-    """Seconds since it was made, by a clock's monotonic time."""
+    """A callable that returns the seconds since it was created, by the monotonic clock."""
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
         self._monotonic = monotonic

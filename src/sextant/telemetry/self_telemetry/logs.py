@@ -1,4 +1,4 @@
-"""Where the collector's own log goes besides standard error: to files, and by OTLP to others."""
+"""Additional outputs for the collector's own logs: files and OTLP."""
 
 import logging
 import sys
@@ -43,7 +43,10 @@ async def log_outputs(config: LogsConfig, about: Mapping[str, str], settings: Se
 
 
 class _Sender(logging.Handler):
-    """Best effort: nobody who logs waits, and the oldest records go when too many wait."""
+    """Exports log records on a best-effort basis.
+
+    Logging never blocks, and the oldest records are dropped on overflow.
+    """
 
     def __init__(self, config: LogProcessing, about: Mapping[str, str], settings: Settings) -> None:
         super().__init__()
@@ -98,5 +101,5 @@ def _text(value: object) -> str:
 
 
 def _tell(error: BaseException) -> None:
-    """Warn by a logger whose records are not sent: a failure must not cause the next."""
+    """Log a warning through a logger that is not exported, so that one failure cannot cause another."""
     logging.getLogger("sextant").warning("the collector's log was not sent: %s", one_sentence(error))

@@ -1,4 +1,4 @@
-"""Where the collector's measurements of itself go: to servers that show them, and by OTLP to others."""
+"""The metric readers for the collector's self-metrics: Prometheus endpoints and periodic OTLP export."""
 
 import logging
 from collections.abc import Sequence
@@ -35,10 +35,10 @@ class MeasurementReaders:
         return [address for server, _ in self._running.values() for address in server.addresses]
 
     async def apply(self, config: MetricsConfig) -> None:
-        """Serve where ``config`` says, and no more where it said before.
+        """Start and stop readers to match ``config``.
 
         Raises:
-            OSError: an address cannot be bound; the others are served as before.
+            OSError: an address cannot be bound; the other readers keep running.
 
         """
         wanted = [
@@ -56,7 +56,7 @@ class MeasurementReaders:
         )
 
     async def _report(self, wanted: Sequence[PeriodicReader]) -> None:
-        """Send to those in ``wanted`` and to no others."""
+        """Start and stop periodic readers to match ``wanted``."""
         for reader, reporter in list(self._reporters):
             if reader not in wanted:
                 self._reporters.remove((reader, reporter))

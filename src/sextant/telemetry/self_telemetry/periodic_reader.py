@@ -1,4 +1,4 @@
-"""The collector's measurements of itself, sent to others by OTLP in intervals."""
+"""The periodic reader, which exports the collector's self-metrics by OTLP."""
 
 from collections.abc import Mapping
 from typing import Any

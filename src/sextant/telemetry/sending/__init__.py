@@ -1,4 +1,4 @@
-"""How exporters send: a queue in memory or on disk, batches, attempts with growing pauses, and errors told apart.
+"""The exporter helper: a sending queue in memory or on disk, batching, and retries with backoff.
 
 ::
 

@@ -10,7 +10,7 @@ Sizer = Literal["requests", "items", "bytes"]
 
 
 class PartitionConfig(Config, frozen=True):
-    """What keeps telemetry of different senders apart."""
+    """The metadata keys that batches are partitioned by."""
 
     metadata_keys: list[str] = msgspec.field(default_factory=list)
 
@@ -33,7 +33,10 @@ def check_keys(keys: list[str]) -> None:
 
 
 class BatchConfig(Config, frozen=True):
-    """How many requests become one: at ``min_size``, or after ``flush_timeout``; 0 for ``max_size`` is no limit."""
+    """Queue batching.
+
+    A batch is sent at ``min_size`` or after ``flush_timeout``; a ``max_size`` of 0 means no limit.
+    """
 
     flush_timeout: Duration = Duration(0.2)
     sizer: Literal["items", "bytes"] = "items"
@@ -52,7 +55,7 @@ class BatchConfig(Config, frozen=True):
 
 
 class QueueConfig(Config, frozen=True):
-    """What waits to be sent, and how many senders there are. ``storage`` names an extension that keeps it on disk."""
+    """``sending_queue``: its size and number of consumers. ``storage`` names an extension that makes it persistent."""
 
     enabled: bool = True
     wait_for_result: bool = False
@@ -65,7 +68,7 @@ class QueueConfig(Config, frozen=True):
 
     @classmethod
     def prepared(cls, raw: dict[str, Any]) -> dict[str, Any]:
-        """Let batches be measured as the queue is, unless they have a sizer of their own."""
+        """Default the batch's ``sizer`` to the queue's."""
         batch = raw.get("batch")
         if "sizer" in raw and isinstance(batch, dict) and "sizer" not in batch:
             return {**raw, "batch": {**batch, "sizer": raw["sizer"]}}
@@ -85,7 +88,7 @@ class QueueConfig(Config, frozen=True):
 
 
 class RetryConfig(Config, frozen=True):
-    """Pauses between attempts, growing by ``multiplier``; ``max_elapsed_time`` 0 tries for ever."""
+    """``retry_on_failure``: exponential backoff settings. A ``max_elapsed_time`` of 0 retries forever."""
 
     enabled: bool = True
     initial_interval: Duration = Duration(5)
@@ -109,7 +112,7 @@ class RetryConfig(Config, frozen=True):
 
 
 def check_timeout(seconds: float) -> None:
-    """Refuse what is no time limit.
+    """Validate an exporter's ``timeout``.
 
     Raises:
         ValueError: it is negative.
@@ -120,7 +123,10 @@ def check_timeout(seconds: float) -> None:
 
 
 class SendingConfig(Config, frozen=True):
-    """The base of exporters' configurations: each attempt may take ``timeout``. Where there is another base, these three are repeated."""
+    """Base configuration of exporters: queue, retry, and ``timeout`` per attempt.
+
+    Configurations with another base class repeat these three fields.
+    """
 
     timeout: Duration = Duration(5)
     sending_queue: QueueConfig | None = QueueConfig()

@@ -1,4 +1,4 @@
-"""The exporter around a client: what arrives is queued, sent by a bounded number of senders, and told of when it is lost."""
+"""Wraps an exporter's client with a sending queue, a bounded number of consumers, retries and self-metrics."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
@@ -17,25 +17,27 @@ from sextant.telemetry.sending.retry_sender import Attempts
 
 
 class Sending(Protocol):
-    """What an exporter has of its own."""
+    """The protocol-specific client that an exporter provides."""
 
     async def start(self, host: Host) -> None: ...
 
     async def stop(self) -> None: ...
 
     async def push(self, payload: Payload) -> None:
-        """Send once, without a time limit of its own.
+        """Make one attempt to send.
+
+        The caller enforces the timeout. !RefusedError, ThrottledError: a retry may succeed, as after any ``OSError`` or
+        ``TimeoutError``.
 
         Raises:
-            RefusedError, ThrottledError: a later attempt may succeed; so it may after any ``OSError`` or ``TimeoutError``.
-            PermanentError, PoisonError, OversizedError: this payload will never be taken as it is.
+            PermanentError: this payload will never be accepted as it is; also ``PoisonError`` and ``OversizedError``.
 
         """
         ...
 
 
 class SendingExporter:
-    """A ``Stage`` that sends by ``client``. Without a queue whoever brings telemetry waits for the outcome."""
+    """An exporter that sends through ``client``. Without a queue, ``consume`` waits for the outcome."""
 
     needs = Level.COUNT
     mutates = False
@@ -82,7 +84,7 @@ class SendingExporter:
 
 
 class HeldQueue:
-    """The queue of one exporter and signal; a successor takes over the same one."""
+    """A handle on the queue of one exporter and signal. After a reload, the new exporter takes over the same queue."""
 
     def __init__(self, settings: Settings, config: QueueConfig, signal: Signal, host: Host) -> None:
         self._kept: Kept = settings.kept
@@ -104,7 +106,7 @@ class HeldQueue:
 
     @property
     def has_successor(self) -> bool:
-        """Whether another exporter goes on with the queue."""
+        """Whether another exporter has taken over the queue."""
         return self._kept.users(self._key) > 1
 
     async def close(self) -> None:

@@ -1,4 +1,4 @@
-"""A queue's payloads in files: appended in groups, finished in any order, and read again after whatever ended the process."""
+"""The persistent queue: payloads are appended to files in groups, finished in any order, and recovered on restart."""
 
 import asyncio
 import errno
@@ -30,9 +30,9 @@ from sextant.telemetry.sending.segment import (
 
 SEGMENT_BYTES: Final = 16 << 20
 SPARE_BYTES: Final = 1 << 20
-"""A segment in which nothing waits any more is left for a new one from this size on."""
+"""A fully drained segment of at least this size is replaced by a new one."""
 CACHED_BYTES: Final = 32 << 20
-"""Payloads beyond it are read from the files when their turn comes."""
+"""Maximum bytes of payloads kept in memory. The rest are read from disk when their turn comes."""
 MOST_DAMAGED: Final = 5
 
 
@@ -45,14 +45,14 @@ class Segment:
     size: int
     open: set[int] = field(default_factory=set)
     unsaved: list[int] = field(default_factory=list)
-    """Finished records that the disk had no room to note."""
+    """Finished records that could not be marked as done because the disk was full."""
 
 
 class LogStore:
-    """A ``Store`` in ``directory``, which belongs to one process.
+    """A file-backed queue ``Store`` in ``directory``, owned by one process.
 
-    ``add`` returns when a payload is written; with ``is_durable`` when the disk has it, many payloads at a time. Files that are damaged
-    are kept aside as ``*.damaged`` and whatever of them can be read is used: nothing stops the start.
+    ``add`` completes once a payload is written or, with ``is_durable``, synced by a group commit. Corrupt files are
+    preserved as ``*.damaged`` and their readable records are used, so corruption never prevents startup.
     """
 
     def __init__(
@@ -171,7 +171,7 @@ class LogStore:
         self._place(segment, entry, len(record))
 
     def _refusal(self, error: OSError) -> RefusedError:
-        """Report the first failure of a row, and make what room can be made for the sender's next attempt."""
+        """Report the first of consecutive write failures, free disk space, and return a retryable error."""
         text = f"the queue in {self._directory} cannot be written: {error.strerror}"
         if not self._is_failing:
             self._is_failing = True
@@ -184,7 +184,7 @@ class LogStore:
         return RefusedError(text)
 
     def _make_room(self) -> None:
-        """Delete files of which all that can be read was sent."""
+        """Delete the files whose readable records have all been sent."""
         if self._active is not None and not self._active.open:
             self._remove(self._active)
         for path in self._directory.glob("*.damaged"):
@@ -306,7 +306,7 @@ class LogStore:
         return entries
 
     def _set_aside(self, path: Path, reason: str) -> None:
-        """Keep a second name for a damaged file, so that it can be looked at after the queue has gone on."""
+        """Hard-link a corrupt file under a second name, so that it can be inspected later."""
         aside = path.with_suffix(".damaged")
         aside.unlink(missing_ok=True)
         os.link(path, aside)

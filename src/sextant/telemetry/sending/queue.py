@@ -1,4 +1,4 @@
-"""What waits to be sent: entries in order, each counted until it is finished."""
+"""The sending queue. Entries are kept in order, and count towards the capacity until they are finished."""
 
 import asyncio
 from collections import deque
@@ -19,21 +19,21 @@ SIZERS: Final[dict[Sizer, Callable[[Payload], int]]] = {
 
 @dataclass(eq=False, slots=True)
 class Entry:
-    """One payload in a queue. ``number`` is its own in a queue on disk; ``payload`` may be there only when it is taken."""
+    """A queued payload. In a persistent queue, ``number`` identifies it and ``payload`` may be loaded lazily."""
 
     payload: Payload | None
     size: int
     entered: float
     weight: int = 0
-    """What it counts towards a batch."""
+    """The entry's size in the batch sizer's unit."""
     key: tuple[str, ...] = ()
-    """Payloads of different keys are not sent together."""
+    """The partition key. Payloads with different keys are not batched together."""
     number: int = 0
     result: asyncio.Future[None] | None = None
 
 
 def entry_of(payload: Payload, config: QueueConfig, entered: float) -> Entry:
-    """Measure a payload as the configuration says."""
+    """Create a queue entry, measuring the payload with the configured sizers."""
     entry = Entry(payload, SIZERS[config.sizer](payload), entered)
     if config.batch is not None:
         metadata = payload.client.metadata
@@ -43,13 +43,13 @@ def entry_of(payload: Payload, config: QueueConfig, entered: float) -> Entry:
 
 
 class Store(Protocol):
-    """Keeps entries beyond the life of the process."""
+    """The persistent storage of a queue."""
 
     def add(self, entry: Entry) -> asyncio.Future[None] | None:
-        """Keep the entry's payload and return what is done when it is safe, None if it is already.
+        """Persist an entry. Return a future that completes when it is safe, or None if it already is.
 
         Raises:
-            RefusedError: it cannot be kept; the future may raise it too.
+            RefusedError: it cannot be stored. The future may raise this too.
 
         """
         ...
@@ -59,18 +59,18 @@ class Store(Protocol):
         ...
 
     def finish(self, entries: Iterable[Entry]) -> None:
-        """Forget entries: they were sent, or given up."""
+        """Remove entries that were sent or dropped."""
         ...
 
     def recovered(self) -> Sequence[Entry]:
-        """Return what was left when the process ended last."""
+        """Return the unfinished entries of the previous run."""
         ...
 
     async def close(self) -> None: ...
 
 
 class Lane:
-    """Entries of one key, oldest first."""
+    """The entries with one partition key, oldest first."""
 
     __slots__ = ("entries", "weight")
 
@@ -80,9 +80,9 @@ class Lane:
 
 
 class Queue:
-    """Entries waiting, and those that are being sent; both count towards ``capacity``.
+    """A sending queue. Both waiting and in-flight entries count towards ``capacity``.
 
-    Whoever sends adds a callback to ``listeners``: it is called when there is something to do.
+    The callbacks in ``listeners`` are called when there is work for a consumer.
     """
 
     def __init__(self, capacity: int, store: Store | None = None) -> None:
@@ -101,7 +101,7 @@ class Queue:
         return self._store is not None
 
     def put_now(self, entry: Entry) -> bool:
-        """Take an entry in if that needs no waiting: there is room, and it is kept in memory."""
+        """Enqueue an entry if that needs no waiting: the queue is in memory and has room."""
         if self._store is not None or self.size + entry.size > self.capacity:
             return False
         self.size += entry.size
@@ -110,11 +110,11 @@ class Queue:
         return True
 
     async def put(self, entry: Entry, *, blocks: bool = False) -> None:
-        """Take an entry in; on disk it is safe when this returns.
+        """Enqueue an entry. In a persistent queue, it is stored when this returns.
 
         Raises:
-            RefusedError: there is no room.
-            PermanentError: there never will be.
+            RefusedError: the queue is full.
+            PermanentError: the entry is larger than the queue's capacity.
 
         """
         if entry.size > self.capacity:
@@ -139,7 +139,7 @@ class Queue:
         self.notify()
 
     def take(self, key: tuple[str, ...], count: int) -> list[Entry]:
-        """Return the next ``count`` entries of a lane; they are finished or given back later."""
+        """Dequeue ``count`` entries of a partition. They must later be finished or given back."""
         lane = self.lanes[key]
         taken = [lane.entries.popleft() for _ in range(count)]
         lane.weight -= sum(entry.weight for entry in taken)
@@ -154,7 +154,7 @@ class Queue:
         return entry.payload
 
     def finish(self, entries: Sequence[Entry]) -> None:
-        """Forget entries."""
+        """Remove entries that were sent or dropped."""
         for entry in entries:
             self._leave(entry)
         if self._store is not None:
@@ -203,7 +203,7 @@ class Queue:
         self._wake()
 
     def _wake(self) -> None:
-        """Let one go on who waits for room."""
+        """Wake one producer that is waiting for room."""
         while self._room:
             room = self._room.popleft()
             if not room.done():

@@ -1,4 +1,4 @@
-"""The way of one signal through an exporter: from its queue in batches to as many senders as it may have."""
+"""The queue sender of one signal: enqueues payloads, batches them, and sends with bounded concurrency."""
 
 import asyncio
 from collections.abc import Awaitable, Sequence
@@ -23,7 +23,7 @@ ITEMS: Final = {
 
 
 class Counters:
-    """What an exporter counts for one signal, under otelcol's names."""
+    """An exporter's self-metrics for one signal, under otelcol's names."""
 
     def __init__(self, meter: Meter, signal: Signal) -> None:
         items, unit = ITEMS[signal]
@@ -45,7 +45,7 @@ class Counters:
         )
 
     def watch(self, queue: Queue) -> None:
-        """Show the size of a queue."""
+        """Register the gauges for a queue's size and capacity."""
         gauges = {"size": lambda: float(queue.size), "capacity": lambda: float(queue.capacity)}
         for name, read in gauges.items():
             text = f"Current {name} of the retry queue (in batches)."
@@ -53,7 +53,7 @@ class Counters:
 
 
 class Held(Protocol):
-    """A queue that may have a successor to the exporter."""
+    """A queue that another exporter may take over after a reload."""
 
     @property
     def queue(self) -> Queue: ...
@@ -63,7 +63,7 @@ class Held(Protocol):
 
 
 class Channel:
-    """Takes payloads into the queue and sends what waits there."""
+    """Enqueues one signal's payloads and sends them from the queue."""
 
     def __init__(
         self, attempts: Attempts, config: QueueConfig | None, held: Held | None, counters: Counters, host: Host
@@ -87,7 +87,7 @@ class Channel:
             self._pump()
 
     def send(self, payload: Payload) -> Awaitable[None]:
-        """Return when the payload is in the queue, or was sent if there is none or the result is waited for."""
+        """Enqueue a payload. Without a queue, or with ``wait_for_result``, wait until it is sent."""
         held = self._held
         if held is None:
             return self._count(payload)
@@ -109,7 +109,7 @@ class Channel:
             await entry.result
 
     async def stop(self) -> None:
-        """Send what is in a queue in memory, once; leave what is on disk, or what another exporter goes on with."""
+        """Drain an in-memory queue with one attempt each. Leave a persistent or taken-over queue as it is."""
         held = self._held
         if held is None:
             return
@@ -125,7 +125,7 @@ class Channel:
         await held.close()
 
     def _pump(self) -> None:
-        """Give senders what is ready to be sent."""
+        """Dispatch the batches that are ready to idle consumers."""
         held = self._held
         if held is None or self._is_closed:
             return
@@ -150,7 +150,7 @@ class Channel:
         self._pump()
 
     def _ready(self, lane: Lane) -> tuple[int, float]:
-        """Return how many of the lane's entries make a batch now, else 0 and the seconds until they do."""
+        """Return how many entries form a batch now, or 0 and the seconds until one is due."""
         batch = self._batch
         if batch is None:
             return 1, 0.0
@@ -213,7 +213,7 @@ class Channel:
         self._host.logger.error(text, extra={"error": one_sentence(error), "dropped_items": items})
 
     def _client(self, payload: Payload) -> Client:
-        """Return what all of a batch have in common of their senders."""
+        """Return the client metadata that all payloads of a batch share."""
         metadata = payload.client.metadata
         return Client(metadata={key: metadata[key] for key in self._keys if key in metadata})
 
@@ -234,7 +234,7 @@ class Channel:
         self._counters.failed.add(lost)
 
     async def _isolate(self, payload: Payload) -> int:
-        """Send a payload; if something in it is refused, send the rest without it. Return how many items were lost."""
+        """Send a payload, splitting it to isolate rejected parts. Return the number of items lost."""
         try:
             await self._attempts.send(payload)
         except OversizedError:
@@ -261,7 +261,7 @@ class Channel:
 
 
 def _tell(entries: Sequence[Entry], error: Exception | None) -> None:
-    """Tell those who wait for the result."""
+    """Deliver the outcome to the producers that wait for it."""
     for entry in entries:
         if entry.result is None or entry.result.done():
             continue

@@ -1,4 +1,4 @@
-"""One payload sent until it is taken, refused for good, or given up."""
+"""The retry sender: sends a payload until it is accepted, permanently rejected or out of time."""
 
 import asyncio
 import logging
@@ -17,7 +17,7 @@ class InterruptedSendError(RefusedError):
 
 
 class Attempts:
-    """Sends by ``push``, again and again with growing pauses; ``stop`` ends the pauses."""
+    """Calls ``push`` with retries and exponential backoff. ``stop`` interrupts the waiting."""
 
     def __init__(
         self,
@@ -40,12 +40,12 @@ class Attempts:
         self._stopping.set()
 
     async def send(self, payload: Payload) -> None:
-        """Return when the payload was taken.
+        """Send a payload, retrying until it is accepted.
 
         Raises:
-            PermanentError: it will never be taken.
-            InterruptedSendError: the exporter stops; the payload was not taken.
-            RefusedError: it was not taken, and no attempt is left; whoever sent it may try again.
+            PermanentError: it was permanently rejected.
+            InterruptedSendError: the exporter is stopping, and the payload was not sent.
+            RefusedError: the retries are exhausted; the original sender may try again.
 
         """
         config = self._config

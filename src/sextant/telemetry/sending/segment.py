@@ -1,7 +1,7 @@
-"""The format of a queue's files; see the page "Format of telemetry queues".
+"""The segment file format of persistent queues; see the page "Format of telemetry queues".
 
-A segment is a head and records. A record is a mark, the length of its body, a checksum, a number and the body: how long each request is,
-how many items it has, the sender's metadata, then the requests themselves. Pure: bytes in, bytes out.
+A segment is a header followed by records. A record is a marker, the body's length, a checksum, a number and the body.
+The body has each request's length and item count, the client's metadata, and then the requests.
 """
 
 import struct
@@ -39,7 +39,7 @@ _decoder: Final = msgspec.msgpack.Decoder(_Meta)
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """A record: its number, and where it lies in the segment."""
+    """An intact record's number and location in its segment."""
 
     number: int
     offset: int
@@ -48,7 +48,7 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """Bytes that are no record."""
+    """A corrupt region of a segment."""
 
     offset: int
     length: int
@@ -121,11 +121,11 @@ def _checksum(number: int, body: bytes | memoryview) -> int:
 
 
 def encode_done(numbers: list[int]) -> bytes:
-    """Say which records are finished."""
+    """Encode the numbers of finished records."""
     return b"".join(_DONE.pack(number, zlib.crc32(number.to_bytes(8, "little"))) for number in numbers)
 
 
 def decode_done(data: bytes) -> set[int]:
-    """Return the numbers that can be read."""
+    """Decode the numbers of finished records, skipping corrupt entries."""
     whole = len(data) - len(data) % _DONE.size
     return {n for n, checksum in _DONE.iter_unpack(data[:whole]) if checksum == zlib.crc32(n.to_bytes(8, "little"))}

@@ -22,7 +22,7 @@ _COUNTS: Final = {
 
 
 class DebugConfig(Config, frozen=True):
-    """How much to show, where, and how often: ``sampling_initial`` payloads a second, then every ``sampling_thereafter``-th."""
+    """Verbosity and sampling: ``sampling_initial`` payloads per second, then every ``sampling_thereafter``-th."""
 
     verbosity: Literal["basic", "normal", "detailed"] = "basic"
     sampling_initial: int = 2

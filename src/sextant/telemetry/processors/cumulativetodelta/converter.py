@@ -111,7 +111,7 @@ class Converter(Processor):
         return False
 
     def _begin(self, point: Any) -> None:
-        """Decide on the first data point of a series: its value is a change only if the series began while this ran."""
+        """Apply ``initial_value`` to a series' first point, which is a delta only if the series is new."""
         start, mode = point.start_time_unix_nano, self._config.initial_value
         if mode == "drop" or (mode == "auto" and (start < self._started_at or start == point.time_unix_nano)):
             raise DroppedError("initial")

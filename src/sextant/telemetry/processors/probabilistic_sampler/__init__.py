@@ -1,1 +1,1 @@
-"""Keeps a share of spans or log records, the same ones in every collector."""
+"""The ``probabilistic_sampler`` processor, which samples spans or logs consistently across collectors."""

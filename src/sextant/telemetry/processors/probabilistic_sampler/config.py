@@ -8,7 +8,7 @@ from sextant.telemetry.processors.probabilistic_sampler.thresholds import DIGITS
 
 
 class SamplerConfig(Config, frozen=True):
-    """``hash_seed`` and ``attribute_source`` only count in the mode of the same name, which is the default."""
+    """Sampler configuration. ``hash_seed`` and ``attribute_source`` apply only in the default ``hash_seed`` mode."""
 
     sampling_percentage: float = 0.0
     hash_seed: int = 0

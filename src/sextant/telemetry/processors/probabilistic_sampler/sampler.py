@@ -1,4 +1,4 @@
-"""The processor: a threshold for each item, and what of it overrides that."""
+"""The probabilistic sampler: compares each item's randomness with a threshold, allowing priority overrides."""
 
 import struct
 from typing import Any, Final
@@ -25,7 +25,7 @@ _COUNTERS: Final = {Signal.TRACES: "spans_processed", Signal.LOGS: "logs_sampled
 
 
 class Sampler(Processor):
-    """Drops what is not sampled, and writes into the rest with which probability it was."""
+    """Drops unsampled items, and records the sampling threshold in the others."""
 
     def __init__(self, signal: Signal, config: SamplerConfig, settings: Settings, next_: Consumer) -> None:
         super().__init__(next_)
@@ -83,7 +83,7 @@ class Sampler(Processor):
         self._settings.meter.counter(name, text, policy=policy, sampled=str(is_kept).lower()).add()
 
     def _randomness(self, item: Any, carrier: Carrier) -> tuple[int, str]:
-        """Return the random bits that decide, and where they are from."""
+        """Return an item's randomness value and the name of its source."""
         if self._mode == "never":
             return NEVER - 1, "sampling_priority"
         if self._mode != "hash_seed":
@@ -133,7 +133,7 @@ class Sampler(Processor):
 
 
 def _span_priority(span: Any) -> int | None:
-    """Return never or always for spans with the attribute ``sampling.priority``."""
+    """Return the never or always threshold for a span that has a ``sampling.priority`` attribute."""
     number = _number(Map(span.attributes).get("sampling.priority"))
     return None if number is None or number < 0 else 0 if number else NEVER
 

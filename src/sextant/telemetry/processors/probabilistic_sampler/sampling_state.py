@@ -1,4 +1,4 @@
-"""Where an item keeps what is known of its sampling: spans in their trace state, log records in attributes."""
+"""Carriers of sampling information: the trace state of spans, and the attributes of log records."""
 
 from typing import Any, Protocol
 
@@ -11,7 +11,7 @@ from sextant.telemetry.processors.probabilistic_sampler.thresholds import (
 
 
 class Carrier(Protocol):
-    """``threshold`` and ``randomness`` are None where the item does not say them."""
+    """An item's sampling information. ``threshold`` and ``randomness`` are None if it does not carry them."""
 
     threshold: int | None
     randomness: int | None

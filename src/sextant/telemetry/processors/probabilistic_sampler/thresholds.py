@@ -10,7 +10,7 @@ _HEX: Final = frozenset("0123456789abcdefABCDEF")
 
 
 class SamplingError(ValueError):
-    """An item says something about its sampling that cannot be right, or has nothing to decide by."""
+    """An item has invalid sampling information, or no source of randomness."""
 
 
 def threshold_for(probability: float, precision: int) -> int:

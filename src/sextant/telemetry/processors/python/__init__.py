@@ -1,1 +1,1 @@
-"""Python functions in the pipeline."""
+"""The ``python`` processor, which runs a Python function on each item."""

@@ -8,7 +8,7 @@ from sextant.telemetry.component import Config
 
 
 class PythonConfig(Config, frozen=True):
-    """``function`` is ``module:name``; ``path`` are directories to find the module in besides the installed packages."""
+    """``function`` is ``module:name``. ``path`` lists additional directories to import the module from."""
 
     function: str = ""
     path: list[str] = msgspec.field(default_factory=list)

@@ -53,7 +53,7 @@ def check_parameter(function: Function, signal: Signal) -> None:
 
 
 class PythonProcessor(Processor):
-    """The function may be a coroutine function; it gets the ``arguments`` of the configuration by name."""
+    """The ``python`` processor. The function may be async, and gets the configured ``arguments`` as keywords."""
 
     needs = Level.FULL
     mutates = True
@@ -93,7 +93,7 @@ class PythonProcessor(Processor):
 
 
 def _containers(signal: Signal, message: Any) -> Iterator[tuple[Any, Sequence[Item]]]:
-    """Yield each list of items in a message with what the function sees of them."""
+    """Yield each list of items in a message, together with the views that are passed to the function."""
     if signal is Signal.METRICS:
         for resource in message.resource_metrics:
             for scoped in resource.scope_metrics:

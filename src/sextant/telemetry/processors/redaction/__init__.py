@@ -1,1 +1,1 @@
-"""Takes out attributes that are not allowed, and masks values that must not be seen."""
+"""The ``redaction`` processor, which removes disallowed attributes and masks sensitive values."""

@@ -17,7 +17,7 @@ _PATTERNS: Final = {
 
 
 class UrlSanitizer(Config, frozen=True):
-    """Takes what varies out of paths."""
+    """Settings for replacing the variable segments of URL paths."""
 
     enabled: bool = False
     attributes: list[str] = msgspec.field(default_factory=list)
@@ -32,7 +32,7 @@ class DatabaseSanitizer(Config, frozen=True):
 
 
 class DatabaseSanitizers(Config, frozen=True):
-    """Take values out of statements."""
+    """Settings for removing literal values from database statements."""
 
     sql: DatabaseSanitizer = DatabaseSanitizer()
     redis: DatabaseSanitizer = DatabaseSanitizer()

@@ -1,4 +1,4 @@
-"""Statements for databases without the values in them."""
+"""Removes literal values from database statements."""
 
 import json
 from collections.abc import Callable, Sequence
@@ -96,4 +96,4 @@ SYSTEMS: Final[Sequence[tuple[str, frozenset[str], Callable[[str], str]]]] = (
     ("opensearch", frozenset({"opensearch"}), without_json_values),
     ("es", frozenset({"elasticsearch"}), without_json_values),
 )
-"""By key of the configuration: the names in ``db.system.name``, and what takes out the values."""
+"""Each sanitizer's configuration key, its ``db.system.name`` values, and its function."""

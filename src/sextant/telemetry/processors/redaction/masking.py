@@ -1,4 +1,4 @@
-"""What becomes of a text that must not be seen, or not all of it."""
+"""Masking, hashing and sanitizing of sensitive strings."""
 
 import hashlib
 import hmac
@@ -37,7 +37,7 @@ class Masker:
         self._urls = frozenset(config.url_sanitizer.attributes) if config.url_sanitizer.enabled else frozenset()
 
     def hidden(self, text: str) -> str:
-        """Return what stands for a text: a mask or its hash."""
+        """Return the replacement for a sensitive string: a mask or its hash."""
         name = self._config.hash_function
         if not name:
             return self._config.masking_string or "****"

@@ -13,7 +13,7 @@ _DEEPEST: Final = 64
 
 
 class Redaction(Processor):
-    """Looks at the attributes of resources, scopes and items, at names of spans and bodies of log records."""
+    """The ``redaction`` processor. It covers resource, scope and item attributes, span names and log bodies."""
 
     def __init__(self, signal: Signal, config: RedactionConfig, next_: Consumer) -> None:
         super().__init__(next_)

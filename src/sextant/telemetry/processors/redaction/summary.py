@@ -1,4 +1,4 @@
-"""Attributes that say what was done to the others."""
+"""The summary attributes that record what was redacted."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ KINDS: Final = {
     "ignored": "redaction.ignored",
 }
 _ADDING_UP: Final = ("redacted", "masked")
-"""Kinds whose numbers grow when several of these processors stand in a row."""
+"""The counts that accumulate when several redaction processors are chained."""
 SUMMARY_KEYS: Final = frozenset(
     f"{prefix}.{suffix}"
     for kind, name in KINDS.items()
@@ -24,7 +24,7 @@ SUMMARY_KEYS: Final = frozenset(
 
 @dataclass(slots=True)
 class Found:
-    """Keys by what was done to them."""
+    """Attribute keys, grouped by what redaction did with them."""
 
     redacted: list[str] = field(default_factory=list)
     masked: list[str] = field(default_factory=list)
@@ -33,14 +33,14 @@ class Found:
 
 
 class Summary:
-    """``info`` writes numbers, ``debug`` keys too; anything else nothing."""
+    """Writes the redaction summary: counts for ``info``, keys as well for ``debug``, and otherwise nothing."""
 
     def __init__(self, level: str) -> None:
         self._has_keys = level == "debug"
         self.is_on = level in {"debug", "info"}
 
     def write(self, attributes: Map, found: Found, names: Mapping[str, str]) -> None:
-        """Tell of ``found`` in attributes that begin with ``names``."""
+        """Record ``found`` in the summary attributes with the prefixes ``names``."""
         if not self.is_on:
             return
         for kind, name in names.items():

@@ -1,4 +1,4 @@
-"""Paths without what varies in them: ids become ``*``, words stay."""
+"""Reduces the cardinality of URL paths by replacing IDs with ``*``."""
 
 from typing import Any, Final
 

@@ -29,7 +29,7 @@ class ResourceConfig(Config, frozen=True):
 
 
 class Resource(Processor):
-    """Looks no deeper than resources: what they sent stays bytes."""
+    """The ``resource`` processor. It decodes only resources."""
 
     needs = Level.RESOURCE
 

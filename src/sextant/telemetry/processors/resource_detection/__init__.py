@@ -1,1 +1,1 @@
-"""Finds out where the collector runs, and says so in the resources of all telemetry."""
+"""The ``resource_detection`` processor, which detects the environment and adds it to resource attributes."""

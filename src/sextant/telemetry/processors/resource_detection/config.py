@@ -1,4 +1,4 @@
-"""What ``resource_detection`` may be told: one section for each detector."""
+"""Configuration of the ``resource_detection`` processor, with a section per detector."""
 
 from typing import Final, Literal
 
@@ -24,7 +24,7 @@ _OPTIONAL: Final = {
     "azure": ("cloud.availability_zone",),
     "gcp": ("gcp.gce.instance.hostname", "gcp.gce.instance.name"),
 }
-"""Attributes that are only there when they are switched on."""
+"""The attributes that are disabled by default."""
 _DEFAULT: Final = {
     "env": (),
     "system": ("host.name", "os.type"),
@@ -54,13 +54,13 @@ class Switch(Config, frozen=True):
 
 
 class Detector(Config, frozen=True):
-    """What all detectors may be told."""
+    """Settings common to all detectors."""
 
     resource_attributes: dict[str, Switch] = msgspec.field(default_factory=dict)
 
 
 class Remote(Detector, frozen=True):
-    """A detector that asks a server. Without an ``endpoint`` it asks nobody."""
+    """Settings of a detector that queries a server. Without an ``endpoint``, it sends no request."""
 
     endpoint: str = ""
 
@@ -79,7 +79,7 @@ class Env(Config, frozen=True):
 
 
 class System(Detector, frozen=True):
-    """Where the host's name is from; the first that knows one counts."""
+    """Settings of the ``system`` detector: the host name sources, in order of preference."""
 
     hostname_sources: list[Literal["os", "dns", "cname", "lookup"]] = msgspec.field(
         default_factory=lambda: ["dns", "os"]
@@ -87,7 +87,7 @@ class System(Detector, frozen=True):
 
 
 class Tagged(Remote, frozen=True):
-    """A machine in a cloud, with tags that match one of these patterns."""
+    """Settings of a cloud detector: patterns of the instance tags to add."""
 
     tags: list[str] = msgspec.field(default_factory=list)
 
@@ -115,19 +115,19 @@ class EKS(Remote, frozen=True):
 
 
 class Cluster(ClusterAccess, frozen=True):
-    """A Kubernetes API server."""
+    """Settings of a detector that queries the Kubernetes API server."""
 
     resource_attributes: dict[str, Switch] = msgspec.field(default_factory=dict)
 
 
 class Node(Cluster, frozen=True):
-    """The environment variable has the node's name."""
+    """Settings of a Kubernetes node detector: the environment variable that holds the node's name."""
 
     node_from_env_var: str = "K8S_NODE_NAME"
 
 
 class ResourceDetectionConfig(HTTPClientConfig, frozen=True):
-    """Detectors are asked in their order; what an earlier one found stays."""
+    """Detectors run in order, and the first value found for an attribute wins."""
 
     detectors: list[str] = msgspec.field(default_factory=lambda: ["env"])
     override: bool = True

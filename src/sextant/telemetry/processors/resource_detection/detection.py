@@ -1,4 +1,4 @@
-"""Asks the detectors, and puts together what they found."""
+"""Runs the resource detectors and merges their results."""
 
 import asyncio
 import os
@@ -23,11 +23,11 @@ _REPLY_BYTES = 1 << 20
 
 
 class MissingError(DetectionError):
-    """The collector does not run where this detector finds something."""
+    """The collector is not running in the environment that this detector recognizes."""
 
 
 class Detection:
-    """``environ`` and ``root`` are this process' and this machine's, but for tests."""
+    """Runs the configured detectors. Tests can override ``environ`` and ``root``."""
 
     def __init__(
         self,
@@ -123,7 +123,7 @@ class Detection:
                 await client.close()
 
     async def _server(self, name: str) -> dict[str, Value]:
-        """Ask Docker or a cloud, at the address that is configured; without one there is nobody to ask."""
+        """Query Docker or a cloud metadata server at the configured endpoint. Without one, no request is sent."""
         config = self._config
         endpoint: str = getattr(config, name).endpoint
         if name == "docker":

@@ -12,7 +12,7 @@ _LITERAL: Final = {ord("["): "[[]"}
 
 
 class DetectionError(Exception):
-    """A detector found what it cannot understand, or nothing where there has to be something."""
+    """A detector got invalid data, or required data is missing."""
 
 
 def from_variable(environ: Mapping[str, str], patterns: Patterns) -> dict[str, Value]:

@@ -13,7 +13,7 @@ SCHEMA_URL: Final = "https://opentelemetry.io/schemas/1.43.0"
 
 
 class ResourceDetection(Processor):
-    """Nothing below the resources is decoded."""
+    """The ``resource_detection`` processor. It decodes only resources."""
 
     needs = Level.RESOURCE
 

@@ -1,4 +1,4 @@
-"""Detectors that ask a server: Docker's, a cluster's, a cloud's. None of them knows an address by itself."""
+"""Detectors that query Docker, Kubernetes or a cloud metadata server. None has a built-in address."""
 
 import json
 import socket

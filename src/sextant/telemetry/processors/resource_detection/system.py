@@ -1,4 +1,4 @@
-"""The detector of the machine: what the kernel and the distribution say of it."""
+"""The ``system`` detector: host and operating system attributes."""
 
 import asyncio
 import os

@@ -1,1 +1,1 @@
-"""Waits until a trace is likely to be whole, and then keeps or drops all of it."""
+"""The ``tail_sampling`` processor, which buffers traces and then keeps or drops each as a whole."""

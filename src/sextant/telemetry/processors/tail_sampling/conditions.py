@@ -93,7 +93,7 @@ def _pattern(text: str) -> Regex:
 
 
 def _attribute(key: str, meets: Callable[[Any], bool], *, is_inverted: bool, of_type: type[Any] = object) -> Policy:
-    """Return a policy that wants one resource or span whose attribute meets; or, inverted, none."""
+    """Return a policy that samples if any resource or span attribute matches or, when inverted, if none does."""
 
     def found(attributes: Any) -> bool:
         value = Map(attributes).find(key)
@@ -129,7 +129,7 @@ def status_code(config: StatusCode) -> Policy:
 
 
 def trace_flags(trace: Trace) -> Decision:
-    """Sample what the caller sampled."""
+    """Sample a trace if any span has the sampled flag."""
     return decision_if(any(span.flags & 1 for span in trace.spans()))
 
 

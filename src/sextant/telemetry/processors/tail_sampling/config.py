@@ -14,7 +14,7 @@ MOST_SHARDS = 256
 
 
 class DecisionCache(Config, frozen=True):
-    """How many decisions are remembered for longer than the traces; 0 is none."""
+    """Sizes of the decision caches, which outlive the buffered traces. 0 disables a cache."""
 
     sampled_cache_size: int = 0
     non_sampled_cache_size: int = 0
@@ -34,7 +34,7 @@ class TailSamplingConfig(Config, frozen=True):
     drop_pending_traces_on_shutdown: bool = False
     maximum_trace_size_bytes: int = 0
     num_shards: int = 1
-    """Accepted; one loop serves all traces."""
+    """Accepted but ignored: one loop handles all traces."""
     policies: list[PolicyConfig] = msgspec.field(default_factory=list)
 
     def __post_init__(self) -> None:

@@ -1,4 +1,4 @@
-"""The traces that wait, and the decisions that were made."""
+"""The buffer of undecided traces, and the cache of sampling decisions."""
 
 from collections import OrderedDict
 from collections.abc import Iterator
@@ -10,7 +10,7 @@ from sextant.telemetry.processors.tail_sampling.fragments import Arrival, Fragme
 
 @dataclass(slots=True)
 class Waiting:
-    """A trace whose decision is due at a tick."""
+    """A buffered trace, with the tick at which its decision is due."""
 
     due: int
     arrived_at: float
@@ -76,7 +76,7 @@ class WaitingTraces:
 
 @dataclass(frozen=True, slots=True)
 class Decided:
-    """A decision for spans that come late."""
+    """A sampling decision, kept for late spans."""
 
     is_sampled: bool
     at: float
@@ -84,7 +84,7 @@ class Decided:
 
 
 class Decisions:
-    """Decisions: as many as there is room for among the traces, and in the caches those used last."""
+    """Recent sampling decisions: those that fit in the trace buffer's spare capacity, plus the LRU caches."""
 
     def __init__(self, sizes: DecisionCache) -> None:
         self.recent: OrderedDict[bytes, Decided] = OrderedDict()

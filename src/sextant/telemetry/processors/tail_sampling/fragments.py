@@ -1,4 +1,4 @@
-"""Spans in encoded form, by trace: they take little memory, and traces of one resource share what they have in common."""
+"""Compact buffering of encoded spans by trace. Traces from one resource share its encoded form."""
 
 from collections import defaultdict
 from collections.abc import Iterable
@@ -27,7 +27,7 @@ class Fragment:
 
 @dataclass(slots=True)
 class Arrival:
-    """What came of one trace at once."""
+    """The spans of one trace that arrived in one payload."""
 
     fragments: list[Fragment] = field(default_factory=list)
     span_count: int = 0

@@ -1,4 +1,4 @@
-"""What the processor counts of itself."""
+"""Self-metrics of the ``tail_sampling`` processor."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -12,7 +12,7 @@ _MILLISECONDS: Final = (1, 5, 10, 50, 100, 500, 1000, 5000, 10000)
 
 
 class Measurements:
-    """Counters by otelcol's names."""
+    """The processor's self-metrics, under otelcol's names."""
 
     def __init__(self, settings: Settings, policies: Sequence[str]) -> None:
         self._meter = settings.meter
@@ -79,7 +79,7 @@ class Measurements:
         self._meter.counter(f"{_PREFIX}global_count_traces_sampled", text, **_attributes(decision)).add()
 
     def asked(self, policy: str, decision: Decision, seconds: float) -> None:
-        """Count one answer of a policy."""
+        """Count one policy evaluation."""
         label, meter = self._labels[policy], self._meter
         text = "Count of traces that were sampled or not per sampling policy"
         meter.counter(f"{_PREFIX}count_traces_sampled", text, policy=label, **_attributes(decision)).add()

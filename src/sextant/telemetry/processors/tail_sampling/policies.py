@@ -1,4 +1,4 @@
-"""From configured policies to functions that decide."""
+"""Compiles tail sampling policy configurations to decision functions."""
 
 import logging
 from collections.abc import Callable, Sequence
@@ -24,11 +24,11 @@ class NamedPolicy:
     decide: Policy
     is_drop: bool
     is_final: bool
-    """Whether more spans cannot change what it wants."""
+    """Whether further spans cannot change its decision."""
 
 
 class PolicyReader:
-    """Makes policies."""
+    """Builds policies from their configuration."""
 
     def __init__(self, clock: Clock, logger: logging.Logger) -> None:
         self._clock = clock

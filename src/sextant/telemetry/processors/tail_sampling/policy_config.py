@@ -1,4 +1,4 @@
-"""What policies of ``tail_sampling`` may be told: by type, in a section of the type's name."""
+"""Configuration of tail sampling policies. Each type's settings are in a section of the same name."""
 
 from typing import Any
 
@@ -13,14 +13,14 @@ def _list() -> Any:
 
 
 class Latency(Config, frozen=True):
-    """``upper_threshold_ms`` of 0 is none."""
+    """The ``latency`` policy. An ``upper_threshold_ms`` of 0 means no upper bound."""
 
     threshold_ms: int = 0
     upper_threshold_ms: int = 0
 
 
 class NumericAttribute(Config, frozen=True):
-    """A bound of 0 is none."""
+    """The ``numeric_attribute`` policy. A bound of 0 means unbounded."""
 
     key: str = ""
     min_value: int = 0
@@ -29,20 +29,20 @@ class NumericAttribute(Config, frozen=True):
 
 
 class Probabilistic(Config, frozen=True):
-    """The salt makes tiers of collectors decide differently."""
+    """The ``probabilistic`` policy. Different salts make tiers of collectors decide independently."""
 
     hash_salt: str = ""
     sampling_percentage: float = 0.0
 
 
 class StatusCode(Config, frozen=True):
-    """OK, ERROR, UNSET."""
+    """The ``status_code`` policy: OK, ERROR or UNSET."""
 
     status_codes: list[str] = _list()
 
 
 class StringAttribute(Config, frozen=True):
-    """Values, or regular expressions that find them."""
+    """The ``string_attribute`` policy: exact values or regular expressions."""
 
     key: str = ""
     values: list[str] = _list()
@@ -52,35 +52,35 @@ class StringAttribute(Config, frozen=True):
 
 
 class RateLimiting(Config, frozen=True):
-    """The capacity is twice the rate by default."""
+    """A token bucket policy. The burst capacity defaults to twice the rate."""
 
     spans_per_second: int = 0
     burst_capacity: int = 0
 
 
 class BytesLimiting(Config, frozen=True):
-    """The capacity is twice the rate by default."""
+    """A token bucket policy. The burst capacity defaults to twice the rate."""
 
     bytes_per_second: int = 0
     burst_capacity: int = 0
 
 
 class SpanCount(Config, frozen=True):
-    """``max_spans`` of 0 is none."""
+    """The ``span_count`` policy. A ``max_spans`` of 0 means no upper bound."""
 
     min_spans: int = 0
     max_spans: int = 0
 
 
 class TraceState(Config, frozen=True):
-    """A member and the values it may have."""
+    """The ``trace_state`` policy: a key and its accepted values."""
 
     key: str = ""
     values: list[str] = _list()
 
 
 class BooleanAttribute(Config, frozen=True):
-    """An attribute and its value."""
+    """The ``boolean_attribute`` policy: a key and its value."""
 
     key: str = ""
     value: bool = False
@@ -96,7 +96,7 @@ class OttlCondition(Config, frozen=True):
 
 
 class PlainPolicy(Config, frozen=True):
-    """A policy without others inside."""
+    """A policy without sub-policies."""
 
     name: str = ""
     type: str = ""
@@ -120,7 +120,7 @@ class Not(Config, frozen=True):
 
 
 class NegatablePolicy(PlainPolicy, frozen=True):
-    """A policy that may be the opposite of another."""
+    """A plain policy or a ``not`` policy."""
 
     not_: Not = msgspec.field(default_factory=Not, name="not")
 
@@ -144,14 +144,14 @@ class CompositePart(PlainPolicy, frozen=True):
 
 
 class RateAllocation(Config, frozen=True):
-    """The share of one policy; those without one get as much as if all were equal."""
+    """A sub-policy's percentage of the rate. Those without an allocation get an equal share."""
 
     policy: str = ""
     percent: int = 0
 
 
 class Composite(Config, frozen=True):
-    """Policies that share a rate; the first that wants a trace decides. They are asked in the order they are written."""
+    """The ``composite`` policy: sub-policies that share a rate. The first that samples a trace decides."""
 
     max_total_spans_per_second: int = 0
     policy_order: list[str] = _list()

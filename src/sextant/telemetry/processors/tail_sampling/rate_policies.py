@@ -1,4 +1,4 @@
-"""Policies with a budget, and the one by chance."""
+"""The rate-limiting, composite and probabilistic policies."""
 
 from collections.abc import Callable
 from typing import Final
@@ -45,7 +45,7 @@ def _hash(data: bytes, digest: int) -> int:
 
 
 def composite(config: Composite, parts: dict[str, Policy], now: Callable[[], float]) -> Policy:
-    """Return a policy whose parts each have so many spans in a second; the first that wants the trace decides."""
+    """Return a composite policy, whose sub-policies each have a budget of spans per second."""
     total = config.max_total_spans_per_second
     shares = {allocation.policy: allocation.percent for allocation in config.rate_allocation}
     allowed = {

@@ -1,4 +1,4 @@
-"""The processor: traces wait, are decided on once a second, and late spans follow the decision."""
+"""The tail sampler: buffers traces, decides once per second, and applies decisions to late spans."""
 
 import asyncio
 from collections.abc import Sequence
@@ -41,7 +41,7 @@ class TailSampler(Processor):
         host.spawn(self._tick_on(), name="sampling decisions")
 
     async def stop(self) -> None:
-        """Decide on what waits, unless it is to be dropped."""
+        """Decide on the pending traces, unless ``drop_pending_traces_on_shutdown`` is set."""
         if not self._config.drop_pending_traces_on_shutdown:
             for tick in self._waiting.ticks:
                 await self._decide_due(tick)
@@ -101,7 +101,7 @@ class TailSampler(Processor):
             await self._take_at_once(id_, trace, arrival)
 
     async def _take_at_once(self, id_: bytes, trace: Waiting, arrival: Arrival) -> None:
-        """Decide by what just came; without a drop or a match the trace goes on waiting for more."""
+        """Evaluate newly arrived spans at once. Without a drop or sample decision, the trace keeps waiting."""
         decision = self._decide(id_, arrival.fragments, trace.span_count, trace.size)[0]
         if decision is not Decision.NOT_SAMPLED:
             self._waiting.remove(id_)
@@ -123,7 +123,7 @@ class TailSampler(Processor):
         self._measurements.ticked(self._clock.monotonic() - started, len(self._waiting) + len(self._decisions.recent))
 
     def _decide(self, id_: bytes, fragments: Sequence[Fragment], span_count: int, size: int) -> tuple[Decision, Any]:
-        """Return the decision: one drop is enough, then one sample; with the trace as it was decoded."""
+        """Return the decision and the decoded trace. Any drop wins, and otherwise any sample."""
         trace = Trace(id_, joined(fragments), span_count, size)
         is_sampled = False
         for policy in self._policies:
@@ -147,7 +147,7 @@ class TailSampler(Processor):
         return decision
 
     async def _release(self, message: Any) -> None:
-        """Pass spans on; who sent them is gone, so that a failure can only be told."""
+        """Forward sampled spans. Errors are only logged, as the senders were already acknowledged."""
         try:
             await self.next.consume(Payload.of(Signal.TRACES, message))
         except (SextantError, ExceptionGroup) as error:

@@ -1,4 +1,4 @@
-"""A trace when it is decided on."""
+"""The trace and decision types of tail sampling policies."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -7,7 +7,7 @@ from typing import Any
 
 
 class Decision(Enum):
-    """What a policy says of a trace."""
+    """A policy's sampling decision."""
 
     SAMPLED = "sampled"
     NOT_SAMPLED = "not_sampled"

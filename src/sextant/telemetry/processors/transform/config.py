@@ -27,10 +27,10 @@ class Group(Config, frozen=True):
     shared_cache: bool = False
 
     def read(self, signal: Signal, environment: Environment) -> tuple[str, list[Statement], list[Condition]]:
-        """Return the context with what was read.
+        """Return the context and the compiled statements and conditions.
 
         Raises:
-            ParseError: a text is wrong, or no context knows all that the texts use.
+            ParseError: one is invalid, or no context supports them all.
 
         """
         candidates = CONTEXTS_OF[signal]
@@ -44,9 +44,9 @@ class Group(Config, frozen=True):
 
 
 class TransformConfig(Config, frozen=True):
-    """Statements by signal: plain ones, or groups of them with settings of their own.
+    """Statements by signal, either plain or in groups with their own settings.
 
-    Those on profiles are accepted: there are no pipelines of them.
+    Statements on profiles are accepted but have no effect.
     """
 
     error_mode: ErrorMode = ErrorMode.IGNORE
@@ -57,7 +57,7 @@ class TransformConfig(Config, frozen=True):
 
     @staticmethod
     def prepared(raw: Mapping[str, Any]) -> dict[str, Any]:
-        """Make one group of plain statements."""
+        """Wrap lists of plain statements in a single group."""
         return {key: _groups(key, value) if key in _LISTS else value for key, value in raw.items()}
 
     def __post_init__(self) -> None:

@@ -63,7 +63,7 @@ def build_extract_percentile(_: Environment, percentile: Expression, suffix: Exp
 
 
 def _of_histogram(point: Any, target: int) -> float | None:
-    """Return the value that ``target`` observations do not exceed, taken as evenly spread within their bucket."""
+    """Return the value at rank ``target``, interpolating linearly within its bucket."""
     counts, bounds = point.bucket_counts, point.explicit_bounds
     if not counts:
         return None

@@ -1,4 +1,4 @@
-"""otelwasm's interface: version 1, where the host pushes a batch, and the earlier one, where the guest pulls it."""
+"""The otelwasm ABI: version 1, where the host pushes a batch, and the earlier one, where the guest pulls it."""
 
 import logging
 from functools import partial
@@ -8,13 +8,13 @@ from sextant.wasm.errors import WasmError
 from sextant.wasm.guest import Guest, HostFunctions, Limits, Module
 
 LOG_LINES = 100
-"""For one batch."""
+"""Maximum number of guest log lines per batch."""
 _FLAGS = {Signal.METRICS: 1, Signal.LOGS: 2, Signal.TRACES: 4}
 _LEVELS = {2: logging.INFO, 3: logging.WARNING, 4: logging.ERROR}
 
 
 class OtelGuest(Guest):
-    """A started processor of one signal."""
+    """A running WebAssembly processor instance for one signal."""
 
     def __init__(self, module: Module, limits: Limits, signal: Signal, config: bytes, logger: logging.Logger) -> None:
         self._signal, self._config, self._logger = signal, config, logger
@@ -31,7 +31,7 @@ class OtelGuest(Guest):
                 self._succeed("start")
 
     def process(self, batch: bytes) -> bytes | None:
-        """Return the encoded batch that follows; None if it is the same."""
+        """Process an encoded batch and return the result, or None if it is unchanged."""
         self._batch, self._results, self._lines = batch, [], 0
         with self.turn():
             self._succeed(self._entry, *(self._push(batch) if self._is_v1 else ()))

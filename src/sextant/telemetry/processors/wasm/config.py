@@ -8,7 +8,7 @@ from sextant.telemetry.component import Config, Duration
 
 
 class Runtime(Config, frozen=True):
-    """Taken for otelwasm's files; modules are always compiled."""
+    """otelwasm's ``runtime`` section. It is accepted, but modules are always compiled."""
 
     mode: Literal["interpreter", "compiled"] = "compiled"
 

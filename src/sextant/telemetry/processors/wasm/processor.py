@@ -1,4 +1,4 @@
-"""Hands each batch, as it is encoded, to a guest in a thread of its own."""
+"""Passes each encoded batch to a WebAssembly guest that runs in its own thread."""
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
@@ -16,7 +16,7 @@ from sextant.wasm.loading import load_module
 
 
 class WasmProcessor(Processor):
-    """What the guest puts out is checked like a stranger's request. A guest that has failed is replaced."""
+    """The ``wasm`` processor. Guest output is validated like untrusted input, and a failed guest is replaced."""
 
     needs = Level.RAW
     mutates = False

@@ -1,1 +1,1 @@
-"""Reads log records from files that grow, and are renamed, cut or packed meanwhile."""
+"""The ``file_log`` receiver, which tails log files across rotation, truncation and compression."""

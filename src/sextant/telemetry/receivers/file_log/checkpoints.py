@@ -1,4 +1,4 @@
-"""How far files were read. A file is known by its first bytes, whatever it is called."""
+"""Checkpoints of file offsets. A file is identified by its fingerprint (its first bytes), not its name."""
 
 import json
 import os
@@ -12,7 +12,7 @@ _POLLS_KEPT: Final = 3
 
 @dataclass(slots=True, eq=False)
 class Mark:
-    """A file: its first bytes, and the place behind the last record that was passed on."""
+    """A file's checkpoint: its fingerprint, and the offset after the last emitted record."""
 
     fingerprint: bytes
     offset: int = 0
@@ -20,24 +20,24 @@ class Mark:
     attributes: dict[str, Any] = field(default_factory=dict)
     is_in_header: bool = False
     is_cut: bool = False
-    """Whether the rest of a record that was too long is still to be left out."""
+    """Whether the rest of a truncated record must still be skipped."""
     seen: int = 0
     waiting: int = 0
-    """How many bytes wait for the end of their record, since ``waiting_since``."""
+    """The size of the incomplete last record, which has been unchanged since ``waiting_since``."""
     waiting_since: float = 0.0
     path: str = ""
     stamp: tuple[int, int] = (0, 0)
-    """Time of change and size at the last look."""
+    """The file's modification time and size at the last poll."""
 
 
 class Marks:
-    """Finds marks by the first bytes of files; those that no file had for some polls are forgotten."""
+    """Checkpoints by fingerprint. Those that match no file for several polls are dropped."""
 
     def __init__(self) -> None:
         self._by_size: dict[int, dict[bytes, Mark]] = {}
 
     def find(self, fingerprint: bytes) -> Mark | None:
-        """Return the mark whose first bytes this file has; the longest of several."""
+        """Return the checkpoint with the longest fingerprint that is a prefix of this one."""
         for size in sorted(self._by_size, reverse=True):
             if size <= len(fingerprint):
                 mark = self._by_size[size].get(fingerprint[:size])
@@ -49,7 +49,7 @@ class Marks:
         self._by_size.setdefault(len(mark.fingerprint), {})[mark.fingerprint] = mark
 
     def extend(self, mark: Mark, fingerprint: bytes) -> None:
-        """Know a file by more bytes, now that it has them."""
+        """Extend a checkpoint's fingerprint now that the file has grown."""
         if len(fingerprint) > len(mark.fingerprint):
             self._remove(mark)
             mark.fingerprint = fingerprint
@@ -72,7 +72,7 @@ class Marks:
 
 
 def save(path: Path, marks: Iterable[Mark]) -> None:
-    """Write marks so that a crash leaves the old file or the new one."""
+    """Save checkpoints atomically."""
     kept = ("offset", "records", "attributes", "is_in_header", "is_cut")
     rows = [
         {"fingerprint": mark.fingerprint.hex(), **{key: value for key, value in asdict(mark).items() if key in kept}}
@@ -87,10 +87,10 @@ def save(path: Path, marks: Iterable[Mark]) -> None:
 
 
 def load(path: Path) -> list[Mark]:
-    """Return the marks of an earlier run.
+    """Load the checkpoints of an earlier run.
 
     Raises:
-        ValueError: the file is none of ours.
+        ValueError: the file is not a checkpoint file.
 
     """
     if not path.exists():

@@ -18,7 +18,7 @@ LEAST_FINGERPRINT = 16
 
 
 class Header(Config, frozen=True):
-    """Lines at the beginning of a file that tell of the rest: operators make attributes of them."""
+    """``header``: lines at the start of a file that operators parse into attributes for its records."""
 
     pattern: str = ""
     metadata_operators: list[dict[str, Any]] = msgspec.field(default_factory=list)

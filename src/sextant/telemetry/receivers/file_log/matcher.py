@@ -18,7 +18,7 @@ _MOST_EXPANSIONS: Final = 1000
 
 
 class Sort(Config, frozen=True):
-    """By what files are sorted: a group of the regular expression, or the time of their last change."""
+    """A sort rule: by a regular expression group, or by modification time."""
 
     sort_type: str = ""
     regex_key: str = ""
@@ -38,7 +38,7 @@ class Ordering(Config, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Criteria:
-    """What a path has to be."""
+    """The criteria for selecting files: include and exclude patterns, age and ordering."""
 
     include: list[str]
     exclude: list[str]
@@ -46,10 +46,10 @@ class Criteria:
     ordering: Ordering
 
     def check(self) -> None:
-        """Refuse what cannot be.
+        """Validate the criteria.
 
         Raises:
-            ValueError: a pattern is wrong, or something is missing.
+            ValueError: a pattern is invalid, or a required key is missing.
 
         """
         if not self.include:

@@ -1,4 +1,4 @@
-"""Reading one file, from the place of its mark on. Everything here may block."""
+"""Reads one log file from its checkpoint on. All calls may block."""
 
 import fcntl
 import gzip
@@ -39,7 +39,7 @@ class LogFile:
         self._unpacked = gzip.GzipFile(fileobj=self._file) if self.is_packed else None
         self._window = b""
         self.problem = ""
-        """Why it cannot be read to its end: it is damaged, or packed and not yet whole."""
+        """The error that prevents reading to the end: a corrupt or incomplete compressed file."""
 
     def stat(self) -> os.stat_result:
         """Describe the file that is open, whatever has its name by now."""
@@ -47,15 +47,15 @@ class LogFile:
 
     @property
     def size(self) -> int:
-        """Bytes in the file, packed or not."""
+        """The file's size on disk."""
         return self.stat().st_size
 
     def fingerprint(self) -> bytes:
-        """Return the first bytes; none for a file that is packed and not yet whole."""
+        """Return the file's first bytes, or none if it is compressed and incomplete."""
         return self._read(0, self._config.fingerprint_size)
 
     def end(self) -> int:
-        """Return where new records will come."""
+        """Return the offset of the end of the (decompressed) content."""
         if not self.is_packed:
             return self.size
         total = 0
@@ -64,7 +64,7 @@ class LogFile:
         return total
 
     def lock(self) -> bool:
-        """Keep writers that lock away until ``unlock``; False if one is at work."""
+        """Take a shared file lock. Return False if a writer holds the lock."""
         try:
             fcntl.flock(self._file, fcntl.LOCK_SH | fcntl.LOCK_NB)
         except OSError:
@@ -80,7 +80,10 @@ class LogFile:
         self._file.close()
 
     def records(self, mark: Mark, splitter: Splitter, now: float, *, is_last: bool = False) -> list[Record]:
-        """Return some records behind the mark, which stays; none at the end. The last look waits for no record's end."""
+        """Return the next records after the checkpoint, without advancing it.
+
+        ``is_last`` includes an incomplete one.
+        """
         if not mark.offset and mark.fingerprint.startswith(splitter.byte_order_mark):
             mark.offset = len(splitter.byte_order_mark)
         is_whole = is_last or splitter.encoding == "nop"
@@ -116,7 +119,7 @@ class LogFile:
             size *= 2
 
     def _read(self, offset: int, size: int) -> bytes:
-        """Return what is there; nothing of a packed file that is not yet whole."""
+        """Read the available bytes. An incomplete compressed file gives none."""
         try:
             if self._unpacked is None:
                 return os.pread(self._file.fileno(), size, offset)
@@ -126,7 +129,7 @@ class LogFile:
             return b""
 
     def _unpack(self, content: gzip.GzipFile, offset: int, size: int) -> bytes:
-        """Read with the last bytes kept, since a step back would unpack all from the beginning."""
+        """Read compressed content through a window of recent bytes, as seeking back would restart decompression."""
         begin = content.tell() - len(self._window)
         if begin <= offset <= content.tell():
             self._window = self._window[offset - begin :]
@@ -148,7 +151,7 @@ class LogFile:
         yield begin, end, next_
 
     def _has_rested(self, mark: Mark, size: int, now: float) -> bool:
-        """Say whether what stands behind the last whole record has stopped growing."""
+        """Whether the incomplete last record has stopped growing for ``force_flush_period``."""
         if size != mark.waiting:
             mark.waiting, mark.waiting_since = size, now
         if not 0 < self._config.force_flush_period < now - mark.waiting_since:

@@ -1,4 +1,4 @@
-"""The receiver: looks for files in intervals and passes on what is new in them."""
+"""The ``file_log`` receiver: polls for files and emits their new records."""
 
 import asyncio
 import grp
@@ -25,7 +25,7 @@ _FILE: Final = "known_files.json"
 
 
 class FileLog:
-    """Files stay open until the next look, so that one that was renamed is read to its end."""
+    """The ``file_log`` receiver. Files stay open until the next poll, so that a rotated file is read to its end."""
 
     def __init__(self, config: FileLogConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         self._config = config
@@ -74,7 +74,7 @@ class FileLog:
             await self.poll()
 
     async def poll(self) -> None:
-        """Look once, and read all that is new."""
+        """Poll once, reading all new records."""
         async with self._turn:
             if not self._is_ending:
                 await self._look()
@@ -146,7 +146,7 @@ class FileLog:
         return found
 
     def _mark_of(self, file: LogFile) -> Mark | None:
-        """Return the mark of a file, made if it is new; None if there is nothing to read."""
+        """Return a file's checkpoint, creating one if the file is new. Return None if the file is empty."""
         fingerprint = file.fingerprint()
         if not fingerprint:
             return None
@@ -194,7 +194,7 @@ class FileLog:
             self._is_dirty = True
 
     def _is_header(self, mark: Mark, record: Record) -> bool:
-        """Say whether a record belongs to the header; what it tells is kept for the others."""
+        """Whether a record is part of the header. If so, its attributes are saved for later records."""
         if not mark.is_in_header or self._header is None or self._config.header is None:
             return False
         mark.is_in_header = isinstance(record.body, str) and self._header.search(record.body)

@@ -1,1 +1,1 @@
-"""Measures the machine that the collector runs on."""
+"""The ``host_metrics`` receiver, which scrapes metrics of the host machine."""

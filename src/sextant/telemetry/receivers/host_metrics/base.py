@@ -1,4 +1,4 @@
-"""What each kind of measurement has, and what it may be told."""
+"""Base classes of host metrics scrapers and their configurations."""
 
 from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, Literal, Protocol
@@ -15,7 +15,7 @@ from sextant.telemetry.receivers.scraping.settings import MeasureSettings, check
 
 
 class ScraperConfig(Config, frozen=True):
-    """The key that all of them have."""
+    """Settings common to all scrapers."""
 
     catalog: ClassVar[Catalog]
     metrics: dict[str, MeasureSettings] = msgspec.field(default_factory=dict)
@@ -24,34 +24,33 @@ class ScraperConfig(Config, frozen=True):
         check_measures([self.catalog], self.metrics)
 
     def scraper(self, files: HostFiles, clock: Clock) -> "Scraper":
-        """Return what measures."""
+        """Create the scraper."""
         raise NotImplementedError
 
 
 class Scraper(Protocol):
-    """Measures one thing. It is called on a thread of its own, never twice at once."""
+    """A host metrics scraper. It runs in a worker thread, and never concurrently with itself."""
 
     def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
-        """Add what was found to the builder; metrics of resources of their own are written to ``message`` at once.
+        """Record values in the builder.
 
-        Raises:
-            OSError, ScrapeError: not everything could be read; what was added counts.
-
+        Metrics with their own resources are written directly to ``message``. !OSError, ScrapeError: the scrape was
+        partial; the recorded values are still used.
         """
         ...
 
 
 class NameMatch(Config, frozen=True):
-    """The base of filters: names that are equal, or in which a pattern is found."""
+    """Base class of name filters, which match exactly or by regular expression."""
 
     match_type: Literal["", "strict", "regexp"] = ""
     regexp: RegexpOptions | None = None
 
     def test(self, names: Sequence[str], what: str) -> Callable[[str], bool] | None:
-        """Return whether a name is meant; None if no names are given.
+        """Return a predicate on names, or None if no names are configured.
 
         Raises:
-            ValueError: it is not said how to match, or a pattern is none.
+            ValueError: ``match_type`` is missing, or a pattern is invalid.
 
         """
         if not names:
@@ -62,5 +61,5 @@ class NameMatch(Config, frozen=True):
 
 
 def chooser(included: Callable[[str], bool] | None, excluded: Callable[[str], bool] | None) -> Callable[[str], bool]:
-    """Return whether a name is included and not excluded."""
+    """Return a predicate for names that are included and not excluded."""
     return lambda name: (included is None or included(name)) and not (excluded is not None and excluded(name))

@@ -1,4 +1,4 @@
-"""Processors: their time, how many there are, and the load on them."""
+"""The ``cpu``, ``load`` and ``system`` scrapers."""
 
 import os
 from typing import Any, Final

@@ -1,4 +1,4 @@
-"""The kernel's files, below whatever directory the host's root is mounted at."""
+"""Access to the host's ``/proc`` and ``/sys`` files, under a configurable root path."""
 
 import os
 from collections.abc import Iterator
@@ -8,7 +8,7 @@ from sextant.telemetry.receivers.scraping.controller import ScrapeError
 
 
 class HostFiles:
-    """Reads below ``root``."""
+    """Reads the host's files under ``root``."""
 
     def __init__(self, root: str = "") -> None:
         self.root = root.rstrip("/")

@@ -1,4 +1,4 @@
-"""Memory, and what of it is on disks."""
+"""The ``memory`` and ``paging`` scrapers."""
 
 import mmap
 from typing import Any, Final

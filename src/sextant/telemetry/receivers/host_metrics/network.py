@@ -18,7 +18,7 @@ _STATES: Final = {
 }  # fmt: skip
 _FIELDS: Final = {"io": 0, "packets": 1, "errors": 2, "dropped": 3}
 _SENT: Final = 8
-"""Where the same numbers begin for what was sent."""
+"""The column at which the transmit counters begin."""
 _CONNTRACK: Final = "/proc/sys/net/netfilter/nf_conntrack_"
 
 

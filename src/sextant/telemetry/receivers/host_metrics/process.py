@@ -1,4 +1,4 @@
-"""Processes, all together and each by itself."""
+"""The ``processes`` and ``process`` scrapers."""
 
 import mmap
 import os
@@ -90,7 +90,7 @@ class ProcessMatch(NameMatch, frozen=True):
 
 
 class ProcessConfig(ScraperConfig, frozen=True):
-    """``process``. The keys ``mute_…`` are accepted: what must not be read is left out without a word."""
+    """``process``. The ``mute_…`` keys are accepted; unreadable data is always skipped silently."""
 
     catalog = catalog(
         f"{SCOPE}processscraper",
@@ -186,7 +186,7 @@ class ProcessScraper:
             builder.add("process.memory.utilization", resident / memory)
 
     def _add_rest(self, builder: MetricsBuilder, pid: int, stat: Stat) -> None:
-        """Add what others than the owner may not read, as far as possible."""
+        """Record the metrics that may be readable only by the process's owner, as far as permitted."""
         builder.add("process.paging.faults", stat.number(12), type="major")
         builder.add("process.paging.faults", stat.number(10), type="minor")
         builder.add("process.threads", stat.number(20))

@@ -20,7 +20,7 @@ from sextant.telemetry.receivers.scraping.settings import IntervalConfig
 
 
 class ScrapersConfig(Config, frozen=True):
-    """What is measured: whatever is named."""
+    """``scrapers``: each scraper that is listed is enabled."""
 
     cpu: Section[CPUConfig] = None
     disk: Section[DiskConfig] = None
@@ -55,7 +55,7 @@ class HostMetricsConfig(IntervalConfig, frozen=True):
 
 
 class HostMetrics(Controller):
-    """Measures on a thread, as the kernel may take its time."""
+    """The ``host_metrics`` receiver. It scrapes in a thread, since kernel reads can block."""
 
     def __init__(self, config: HostMetricsConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         super().__init__(config, settings, next_[Signal.METRICS], self._measure)
@@ -78,7 +78,7 @@ class HostMetrics(Controller):
         return Payload.of(Signal.METRICS, message)
 
     def _scrape_all(self, message: MetricsData) -> list[str]:
-        """Measure everything and return what went wrong."""
+        """Run all scrapers and return their errors."""
         problems = []
         start = self._files.boot_time() * 1_000_000_000
         for scraper, builder in self._scrapers:

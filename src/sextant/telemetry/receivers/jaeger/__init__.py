@@ -1,1 +1,1 @@
-"""Takes spans of Jaeger."""
+"""The ``jaeger`` receiver."""

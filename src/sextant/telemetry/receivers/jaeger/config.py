@@ -20,7 +20,7 @@ class HTTPProtocol(HTTPServerConfig, frozen=True):
 
 
 class UDPProtocol(Config, frozen=True):
-    """What both protocols over UDP have; ``workers`` is accepted."""
+    """Settings common to both UDP protocols. ``workers`` is accepted but ignored."""
 
     endpoint: str
     queue_size: int = 1000
@@ -42,7 +42,7 @@ class BinaryProtocol(UDPProtocol, frozen=True):
 
 
 class Protocols(Config, frozen=True):
-    """Whatever is named is served."""
+    """``protocols``: each protocol that is listed is enabled."""
 
     grpc: Section[GRPCProtocol] = None
     thrift_http: Section[HTTPProtocol] = None

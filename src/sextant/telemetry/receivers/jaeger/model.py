@@ -1,4 +1,4 @@
-"""Spans of Jaeger, from protobuf and Thrift. Pure."""
+"""Decodes Jaeger spans from protobuf and Thrift."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -32,7 +32,7 @@ _THRIFT_VALUES: Final = (3, 4, 5, 6, 7)
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """Who made spans."""
+    """The process that emitted spans."""
 
     service: str = ""
     tags: Tags = field(default_factory=dict)
@@ -40,7 +40,7 @@ class Process:
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """Another span; one that this span followed unless ``is_parent``."""
+    """A span reference: child-of if ``is_parent``, otherwise follows-from."""
 
     trace_id: bytes
     span_id: bytes
@@ -49,7 +49,7 @@ class Reference:
 
 @dataclass(frozen=True, slots=True)
 class JaegerSpan:
-    """Times are nanoseconds."""
+    """A Jaeger span. Times are in nanoseconds."""
 
     process: Process
     trace_id: bytes

@@ -38,7 +38,7 @@ _TRANSPORTS: Final = {
 
 
 class JaegerReceiver:
-    """Whoever sends over gRPC or HTTP is told when the pipeline has taken the spans."""
+    """The ``jaeger`` receiver. gRPC and HTTP requests are acknowledged once the pipeline has accepted the spans."""
 
     def __init__(self, config: JaegerConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         self._settings = settings
@@ -133,7 +133,7 @@ def _text(status: int, text: str) -> Response:
 
 
 class Agent:
-    """Takes datagrams of one encoding; those that do not fit into the queue are lost."""
+    """A Jaeger agent endpoint for one Thrift encoding over UDP. Datagrams are dropped when its queue is full."""
 
     def __init__(self, receiver: JaegerReceiver, name: str, config: UDPProtocol, settings: Settings) -> None:
         self._receiver = receiver
@@ -181,7 +181,7 @@ class Agent:
 
 
 def _batch(reader: BinaryReader | CompactReader) -> Fields:
-    """Return what an agent is given.
+    """Decode an ``emitBatch`` call and return its batch.
 
     Raises:
         ThriftError: the call is malformed, or another one.

@@ -1,4 +1,4 @@
-"""Spans of Jaeger as those of OpenTelemetry. Pure."""
+"""Translates Jaeger spans to OTLP."""
 
 from collections.abc import Iterable
 from typing import Any, Final

@@ -1,1 +1,1 @@
-"""Follows the objects of a cluster and tells how they are."""
+"""The ``k8s_cluster`` receiver, which reports the state of Kubernetes objects as metrics."""

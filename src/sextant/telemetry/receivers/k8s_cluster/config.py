@@ -1,4 +1,4 @@
-"""What ``k8s_cluster`` may be told, and the metrics that it has."""
+"""Configuration and metric catalog of the ``k8s_cluster`` receiver."""
 
 from typing import Final, Literal
 
@@ -75,7 +75,7 @@ CATALOG: Final = catalog(
 
 
 class K8sClusterConfig(ClusterAccess, frozen=True):
-    """Which cluster, and what of it is told; without ``namespaces`` everything."""
+    """The cluster and what to report of it. Without ``namespaces``, all are watched."""
 
     collection_interval: Duration = Duration(10)
     node_conditions_to_report: list[str] = msgspec.field(default_factory=lambda: ["Ready"])

@@ -55,7 +55,7 @@ _COUNTS: Final[Mapping[str, Mapping[str, str]]] = {
         "k8s.hpa.desired_replicas": "status.desiredReplicas",
     },
 }
-"""Metrics of kinds that only have numbers. What the status leaves out is 0, what the specification leaves out is not told."""
+"""Metrics that map directly to a numeric field. A missing status field is 0; a missing spec field is omitted."""
 _NAMES: Final = {
     "deployments": "deployment",
     "replicasets": "replicaset",
@@ -75,7 +75,7 @@ KINDS: Final = frozenset(_NAMES)
 
 
 class ClusterMetrics:
-    """Makes metrics of objects, each of which is a resource."""
+    """Builds metrics from Kubernetes objects, with one OTLP resource per object."""
 
     def __init__(self, config: K8sClusterConfig) -> None:
         self._config = config

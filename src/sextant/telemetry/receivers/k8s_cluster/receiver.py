@@ -14,7 +14,7 @@ from sextant.telemetry.receivers.scraping.settings import IntervalConfig
 
 
 class K8sCluster(Controller):
-    """Holds the objects of the cluster, kept up to date by watches, and tells of all of them in intervals."""
+    """The ``k8s_cluster`` receiver, which caches objects through watches and emits their metrics at an interval."""
 
     def __init__(self, config: K8sClusterConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         interval = IntervalConfig(collection_interval=config.collection_interval, initial_delay=Duration(0))

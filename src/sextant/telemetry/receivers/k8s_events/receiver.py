@@ -1,4 +1,4 @@
-"""Events, watched by the receiver ``k8s_objects`` and told field by field."""
+"""The ``k8s_events`` receiver: watches events through ``k8s_objects`` and maps their fields to log records."""
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime

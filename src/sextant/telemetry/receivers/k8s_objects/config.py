@@ -12,13 +12,13 @@ _HOUR = Duration(3600)
 
 
 class ExcludedNamespace(Config, frozen=True):
-    """Namespaces in whose names a pattern is found."""
+    """A pattern of namespaces to exclude."""
 
     regex: str = ""
 
     @classmethod
     def prepared(cls, raw: dict[str, Any]) -> dict[str, Any]:
-        """Take the older key too."""
+        """Accept the deprecated key ``regexp``."""
         return {"regex": raw["regexp"]} if set(raw) == {"regexp"} else raw
 
     def __post_init__(self) -> None:
@@ -57,7 +57,7 @@ class ObjectConfig(Config, frozen=True):
 
 
 class K8sObjectsConfig(ClusterAccess, frozen=True):
-    """Which cluster, and which objects of it. ``storage`` names an extension that keeps the place in watches over restarts."""
+    """The cluster and the resources to collect. ``storage`` names an extension that persists watch positions."""
 
     objects: list[ObjectConfig] = msgspec.field(default_factory=list)
     interval: Duration = Duration(0)

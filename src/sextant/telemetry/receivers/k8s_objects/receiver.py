@@ -27,7 +27,7 @@ class NoObjectsError(SextantError):
 
 
 class K8sObjects:
-    """Asks for objects, or watches them, each resource in tasks of its own."""
+    """The ``k8s_objects`` receiver, which pulls or watches each resource in its own tasks."""
 
     def __init__(
         self,

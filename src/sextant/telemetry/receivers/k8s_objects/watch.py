@@ -1,4 +1,4 @@
-"""All changes of a resource, each once, however often the connection breaks."""
+"""A resumable watch that delivers each change once, across reconnects."""
 
 import logging
 from collections.abc import Awaitable, Callable, Mapping
@@ -19,7 +19,7 @@ _LONGEST_PAUSE: Final = 30.0
 
 
 class Following:
-    """Calls ``changed`` for every change. ``version`` is the place in the history, "" to begin now."""
+    """Watches a resource and calls ``changed`` for each event. ``version`` is the resource version; "" means now."""
 
     def __init__(
         self,

@@ -1,1 +1,1 @@
-"""Asks a kubelet what its pods use."""
+"""The ``kubelet_stats`` receiver, which scrapes resource usage from the kubelet's summary API."""

@@ -39,7 +39,7 @@ _VOLUME: Final = {
 
 
 class Collection:
-    """Makes metrics. ``claimed`` returns the type of the volume behind a claim, by its namespace and name."""
+    """Builds metrics from a kubelet summary. ``claimed`` returns a claim's volume type by namespace and name."""
 
     def __init__(self, config: KubeletStatsConfig) -> None:
         self._config = config
@@ -48,7 +48,7 @@ class Collection:
 
     @property
     def needs_pods(self) -> bool:
-        """Whether more is wanted than a kubelet's numbers."""
+        """Whether pod objects are needed in addition to the summary."""
         names = (name for name in CATALOG.measures if name.endswith(("_limit_utilization", "_request_utilization")))
         return bool(self._config.extra_metadata_labels) or self._builder.is_enabled(*names)
 
@@ -127,7 +127,7 @@ class Collection:
         self._emit(message, {}, own)
 
     def _add_common(self, name: str, shares: str, stats: Stats, allowance: Allowance, node: Size) -> None:
-        """Add processors, memory and age; ``shares`` is what the names of parts of limits begin with."""
+        """Record CPU, memory and uptime metrics. ``shares`` is the name prefix of the utilization metrics."""
         cpu, memory = stats.get("cpu") or {}, stats.get("memory") or {}
         if "usageCoreNanoSeconds" in cpu:
             self._builder.add(f"{name}.cpu.time", cpu["usageCoreNanoSeconds"] / _NANO)

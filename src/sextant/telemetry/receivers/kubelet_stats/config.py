@@ -1,4 +1,4 @@
-"""What ``kubelet_stats`` may be told, and the metrics that it has."""
+"""Configuration and metric catalog of the ``kubelet_stats`` receiver."""
 
 from typing import Final, Literal
 
@@ -100,14 +100,14 @@ _OF_NODE: Final = (
 
 
 class AllInterfaces(Config, frozen=True):
-    """Whether all network interfaces are told of, not only the default one."""
+    """Whether to report all network interfaces instead of only the default one."""
 
     pod: bool = False
     node: bool = False
 
 
 class KubeletStatsConfig(IntervalConfig, frozen=True):
-    """Whom to ask, how to get in, and what is wanted."""
+    """The kubelet's endpoint, the authentication, and the metrics to collect."""
 
     collection_interval: Duration = Duration(10)
     auth_type: Literal["none", "tls", "serviceAccount", "kubeConfig"] = "tls"

@@ -23,7 +23,7 @@ _PORTS: Final = {"none": 10255, "tls": 10250, "serviceAccount": 10250}
 
 
 class Kubelet:
-    """Documents of a kubelet. Without an endpoint it is the one of this machine."""
+    """A client of the kubelet's API. The endpoint defaults to this machine's kubelet."""
 
     def __init__(self, config: KubeletStatsConfig, clock: Clock) -> None:
         self._through: RestClient | None = None

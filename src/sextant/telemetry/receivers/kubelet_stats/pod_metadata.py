@@ -1,4 +1,4 @@
-"""What pods were given and are called: facts that stand beside a kubelet's numbers. Pure."""
+"""Pod metadata, requests and limits that supplement the kubelet's statistics."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -33,7 +33,7 @@ class Allowance:
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """Processors and memory of the node; 0 if they are not known."""
+    """The node's CPU and memory capacity, or 0 if unknown."""
 
     cpu: float = 0.0
     memory: float = 0.0
@@ -41,7 +41,7 @@ class Size:
 
 @dataclass(slots=True)
 class Facts:
-    """By the pods' uids, and by the names of containers and volumes."""
+    """Pod metadata, by pod UID and container or volume name."""
 
     pods: dict[str, Allowance] = field(default_factory=dict)
     containers: dict[tuple[str, str], Allowance] = field(default_factory=dict)

@@ -13,11 +13,11 @@ from sextant.telemetry.receivers.kubelet_stats.pod_metadata import CLAIM, Facts,
 from sextant.telemetry.receivers.scraping.controller import Controller
 
 _NODE_SECONDS: Final = 300
-"""How long a node's size is taken for known."""
+"""How long the node's capacity is cached."""
 
 
 class KubeletStats(Controller):
-    """Asks in intervals."""
+    """The ``kubelet_stats`` receiver."""
 
     def __init__(self, config: KubeletStatsConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         super().__init__(config, settings, next_[Signal.METRICS], self._measure)
@@ -66,7 +66,7 @@ class KubeletStats(Controller):
         return self._node
 
     async def _look_up_claims(self, summary: Mapping[str, Any], facts: Facts) -> None:
-        """Find out what is behind claims that were not seen before."""
+        """Look up the volume types of new persistent volume claims."""
         if self._api is None or "k8s.volume.type" not in self._config.extra_metadata_labels:
             return
         for pod in summary.get("pods") or ():

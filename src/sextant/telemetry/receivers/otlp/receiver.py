@@ -1,4 +1,4 @@
-"""OTLP's two servers: requests are checked and handed on as the bytes they are."""
+"""The OTLP receiver's gRPC and HTTP servers. Requests are validated and forwarded still encoded."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
@@ -37,7 +37,7 @@ _ACCEPTED_JSON: Final = b'{"partialSuccess":{}}'
 
 
 class OTLPReceiver:
-    """Serves the protocols of its configuration; a signal without a pipeline is answered as unknown."""
+    """The ``otlp`` receiver. Requests for a signal without a pipeline are rejected as unknown."""
 
     def __init__(self, config: OTLPConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         self._next = next_
@@ -70,11 +70,11 @@ class OTLPReceiver:
                 await endpoint.stop()
 
     def _take(self, signal: Signal, transport: str, data: bytes, client: Client) -> Awaitable[None]:
-        """Check a request and hand it on; DONE if nothing is to be waited for.
+        """Validate a request and forward it. Return ``DONE`` if it was consumed synchronously.
 
         Raises:
-            MalformedError: it is no telemetry of that signal.
-            GrpcError: why it was not taken.
+            MalformedError: the request is not valid OTLP for this signal.
+            GrpcError: the pipeline rejected it.
 
         """
         next_ = self._next[signal]
@@ -145,10 +145,10 @@ class OTLPReceiver:
 
 
 async def _counted(taking: Awaitable[None], counters: ReceiverCounters, items: int) -> None:
-    """Wait until a payload is taken.
+    """Await the consumer and count the outcome.
 
     Raises:
-        GrpcError: why it was not.
+        GrpcError: the pipeline rejected the payload.
 
     """
     try:
@@ -173,7 +173,7 @@ def media_type(request: Request) -> str:
 
 
 def refuse(request: Request, status: int, text: str) -> Response:
-    """Answer with an encoded status in the form of the request."""
+    """Respond with a ``google.rpc.Status``, in the request's encoding."""
     return _refusal(request, status, code_of_http(status), text, b"")
 
 

@@ -1,4 +1,4 @@
-"""What ``prometheus`` may be told: in ``config`` stands a configuration of Prometheus."""
+"""Configuration of the ``prometheus`` receiver. ``config`` holds a Prometheus scrape configuration."""
 
 from collections.abc import Mapping, Sequence
 from glob import glob
@@ -27,7 +27,7 @@ _UNSUPPORTED: Final = {
 
 
 class TargetAllocatorConfig(HTTPClientConfig, frozen=True):
-    """A service that shares jobs and targets out among collectors."""
+    """Settings for the Target Allocator, which distributes scrape jobs and targets among collectors."""
 
     timeout: Duration = Duration(0)
     interval: Duration = Duration(30)
@@ -45,7 +45,7 @@ class TargetAllocatorConfig(HTTPClientConfig, frozen=True):
 
 
 class PrometheusReceiverConfig(Config, frozen=True):
-    """``discovery_reload_on_startup`` is accepted: targets are always looked for at once."""
+    """The receiver's configuration. ``discovery_reload_on_startup`` is ignored, as discovery always starts at once."""
 
     config: dict[str, Any] | None = None
     trim_metric_suffixes: bool = False
@@ -79,10 +79,10 @@ def _found(given: Mapping[str, Any], path: Sequence[str]) -> Any:
 
 
 def part_of(given: Mapping[str, Any]) -> ScrapePart:
-    """Return a configuration of Prometheus as its jobs; a target that does not say what it answers is taken for text.
+    """Parse the embedded Prometheus configuration. The fallback scrape protocol defaults to text.
 
     Raises:
-        ValueError: Prometheus would refuse it.
+        ValueError: Prometheus would reject it.
 
     """
     text = yaml.safe_dump(_without_lines(given), allow_unicode=True)

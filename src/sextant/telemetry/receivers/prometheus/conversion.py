@@ -1,4 +1,4 @@
-"""The batches of one target as metrics of OpenTelemetry. Pure."""
+"""Converts one target's scrape batches to OTLP metrics."""
 
 from collections.abc import Callable, Mapping
 from typing import Any, Final
@@ -32,7 +32,7 @@ _WRITERS: Final[Mapping[str, Writer]] = {
 
 
 class Conversion:
-    """Remembers how the series of a target belong together; ``discovered`` returns its labels before relabelling."""
+    """Converts one target's batches, caching its series layout. ``discovered`` returns its pre-relabeling labels."""
 
     def __init__(
         self,
@@ -50,13 +50,13 @@ class Conversion:
         self._layout = Layout()
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
-        """Take what is said of a metric from now on."""
+        """Update a metric's metadata."""
         if self._planner.metadata.get(metric) != metadata:
             self._planner.metadata[metric] = metadata
             self._series = None
 
     def metrics(self, batch: Batch) -> MetricsData:
-        """Return what a scrape found, and the ends of series."""
+        """Convert a batch, including its stale markers."""
         custom = frozenset(at for at, one in batch.histograms.items() if one.schema == CUSTOM_BUCKETS)
         forms = (frozenset(batch.histograms) - custom, custom)
         if batch.vanished:

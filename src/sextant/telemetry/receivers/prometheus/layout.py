@@ -1,4 +1,4 @@
-"""Which series make up which data points: found once, as long as a target exposes the same ones. Pure."""
+"""Groups scraped series into OTLP data points. The grouping is reused while the series stay the same."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -19,7 +19,7 @@ _KINDS: Final = {
     "histogram": "histogram",
     "summary": "summary",
 }
-"""What is not here is a gauge."""
+"""OTLP data types by Prometheus type. Other types become gauges."""
 _BOUNDARIES: Final = {"histogram": "le", "summary": "quantile"}
 
 Scope = tuple[tuple[str, str], ...]
@@ -28,7 +28,7 @@ Scope = tuple[tuple[str, str], ...]
 
 @dataclass(slots=True)
 class Group:
-    """The series of one data point, by their places; -1 for none."""
+    """The indexes of the series that form one data point, with -1 for those that are missing."""
 
     attributes: list[KeyValue]
     value: int = -1
@@ -64,7 +64,7 @@ class Layout:
 
 
 class Planner:
-    """Makes layouts for a target with some labels; ``external`` are added to each series."""
+    """Builds the layouts of one target. The ``external`` labels are added to each series."""
 
     def __init__(self, target: Mapping[str, str], external: Mapping[str, str]) -> None:
         self._target = target

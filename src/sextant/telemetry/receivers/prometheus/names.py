@@ -1,4 +1,4 @@
-"""Units and names of Prometheus as those of OpenTelemetry. Pure."""
+"""Translates Prometheus units and metric names to OpenTelemetry's."""
 
 from typing import Final
 
@@ -18,7 +18,7 @@ OWN: Final = {
         "gauge", "The number of samples remaining after metric relabeling was applied"
     ),
 }
-"""Descriptions of the series about scrapes."""
+"""Metadata of the scrape report series, such as ``up``."""
 
 
 def unit_symbol(word: str) -> str:

@@ -15,23 +15,23 @@ _NO_VALUE: Final = DataPointFlags.DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK
 _MILLISECOND: Final = 1_000_000
 _IDS: Final = {"trace_id": 16, "span_id": 8}
 MOST_BUCKETS: Final = 100_000
-"""Of one exponential histogram, empty ones between others included."""
+"""Maximum number of buckets in an exponential histogram, including empty ones in between."""
 
 
 @dataclass(frozen=True, slots=True)
 class Scrape:
-    """One batch; the series that ended stand behind those that are there."""
+    """One batch as a flat list of values. Stale series come after the scraped ones."""
 
     batch: Batch
     values: list[float]
     count: int
-    """Of series that are there."""
+    """The number of scraped series."""
 
     def time(self, place: int) -> int:
         return self.batch.times.get(place, self.batch.time) * _MILLISECOND
 
     def start(self, group: Group) -> int:
-        """Return when a data point began to be counted, 0 if that is unknown."""
+        """Return a data point's start time, or 0 if it is unknown."""
         if group.created >= 0 and not math.isnan(self.values[group.created]):
             return int(self.values[group.created] * 1000) * _MILLISECOND
         starts = self.batch.start_times
@@ -54,7 +54,7 @@ def add_number(points: Any, group: Group, scrape: Scrape) -> None:
 
 
 def add_counted(points: Any, group: Group, scrape: Scrape) -> None:
-    """Add a number that has a beginning."""
+    """Add a number data point with a start time."""
     add_number(points, group, scrape)
     start = scrape.start(group)
     if group.value >= 0 and start:

@@ -1,4 +1,4 @@
-"""The receiver: a manager of scrapes whose batches go into a pipeline."""
+"""The ``prometheus`` receiver: a scrape manager whose batches go into a pipeline."""
 
 from collections import deque
 from collections.abc import Mapping
@@ -18,11 +18,11 @@ from sextant.telemetry.receivers.prometheus.conversion import Conversion
 from sextant.telemetry.receivers.prometheus.target_allocator import Allocation
 
 MOST_WAITING: Final = 3
-"""Batches of one target that the pipeline has not taken yet; further scrapes fail."""
+"""Maximum pending batches per target. Beyond it, scrapes fail."""
 
 
 class PrometheusReceiver:
-    """Scrapes from the start to the stop. It is the ``Sink`` of its own manager."""
+    """The ``prometheus`` receiver, which is the ``Sink`` of its own scrape manager."""
 
     def __init__(self, config: PrometheusReceiverConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         self._config = config
@@ -53,7 +53,7 @@ class PrometheusReceiver:
             await self._allocation.close()
 
     def target(self, labels: Labels) -> "TargetWriter":
-        """Return what takes the batches of a target."""
+        """Return the appender for a target."""
         conversion = Conversion(
             dict(labels),
             self._external,
@@ -63,7 +63,7 @@ class PrometheusReceiver:
         return TargetWriter(self, conversion)
 
     def spawn(self, writer: "TargetWriter") -> None:
-        """Let a writer pass on what waits."""
+        """Start a task that delivers a writer's pending batches."""
         self._tasks.spawn(writer.deliver(), name="scraped metrics")
 
     async def consume(self, conversion: Conversion, batch: Batch) -> None:
@@ -92,7 +92,7 @@ class PrometheusReceiver:
 
 
 class TargetWriter:
-    """Takes the batches of one target and passes them on in their order, when their metadata are known as well."""
+    """The appender of one target. It forwards batches in order, once their metadata has arrived."""
 
     def __init__(self, receiver: PrometheusReceiver, conversion: Conversion) -> None:
         self._receiver = receiver

@@ -1,4 +1,4 @@
-"""What is known of a target as attributes of its resource. Pure."""
+"""Derives resource attributes from a scrape target."""
 
 import ipaddress
 from collections.abc import Mapping

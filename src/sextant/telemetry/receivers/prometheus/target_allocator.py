@@ -1,4 +1,4 @@
-"""Jobs from a service that shares them out among collectors."""
+"""The Target Allocator client, which fetches the scrape jobs assigned to this collector."""
 
 import os
 from typing import Any, Final
@@ -21,11 +21,11 @@ _DISCOVERY: Final = ("static_configs", "_sd_configs")
 
 
 class AllocationError(SextantError):
-    """The service did not say what to scrape."""
+    """The Target Allocator did not return valid scrape jobs."""
 
 
 class Allocation:
-    """Asks in intervals for jobs, and lets ``manager`` scrape them besides the configured ones."""
+    """Polls the Target Allocator, and has ``manager`` scrape its jobs in addition to the configured ones."""
 
     def __init__(self, config: PrometheusReceiverConfig, manager: ScrapeManager, settings: Settings) -> None:
         assert config.target_allocator is not None
@@ -37,7 +37,7 @@ class Allocation:
         self._answer = b""
 
     async def run(self, host: Host) -> None:
-        """Ask until cancelled."""
+        """Poll until cancelled."""
         url = urlsplit(self._config.endpoint)
         tls = self._config.tls.made() if url.scheme == "https" else None
         limits = ClientLimits(response_bytes=_MOST_BYTES)
@@ -73,7 +73,7 @@ class Allocation:
         self._answer = reply.body
 
     def _job(self, name: str, job: dict[str, Any]) -> dict[str, Any]:
-        """Return a job whose targets are asked of the service as well."""
+        """Return a job that discovers its targets from the Target Allocator."""
         config = self._config
         url = f"{config.endpoint}/jobs/{quote_plus(name)}/targets?collector_id={config.collector_id}"
         discovery = {"refresh_interval": "30s", **(config.http_sd_config or {}), "url": url, "follow_redirects": False}

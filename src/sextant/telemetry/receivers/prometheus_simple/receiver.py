@@ -13,7 +13,7 @@ _ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
 class TargetTLS(Config, frozen=True):
-    """``insecure`` goes without TLS, unless there is an authority to trust."""
+    """TLS settings of the target. ``insecure`` disables TLS unless a CA is configured."""
 
     insecure: bool = True
     insecure_skip_verify: bool = False

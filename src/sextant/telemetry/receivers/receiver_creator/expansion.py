@@ -1,4 +1,4 @@
-"""Configurations with expressions between backticks. Pure."""
+"""Expands backtick expressions in receiver templates."""
 
 import re
 from typing import Any, Final

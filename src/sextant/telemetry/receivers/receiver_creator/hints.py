@@ -1,4 +1,4 @@
-"""The receivers that pods ask for by annotations. Whoever writes a pod is trusted with that pod alone. Pure."""
+"""Annotation-based discovery (hints). A pod's annotations can only configure collection from that pod."""
 
 from collections.abc import Collection
 from typing import Any, Final
@@ -47,7 +47,7 @@ def hinted(endpoint: Endpoint, discovery: Discovery, signals: Collection[str]) -
 
 
 def is_scraper(keys: Collection[str]) -> bool:
-    """Say of a receiver with these keys whether it asks an endpoint, and without the collector's rights in the cluster."""
+    """Whether a receiver with these keys scrapes an endpoint without using the collector's cluster credentials."""
     return "collection_interval" in keys and "endpoint" in keys and "auth_type" not in keys
 
 

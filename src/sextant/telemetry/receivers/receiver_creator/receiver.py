@@ -1,4 +1,4 @@
-"""Keeps the receivers running that the endpoints of the moment call for."""
+"""The receiver creator, which reconciles the running receivers with the observed endpoints."""
 
 import asyncio
 from collections.abc import Awaitable, Iterator, Mapping
@@ -159,7 +159,7 @@ class ReceiverCreator:
 
 @dataclass(frozen=True, slots=True)
 class _Describing:
-    """Adds the attributes that resources do not have yet."""
+    """A consumer that adds an endpoint's attributes to resources that lack them."""
 
     attributes: Mapping[str, str]
     next: Consumer

@@ -1,1 +1,1 @@
-"""What receivers have in common that measure something in intervals."""
+"""The scraper helper: shared code for receivers that collect metrics at an interval."""

@@ -1,4 +1,4 @@
-"""Puts measured values together to metrics. Pure."""
+"""The metrics builder, which assembles recorded values into OTLP metrics."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -62,7 +62,7 @@ class _Recorded:
 
 
 class MetricsBuilder:
-    """Takes values by the names of their metrics; those that are not enabled cost nothing."""
+    """Records values by metric name. Disabled metrics are skipped."""
 
     def __init__(
         self,

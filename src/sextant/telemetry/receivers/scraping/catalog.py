@@ -1,8 +1,8 @@
-"""The metrics that a receiver can make, from a table. Pure.
+"""The metrics that a receiver can produce, declared in a table.
 
-A line is ``name | unit | kind | attributes | description``. Kinds are ``counter``, ``updown`` and ``gauge``, each followed by ``int`` or
-``double``. A ``-`` before the name: only made if it is enabled. A ``?`` behind an attribute: left out, and its values put together, unless
-it is asked for.
+Each line is ``name | unit | kind | attributes | description``. The kind is ``counter``, ``updown`` or ``gauge``,
+followed by ``int`` or ``double``. A ``-`` before the name disables the metric by default. A ``?`` after an attribute
+disables it by default, so that its values are aggregated.
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,14 +14,14 @@ _KINDS: Final = frozenset(("counter", "updown", "gauge"))
 
 @dataclass(frozen=True, slots=True)
 class Measure:
-    """One metric."""
+    """The definition of one metric."""
 
     name: str
     unit: str
     kind: str
     is_int: bool
     attributes: tuple[str, ...]
-    """Those that it has unless others are asked for."""
+    """The attributes that are enabled by default."""
     possible: tuple[str, ...]
     description: str
     is_enabled: bool

@@ -1,4 +1,4 @@
-"""Measures in intervals and passes on what was found."""
+"""The scraper controller, which scrapes at an interval and forwards the metrics."""
 
 from collections.abc import Awaitable, Callable
 
@@ -14,7 +14,7 @@ Scrape = Callable[[], Awaitable[Payload | None]]
 
 
 class ScrapeError(SextantError):
-    """Nothing, or not all, could be measured."""
+    """A scrape failed, fully or partly."""
 
 
 class Controller:
@@ -45,7 +45,7 @@ class Controller:
             await clock.sleep(max(0.0, self._interval.collection_interval - passed))
 
     async def scrape(self) -> None:
-        """Measure once; what goes wrong is told and tried again the next time."""
+        """Scrape once. Errors are logged, and the next interval tries again."""
         try:
             async with timeout(self._settings.clock, self._interval.timeout or None):
                 payload = await self._scrape()

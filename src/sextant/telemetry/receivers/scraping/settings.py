@@ -1,4 +1,4 @@
-"""The keys ``metrics`` and ``resource_attributes``: what is made of what there is."""
+"""The ``metrics`` and ``resource_attributes`` keys, which enable and disable parts of a receiver's output."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, Literal
@@ -12,7 +12,7 @@ Strategy = Literal["sum", "avg", "min", "max"]
 
 
 class MeasureSettings(Config, frozen=True):
-    """Whether a metric is made, by which attributes, and how values are put together that differ in others."""
+    """Settings of one metric: whether it is enabled, its attributes, and how the others are aggregated away."""
 
     enabled: bool | None = None
     attributes: list[str] | None = None
@@ -28,7 +28,7 @@ class AttributeSettings(Config, frozen=True):
 
 
 class IntervalConfig(Config, frozen=True):
-    """How often is measured; 0 for ``timeout`` is no limit."""
+    """The collection interval and timeout. A ``timeout`` of 0 means none."""
 
     collection_interval: Duration = Duration(60)
     initial_delay: Duration = Duration(1)
@@ -46,10 +46,10 @@ def check_measures(
     metrics: Mapping[str, MeasureSettings],
     resource: Mapping[str, AttributeSettings] | None = None,
 ) -> None:
-    """Refuse settings of what is in no catalog.
+    """Reject settings for unknown metrics or attributes.
 
     Raises:
-        ValueError: it names them.
+        ValueError: the message names them.
 
     """
     known = {name: measure for catalog in catalogs for name, measure in catalog.measures.items()}

@@ -1,4 +1,4 @@
-"""Datagrams as they come in."""
+"""A datagram server, for UDP and Unix sockets."""
 
 import asyncio
 import socket
@@ -16,7 +16,7 @@ _BUFFER_BYTES: Final = 4 << 20
 
 
 class Datagrams:
-    """Listens at ``endpoint``, a UDP address, or with ``is_unix`` a path. While a component is exchanged the socket stays open."""
+    """Receives datagrams at a UDP address or, with ``is_unix``, a path. The socket stays open across reloads."""
 
     def __init__(
         self, settings: Settings, endpoint: str, receive: Receive, *, is_unix: bool = False, mode: int = 0o622

@@ -1,4 +1,4 @@
-"""Connections that only bring bytes."""
+"""A TCP server for receive-only stream protocols."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -22,7 +22,7 @@ Serve = Callable[[asyncio.StreamReader, Ends], Awaitable[None]]
 
 
 class Streams:
-    """Listens at a TCP address. Beyond ``most`` connections others are closed at once; 0 is no limit."""
+    """A TCP server. Connections beyond the limit are closed at once; 0 means no limit."""
 
     def __init__(
         self, settings: Settings, endpoint: str, serve: Serve, tls: ServerTLS | None = None, *, most: int = 0

@@ -1,1 +1,1 @@
-"""How receivers of logs read, split and parse: the operators that their configurations name."""
+"""Stanza: the splitting, parsing and operator pipeline shared by log receivers."""

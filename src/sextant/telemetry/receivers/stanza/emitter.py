@@ -1,4 +1,4 @@
-"""Entries on their way into the pipeline."""
+"""The log emitter, which sends entries into the collector's pipeline."""
 
 from sextant.foundation.backoff import Backoff
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
@@ -21,7 +21,7 @@ class LogSender:
         """Set before the last entries: they have one attempt each."""
 
     async def send(self, entries: list[Entry]) -> bool:
-        """Return when the entries were taken or given up; False if only the end kept them from another attempt."""
+        """Send entries until they are accepted or dropped. Return False if shutdown prevented a retry."""
         if not entries:
             return True
         retry, clock = self._retry, self._settings.clock

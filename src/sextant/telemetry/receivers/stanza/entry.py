@@ -1,4 +1,4 @@
-"""A log record on its way through operators, with plain values."""
+"""The stanza entry: a log record as plain values, which operators work on."""
 
 import copy
 import os
@@ -14,7 +14,7 @@ MAY_READ_ENVIRONMENT: Final = ContextVar("may_read_environment", default=True)
 
 @dataclass(slots=True)
 class Entry:
-    """Times are nanoseconds since 1970; 0 is none."""
+    """A log entry. Times are Unix nanoseconds, and 0 means unset."""
 
     body: Any = None
     attributes: dict[str, Any] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""Places in an entry: ``body.user.name``, ``attributes["log.file.path"]``, ``resource.host``."""
+"""Field references into an entry: ``body.user.name``, ``attributes["log.file.path"]``, ``resource.host``."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -7,11 +7,11 @@ from sextant.telemetry.receivers.stanza.entry import Entry
 
 _ROOTS: Final = ("body", "attributes", "resource")
 MISSING: Final[Any] = object()
-"""What a field has that is not there."""
+"""The value of a field that does not exist."""
 
 
 class Field:
-    """Read, change, or remove a value; maps on the way come to be when something is put into them."""
+    """A reference to a field of an entry. Setting it creates missing parent maps."""
 
     __slots__ = ("keys", "root")
 

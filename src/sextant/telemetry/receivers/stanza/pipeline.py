@@ -1,4 +1,4 @@
-"""Operators in a row, or with branches."""
+"""The stanza pipeline: a chain or graph of operators."""
 
 import logging
 from collections import Counter
@@ -40,7 +40,7 @@ _TYPES: Final[dict[str, tuple[Any, Any]]] = {
 
 
 class _Collector(Operator):
-    """The end: keeps what arrives."""
+    """The pipeline's final stage, which collects the output."""
 
     def __init__(self) -> None:
         self.name = "end"
@@ -92,7 +92,7 @@ class LogPipeline:
                 raise ValueError(f"operator '{operator.name}' has a circular dependency: output '{name}' is before it")
 
     def run(self, entries: Iterable[Entry], now: int) -> list[Entry]:
-        """Return what comes out; some operators keep entries for later."""
+        """Run entries through the pipeline and return the output. Some operators buffer entries."""
         first = self._operators[0] if self._operators else self._end
         for entry in entries:
             try:
@@ -103,7 +103,7 @@ class LogPipeline:
         return self._taken()
 
     def flush(self, now: int, *, is_end: bool = False) -> list[Entry]:
-        """Return what waited long enough, or all that waits."""
+        """Return the buffered entries that have timed out, or all of them at shutdown."""
         for operator in self._operators:
             operator.flush(now, is_end=is_end)
         return self._taken()

@@ -13,7 +13,7 @@ _UNITS: Final = {
 
 
 class ByteSize(int):
-    """Bytes."""
+    """A size in bytes."""
 
     __slots__ = ()
 

@@ -89,7 +89,7 @@ class Splitter:
         return self._lines(data) if self._pattern is None else self._matches(data, self._pattern)
 
     def body(self, data: bytes) -> Any:
-        """Return a record as it is told: a text, without white space around it."""
+        """Decode a record into a log body, trimming whitespace as configured."""
         if self._is_whole:
             return data
         if self.encoding == "utf-8-raw":

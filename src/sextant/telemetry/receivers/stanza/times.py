@@ -52,7 +52,7 @@ _EPOCHS: Final = {"s": _SECOND, "ms": 10**6, "us": 10**3, "ns": 1}
 _SPLIT_EPOCHS: Final = {"s.ms": 3, "s.us": 6, "s.ns": 9}
 _ABBREVIATION: Final = Regex(r"\b[A-Z]{2,5}\b")
 ReadTime = Callable[[Any, int], int]
-"""From a value, and the time now, to nanoseconds; raises ``ValueError``."""
+"""Parses a value into Unix nanoseconds, given the current time. Raises ``ValueError``."""
 
 
 def layout_of_go(layout: str) -> str:

@@ -1,1 +1,1 @@
-"""Takes measurements of StatsD, and adds them up."""
+"""The ``statsd`` receiver, which aggregates StatsD measurements."""

@@ -1,4 +1,4 @@
-"""Measurements of an interval, put together. Pure."""
+"""Aggregation of StatsD measurements over one interval."""
 
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass, field
@@ -12,7 +12,7 @@ from sextant.telemetry.receivers.statsd.config import Mapping, StatsDConfig
 from sextant.telemetry.receivers.statsd.lines import Description, LineError, Measurement, parse
 
 MOST_VALUES: Final = 1_000_000
-"""Series and single measurements that are held for an interval."""
+"""Maximum number of series and individual values held per interval."""
 _SCOPE: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/statsdreceiver"
 _DELTA: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA
 _PERCENTILES: Final = (0.0, 10.0, 50.0, 90.0, 95.0, 100.0)
@@ -33,7 +33,7 @@ class _Instruments:
 
 
 class Aggregator:
-    """``rounded`` makes a whole number of a part of one, by chance, for ``counter_type: stochastic_int``."""
+    """Aggregates StatsD lines. ``rounded`` does the random rounding for ``counter_type: stochastic_int``."""
 
     def __init__(self, config: StatsDConfig, now: int, rounded: Callable[[float], int]) -> None:
         self._config = config
@@ -151,7 +151,7 @@ def _point(metrics: Any, of: Description, kind: str, start: int, time: int) -> A
 
 
 def _write_summary(point: Any, values: list[tuple[float, float]], percentiles: Any) -> None:
-    """Write percentiles as values that were measured, the least that has enough of all others below it."""
+    """Write percentiles by the weighted nearest-rank method."""
     values.sort()
     total = sum(weight for _, weight in values)
     point.count = int(total)

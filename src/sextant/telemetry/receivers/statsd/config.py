@@ -52,7 +52,7 @@ class SummarySettings(Config, frozen=True):
 
 
 class Mapping(Config, frozen=True):
-    """What becomes of timings, histograms or distributions."""
+    """A ``timer_histogram_mapping`` entry: how timings, histograms or distributions are aggregated."""
 
     statsd_type: Literal["", "timing", "timer", "histogram", "distribution"] = ""
     observer_type: Literal["", "gauge", "summary", "histogram", "disabled"] = ""
@@ -69,7 +69,7 @@ class Mapping(Config, frozen=True):
 
 
 class StatsDConfig(Config, frozen=True):
-    """Where measurements come in, and how often their sums go on."""
+    """The endpoint, the transport and the aggregation interval."""
 
     endpoint: str = "localhost:8125"
     transport: Literal["udp", "udp4", "udp6", "tcp", "tcp4", "tcp6", "unixgram"] = "udp"

@@ -14,7 +14,7 @@ class LineError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Description:
-    """What tells one series from the others."""
+    """The identity of a StatsD series."""
 
     name: str
     type: str
@@ -23,7 +23,10 @@ class Description:
 
 @dataclass(frozen=True, slots=True)
 class Measurement:
-    """A value; ``is_change`` is added to a gauge. ``rate`` is the share of measurements that are sent, ``time`` 0 if not given."""
+    """A parsed StatsD line.
+
+    ``is_change`` marks a gauge delta, ``rate`` is the sample rate, and ``time`` is 0 if absent.
+    """
 
     of: Description
     value: float

@@ -1,1 +1,1 @@
-"""Takes messages of syslog."""
+"""The ``syslog`` receiver."""

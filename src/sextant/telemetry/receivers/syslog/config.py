@@ -20,7 +20,7 @@ _LEAST_LOG_BYTES: Final = 64 << 10
 
 
 class InputConfig(Config, frozen=True):
-    """What both kinds of sockets may be told."""
+    """Settings common to the TCP and UDP inputs."""
 
     listen_address: str = ""
     add_attributes: bool = False
@@ -77,7 +77,7 @@ class UDPConfig(InputConfig, frozen=True):
 
 
 class SyslogConfig(SyslogSettings, frozen=True):
-    """The keys of the parser, one of the sockets, and what all receivers of logs have."""
+    """Configuration of the ``syslog`` receiver: parser settings, a TCP or UDP input, and the common log keys."""
 
     tcp: Section[TCPConfig] = None
     udp: Section[UDPConfig] = None

@@ -1,4 +1,4 @@
-"""Messages in a stream of bytes. Pure."""
+"""Syslog framing in TCP streams: octet counting or delimiters."""
 
 import re
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ _LONGEST_LENGTH: Final = 10
 
 
 class Framing:
-    """Takes bytes as they come and yields whole messages, none of more than ``most`` bytes."""
+    """Splits a byte stream into complete messages of bounded size."""
 
     def __init__(self, splitter: Splitter, most: int, *, counts_octets: bool) -> None:
         self._splitter = splitter

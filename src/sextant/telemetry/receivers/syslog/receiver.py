@@ -19,15 +19,15 @@ from sextant.telemetry.receivers.syslog.config import SyslogConfig
 from sextant.telemetry.receivers.syslog.framing import Framing
 
 MOST_WAITING: Final = 100_000
-"""Datagrams that have not been passed on; further ones are lost."""
+"""Maximum number of queued datagrams. Further ones are dropped."""
 _AT_ONCE: Final = 1000
 _PAUSE: Final = 0.1
-"""After so many seconds operators are asked for what they hold back."""
+"""Seconds between flushes of the operators' buffers."""
 _PRINTABLE: Final = 32
 
 
 class SyslogReceiver:
-    """Streams are read no faster than the pipeline takes their messages."""
+    """The ``syslog`` receiver. TCP streams get backpressure from the pipeline."""
 
     def __init__(self, config: SyslogConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         self._config = config

@@ -1,1 +1,1 @@
-"""Takes spans of Zipkin."""
+"""The ``zipkin`` receiver."""

@@ -1,4 +1,4 @@
-"""Spans of Zipkin's second version, from JSON and protobuf. Pure."""
+"""Decodes Zipkin v2 spans from JSON and protobuf."""
 
 import ipaddress
 from collections.abc import Iterator, Mapping
@@ -25,7 +25,7 @@ ListOfSpans: 1 spans *Span
 
 
 class SpanError(ValueError):
-    """What was sent is no list of spans."""
+    """A request is not a valid list of Zipkin spans."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class Endpoint:
 
 @dataclass(slots=True)
 class ZipkinSpan:
-    """Times are nanoseconds; ``start`` is 0 if it is unknown."""
+    """A Zipkin span. Times are in nanoseconds, and ``start`` is 0 if unknown."""
 
     trace_id: bytes
     span_id: bytes
@@ -55,10 +55,10 @@ class ZipkinSpan:
 
 
 def hex_id(text: Any, size: int, what: str) -> bytes:
-    """Return an id with zeros before it.
+    """Parse a hexadecimal ID, padding it with leading zeros.
 
     Raises:
-        SpanError: it is none.
+        SpanError: it is invalid.
 
     """
     if isinstance(text, str) and 0 < len(text) <= 2 * size:
@@ -117,10 +117,10 @@ def spans_of_json(data: bytes) -> Iterator[ZipkinSpan]:
 
 
 def microseconds(value: Any) -> int:
-    """Return a time or a duration in nanoseconds.
+    """Convert a timestamp or duration from microseconds to nanoseconds.
 
     Raises:
-        SpanError: it is none.
+        SpanError: it is invalid.
 
     """
     if not value:

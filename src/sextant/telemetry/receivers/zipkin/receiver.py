@@ -1,4 +1,4 @@
-"""The receiver ``zipkin``: whatever path is asked for, spans of the first version are those with ``api/v1/spans`` in it."""
+"""The ``zipkin`` receiver. It accepts any path: those that contain ``api/v1/spans`` are v1, all others v2."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -27,7 +27,7 @@ class ZipkinConfig(HTTPServerConfig, frozen=True):
 
 
 class ZipkinReceiver:
-    """Answers when the pipeline has taken the spans."""
+    """The ``zipkin`` receiver. A request is acknowledged once the pipeline has accepted its spans."""
 
     def __init__(self, config: ZipkinConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         self._config = config
@@ -61,10 +61,10 @@ class ZipkinReceiver:
         return Response(202)
 
     def _read(self, incoming: Incoming) -> tuple[str, TracesData]:
-        """Return the spans, and how they came.
+        """Decode a request, and return its transport name and its spans.
 
         Raises:
-            SpanError: there are none.
+            SpanError: the request is malformed.
 
         """
         kind = incoming.request.headers.get("content-type").partition(";")[0].strip()

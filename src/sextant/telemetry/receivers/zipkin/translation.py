@@ -1,4 +1,4 @@
-"""Spans of Zipkin as those of OpenTelemetry. Pure."""
+"""Translates Zipkin spans to OTLP."""
 
 import re
 from collections.abc import Iterable
@@ -107,7 +107,7 @@ _OF_RESOURCE: Final = frozenset(
         "opencensus.resourcetype",
     ]
 )
-"""Tags that tell of the process, not of the span."""
+"""The tags that become resource attributes."""
 _WHOLE: Final = re.compile(r"-?\d{1,18}")
 _DECIMAL: Final = re.compile(r"-?\d+\.\d+")
 

@@ -1,4 +1,4 @@
-"""Spans of Zipkin's first version, from JSON and Thrift. Pure."""
+"""Decodes Zipkin v1 spans from JSON and Thrift."""
 
 import ipaddress
 import struct
@@ -80,7 +80,7 @@ def _objects(given: Any) -> list[Mapping[str, Any]]:
 
 
 def _read_annotations(span: Any, annotations: Iterable[Mapping[str, Any]]) -> Mapping[str, Any]:
-    """Write kind, times and events, and return who the span belongs to."""
+    """Set the span's kind, times and events from its annotations, and return its local endpoint."""
     owner: Mapping[str, Any] = {}
     times = []
     for annotation in annotations:

@@ -1,4 +1,4 @@
-"""What all operators have in common: a condition, what follows, and what becomes of an entry that they fail on."""
+"""The base of stanza operators: the ``if`` condition, ``output`` and ``on_error``."""
 
 import logging
 from collections.abc import Callable, Mapping
@@ -13,7 +13,7 @@ from sextant.telemetry.receivers.stanza.entry import NAMES, Entry
 
 
 class OperatorError(Exception):
-    """An entry is not as an operator wants it."""
+    """An operator cannot process an entry."""
 
 
 class OperatorConfig(Config, frozen=True):
@@ -27,7 +27,7 @@ class OperatorConfig(Config, frozen=True):
 
     @classmethod
     def prepared(cls, raw: Mapping[str, Any]) -> dict[str, Any]:
-        """Take one output as a list of it."""
+        """Accept a single ``output`` in place of a list."""
         output = raw.get("output")
         return {**raw, "output": [output]} if isinstance(output, str) else dict(raw)
 
@@ -41,10 +41,10 @@ class OperatorConfig(Config, frozen=True):
 
 
 def condition(text: str) -> Callable[[dict[str, Any]], bool]:
-    """Return a condition on the environment of an entry.
+    """Compile a condition on an entry.
 
     Raises:
-        ValueError: it is none.
+        ValueError: the expression is invalid.
 
     """
     try:
@@ -54,10 +54,10 @@ def condition(text: str) -> Callable[[dict[str, Any]], bool]:
 
 
 def template(value: Any) -> Callable[[Entry], Any]:
-    """Return what makes a value: a text ``EXPR(...)`` is computed, or its parts are, anything else stays as it is.
+    """Compile a configured value, evaluating any ``EXPR(...)`` in a string for each entry.
 
     Raises:
-        ValueError: an expression is wrong.
+        ValueError: an expression is invalid.
 
     """
     if not isinstance(value, str) or "EXPR(" not in value:
@@ -126,10 +126,10 @@ class Operator:
             self.send(entry, now)
 
     def change(self, entry: Entry, now: int) -> Entry:
-        """Return what follows the entry; ``now`` is in nanoseconds.
+        """Return the transformed entry. ``now`` is in nanoseconds.
 
         Raises:
-            OperatorError: it cannot be changed.
+            OperatorError: the entry cannot be processed.
 
         """
         del now
@@ -142,11 +142,11 @@ class Operator:
             self.outputs[0].process(entry, now)
 
     def fail(self, entry: Entry, now: int, error: Exception) -> None:
-        """Do with an entry what ``on_error`` says."""
+        """Handle a failed entry according to ``on_error``."""
         level = logging.DEBUG if self._on_error.endswith("quiet") else logging.ERROR
         self.logger.log(level, "Failed to process entry: operator %s: %s", self.name, error)
         if self._on_error.startswith("send"):
             self.send(entry, now)
 
     def flush(self, now: int, *, is_end: bool = False) -> None:
-        """Send what waited long enough, or, at the end, all that waits."""
+        """Emit the buffered entries that have timed out, or all of them at shutdown."""

@@ -30,7 +30,7 @@ _FILE: Final = "log.file.path"
 
 
 class ContainerConfig(ParserConfig, frozen=True):
-    """Without a ``format`` each line tells its own."""
+    """Configuration of the ``container`` operator. Without a ``format``, it is detected for each line."""
 
     format: Literal["", "docker", "crio", "containerd"] = ""
     add_metadata_from_filepath: bool = True
@@ -38,7 +38,7 @@ class ContainerConfig(ParserConfig, frozen=True):
 
 
 class Container(ParserOperator):
-    """Reads time, stream and text; parts of a long line become one entry."""
+    """The ``container`` operator: parses time, stream and message, and recombines partial lines."""
 
     def __init__(self, config: ContainerConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -120,7 +120,7 @@ class Container(ParserOperator):
 
 
 class _Out(Operator):
-    """Leads recombined entries to what follows their operator."""
+    """Forwards recombined entries to the operator's outputs."""
 
     def __init__(self, owner: Operator) -> None:
         self._owner = owner

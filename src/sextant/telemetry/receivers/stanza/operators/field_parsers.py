@@ -20,7 +20,7 @@ _COMMON = ("type", "id", "output", "on_error", "if")
 
 
 class BlockConfig(OperatorConfig, frozen=True):
-    """The keys of the block stand beside those that all operators have."""
+    """Configuration of an operator that consists of one parser block, whose keys are inlined."""
 
     @classmethod
     def prepared(cls, raw: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""The base of operators that take a text apart, and the blocks for time, severity and trace that they have."""
+"""The base of parser operators, and their embedded ``timestamp``, ``severity`` and ``trace`` blocks."""
 
 import logging
 from typing import Any, Final
@@ -23,7 +23,7 @@ _UTC: Final = zone("UTC", local_zone())
 
 
 class TimeBlock(Config, frozen=True):
-    """Where a timestamp stands, and how it is written."""
+    """The ``timestamp`` block: the source field and its layout."""
 
     parse_from: Field | None = None
     layout: str = ""
@@ -83,13 +83,13 @@ def parse_time(block: TimeBlock, read: ReadTime, entry: Entry, now: int) -> None
 
 
 class FieldBlock(Config, frozen=True):
-    """Where a value stands."""
+    """A block that only names a source field."""
 
     parse_from: Field | None = None
 
 
 class TraceBlock(Config, frozen=True):
-    """Where the ids of trace and span stand, in hexadecimal."""
+    """The ``trace`` block: the fields that hold the hexadecimal trace and span IDs."""
 
     trace_id: Section[FieldBlock] = None
     span_id: Section[FieldBlock] = None
@@ -100,10 +100,10 @@ _TRACE: Final = {"trace_id": 16, "span_id": 8, "trace_flags": 1}
 
 
 def parse_trace(block: Any, entry: Entry) -> None:
-    """Give an entry its trace and span; they leave their fields.
+    """Move the trace context from its fields into the entry.
 
     Raises:
-        OperatorError: one is no such id.
+        OperatorError: an ID is invalid.
 
     """
     for name, size in _TRACE.items():
@@ -126,7 +126,7 @@ def parse_trace(block: Any, entry: Entry) -> None:
 
 
 class ParserConfig(OperatorConfig, frozen=True):
-    """Which text is taken apart, where the parts go, and what is read of them."""
+    """Settings common to parsers: the source field, the destination field and the embedded blocks."""
 
     parse_from: Field = Field("body")
     parse_to: RootableField = RootableField("attributes")
@@ -144,7 +144,7 @@ class ParserConfig(OperatorConfig, frozen=True):
 
 
 class ParserOperator(Operator):
-    """Subclasses say how a value is taken apart."""
+    """Base class of parser operators. Subclasses implement ``parse``."""
 
     def __init__(self, config: ParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -153,10 +153,10 @@ class ParserOperator(Operator):
         self._severity = None if config.severity is None else SeverityReader(config.severity)
 
     def parse(self, value: Any) -> Any:
-        """Return the parts.
+        """Parse a value.
 
         Raises:
-            OperatorError: the value has another form.
+            OperatorError: the value is malformed.
 
         """
         raise NotImplementedError
@@ -182,7 +182,7 @@ class ParserOperator(Operator):
             raise OperatorError(f"set parse_to: {error}") from error
 
     def finish(self, entry: Entry, now: int) -> None:
-        """Read time, severity, trace and scope from the parts; each is tried, the first failure is told."""
+        """Apply the timestamp, severity, trace and scope blocks. All are tried, and the first error is reported."""
         config = self._config
         errors: list[OperatorError] = []
         blocks: list[Any] = []

@@ -1,4 +1,4 @@
-"""Operators that decide where entries go, or make one of several."""
+"""The ``router`` and ``recombine`` operators."""
 
 import logging
 from collections.abc import Mapping
@@ -24,7 +24,7 @@ class Route(Config, frozen=True):
 
     @classmethod
     def prepared(cls, raw: Mapping[str, Any]) -> dict[str, Any]:
-        """Take one output as a list of it."""
+        """Accept a single ``output`` in place of a list."""
         return OperatorConfig.prepared(raw)
 
     def __post_init__(self) -> None:
@@ -41,7 +41,7 @@ class RouterConfig(OperatorConfig, frozen=True):
 
     @classmethod
     def prepared(cls, raw: Mapping[str, Any]) -> dict[str, Any]:
-        """Take one default as a list of it."""
+        """Accept a single ``default`` in place of a list."""
         default = raw.get("default")
         return {**super().prepared(raw), **({"default": [default]} if isinstance(default, str) else {})}
 
@@ -104,7 +104,7 @@ class RecombineConfig(OperatorConfig, frozen=True):
 
 @dataclass(slots=True)
 class _Group:
-    """Entries of one source that will be one."""
+    """The pending entries of one source."""
 
     base: Entry
     since: int
@@ -115,7 +115,7 @@ class _Group:
 
 
 class Recombine(Operator):
-    """Makes one entry of several that follow each other."""
+    """The ``recombine`` operator, which joins consecutive entries into one."""
 
     def __init__(self, config: RecombineConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)

@@ -13,7 +13,7 @@ _SEVERITIES: Final = {
     "trace": 1, "debug": 5, "info": 9, "warn": 13, "warning": 13, "error": 17, "dpanic": 21, "panic": 22, "fatal": 23,
 }  # fmt: skip
 _MOST_TRIES: Final = 50
-"""Braces behind a tab that are looked at, the last ones first."""
+"""Maximum number of candidate positions, from the end, tried as the start of the JSON fields."""
 
 
 class SelfLogConfig(OperatorConfig, frozen=True):
@@ -21,7 +21,7 @@ class SelfLogConfig(OperatorConfig, frozen=True):
 
 
 class SelfLog(Operator):
-    """Makes time, severity, body, resource and attributes of a line, in JSON or with tabs."""
+    """Parses a collector's JSON or console log line into time, severity, body, resource and attributes."""
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now

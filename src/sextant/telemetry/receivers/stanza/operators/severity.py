@@ -1,4 +1,4 @@
-"""Severities by the words and numbers that programs use for them."""
+"""Severity parsing: maps the names and numbers that programs use to OpenTelemetry severities."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -26,7 +26,7 @@ _MOST_NUMBERS: Final = 100_000
 
 
 class SeverityBlock(Config, frozen=True):
-    """Where the severity stands, and which values mean what besides the usual ones."""
+    """The ``severity`` block: the source field, and a mapping in addition to the preset."""
 
     parse_from: Field | None = None
     preset: str = ""

@@ -1,4 +1,4 @@
-"""Parsers of common forms: JSON, regular expressions, separated values, pairs, addresses."""
+"""The standard parsers: JSON, regular expressions, CSV, key-value pairs and URIs."""
 
 import json
 import logging
@@ -14,10 +14,10 @@ from sextant.telemetry.receivers.stanza.operators.parsers import ParserConfig, P
 
 
 def text_of(value: Any, what: str) -> str:
-    """Return a value that has to be a text.
+    """Return a value that must be a string.
 
     Raises:
-        OperatorError: it is none.
+        OperatorError: it has another type.
 
     """
     if not isinstance(value, str):
@@ -32,7 +32,7 @@ class JsonParserConfig(ParserConfig, frozen=True):
 
 
 class JsonParser(ParserOperator):
-    """Takes a JSON object apart."""
+    """The ``json_parser`` operator."""
 
     def __init__(self, config: JsonParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -69,7 +69,7 @@ class RegexParserConfig(ParserConfig, frozen=True):
 
 
 class RegexParser(ParserOperator):
-    """Takes the named groups of a match."""
+    """The ``regex_parser`` operator, which extracts named groups."""
 
     def __init__(self, config: RegexParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -106,7 +106,7 @@ class CsvParserConfig(ParserConfig, frozen=True):
 
 
 class CsvParser(ParserOperator):
-    """Takes a row apart."""
+    """The ``csv_parser`` operator."""
 
     def __init__(self, config: CsvParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -138,7 +138,7 @@ class CsvParser(ParserOperator):
 
 
 class KeyValueParserConfig(ParserConfig, frozen=True):
-    """Pairs stand apart by spaces unless ``pair_delimiter`` says otherwise."""
+    """Configuration of ``key_value_parser``. Pairs are separated by spaces unless ``pair_delimiter`` is set."""
 
     delimiter: str = "="
     pair_delimiter: str = ""
@@ -152,7 +152,7 @@ class KeyValueParserConfig(ParserConfig, frozen=True):
 
 
 class KeyValueParser(ParserOperator):
-    """Takes pairs apart; quotes keep delimiters in values."""
+    """The ``key_value_parser`` operator. Quoted values may contain delimiters."""
 
     def __init__(self, config: KeyValueParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -178,7 +178,7 @@ class KeyValueParser(ParserOperator):
 
 
 class UriParser(ParserOperator):
-    """Takes an address, or a query, apart."""
+    """The ``uri_parser`` operator, for URIs and query strings."""
 
     def parse(self, value: Any) -> Any:
         text = text_of(value, "URI")
@@ -209,7 +209,7 @@ class JsonArrayParserConfig(ParserConfig, frozen=True):
 
 
 class JsonArrayParser(ParserOperator):
-    """Takes a JSON array apart."""
+    """The ``json_array_parser`` operator."""
 
     def __init__(self, config: JsonArrayParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)

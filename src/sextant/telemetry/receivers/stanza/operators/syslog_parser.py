@@ -16,7 +16,7 @@ _PROTOCOLS: Final = ("rfc3164", "rfc5424", "none")
 
 
 class SyslogSettings(Config, frozen=True):
-    """The keys that the receiver has too."""
+    """The syslog settings shared by the operator and the receiver."""
 
     protocol: str = ""
     location: str = "UTC"
@@ -62,7 +62,7 @@ class SyslogSettings(Config, frozen=True):
 
 
 class SyslogParserConfig(ParserConfig, frozen=True):
-    """The settings' keys stand beside those that all parsers have."""
+    """Configuration of ``syslog_parser``, with the syslog settings inlined."""
 
     syslog: SyslogSettings | None = None
 
@@ -74,7 +74,7 @@ class SyslogParserConfig(ParserConfig, frozen=True):
 
 
 class SyslogParser(ParserOperator):
-    """Reads time and severity too."""
+    """The ``syslog_parser`` operator, which also sets the entry's time and severity."""
 
     def __init__(self, config: SyslogParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)

@@ -49,7 +49,7 @@ class AddConfig(OperatorConfig, frozen=True):
 
 
 class Add(Operator):
-    """Puts a value into a field."""
+    """The ``add`` operator, which sets a field."""
 
     def __init__(self, config: AddConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -84,7 +84,7 @@ class FieldOperator(Operator):
 
 
 class Remove(FieldOperator):
-    """Takes a field away."""
+    """The ``remove`` operator, which deletes a field."""
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
@@ -94,7 +94,7 @@ class Remove(FieldOperator):
 
 
 class Flatten(FieldOperator):
-    """Puts the members of a map beside it, in its place."""
+    """The ``flatten`` operator, which moves a map's members up one level."""
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
@@ -107,7 +107,7 @@ class Flatten(FieldOperator):
 
 
 class Unquote(FieldOperator):
-    """Takes quotes away, with what they escape."""
+    """The ``unquote`` operator, which removes quotes and resolves escapes."""
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
@@ -123,7 +123,7 @@ class Unquote(FieldOperator):
 
 
 class Sanitize(FieldOperator):
-    """Replaces what is no UTF-8."""
+    """Replaces invalid UTF-8 in a field."""
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
@@ -149,7 +149,7 @@ class FromToConfig(OperatorConfig, frozen=True):
 
 
 class Copy(Operator):
-    """Puts a value into another field as well."""
+    """The ``copy`` operator."""
 
     def __init__(self, config: FromToConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -169,7 +169,7 @@ class Copy(Operator):
 
 
 class Move(Copy):
-    """Puts a value into another field instead."""
+    """The ``move`` operator."""
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
@@ -190,7 +190,7 @@ class AssignKeysConfig(FieldConfig, frozen=True):
 
 
 class AssignKeys(FieldOperator):
-    """Makes a map of a list."""
+    """The ``assign_keys`` operator, which turns a list into a map."""
 
     def __init__(self, config: AssignKeysConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -252,7 +252,7 @@ class RegexReplace(FieldOperator):
 
 
 class RetainConfig(OperatorConfig, frozen=True):
-    """What stays."""
+    """The fields to keep."""
 
     fields: list[RootableField] = msgspec.field(default_factory=list)
 
@@ -263,7 +263,7 @@ class RetainConfig(OperatorConfig, frozen=True):
 
 
 class Retain(Operator):
-    """Takes all other fields away, where one of the same kind is to stay."""
+    """The ``retain`` operator. In each of body, attributes and resource that it names, all other fields are removed."""
 
     def __init__(self, config: RetainConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -281,7 +281,7 @@ class Retain(Operator):
 
 
 class FilterConfig(OperatorConfig, frozen=True):
-    """What is dropped, or how much of it."""
+    """The expression that selects entries to drop, and the share of them that is dropped."""
 
     expr: str = ""
     drop_ratio: float = 1.0
@@ -313,7 +313,7 @@ class Filter(Operator):
 
 
 class Drop(Operator):
-    """Takes entries and does nothing."""
+    """Discards all entries."""
 
     def process(self, entry: Entry, now: int) -> None:
         """Do nothing."""
