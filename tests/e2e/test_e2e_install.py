@@ -59,6 +59,7 @@ class Installed:
             capture_output=True,
             text=True,
             check=False,
+            env=os.environ | ({} if EFFORT > 1 else {"SEXTANT_NATIVE": "0"}),  # compiling takes minutes
         )
         assert done.returncode == 0, done.stderr
 
@@ -109,7 +110,10 @@ def test_a_git_url_with_the_newest_dependencies(environment: Installed, tmp_path
 
 @pytest.mark.skipif(sys.version_info >= (3, 13), reason="the lowest versions have no wheels for this Python")
 def test_a_wheel_with_the_lowest_dependencies(environment: Installed, tmp_path: Path) -> None:
-    subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", tmp_path], cwd=ROOT, check=True)
-    wheel = next(tmp_path.glob("*.whl"))
+    command = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", tmp_path]
+    without_compiler = os.environ | {"CC": "no-such-cc", "SEXTANT_NATIVE": ""}
+    built = subprocess.run(command, cwd=ROOT, env=without_compiler, capture_output=True, text=True, check=True)
+    assert "pure-Python form, because the C compiler no-such-cc is missing" in built.stderr
+    wheel = next(tmp_path.glob("*-none-any.whl"))
     environment.pip("--only-binary", ":all:", str(wheel), *lowest(), *tools())
     works(environment, tmp_path / "data")
