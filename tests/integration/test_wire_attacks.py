@@ -50,7 +50,7 @@ class Application:
 async def serving(limits=None):
     application = Application()
     async with StandaloneHost("http") as host:
-        server = HttpServer(application, [TCPListener()], limits)
+        server = HttpServer(application, [TCPListener()], limits, guard=None)
         server.application = application
         await server.start(host)
         try:

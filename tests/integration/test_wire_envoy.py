@@ -169,7 +169,7 @@ def services() -> Services:
 @contextlib.asynccontextmanager
 async def serving(tls=None):
     async with StandaloneHost("http") as host:
-        server = HttpServer(handler, [TCPListener(tls=tls)], streams=services())
+        server = HttpServer(handler, [TCPListener(tls=tls)], streams=services(), guard=None)
         await server.start(host)
         try:
             yield server

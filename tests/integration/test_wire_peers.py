@@ -41,7 +41,7 @@ async def handler(request):
 @contextlib.asynccontextmanager
 async def serving(listener=None, limits=None):
     async with StandaloneHost("http") as host:
-        server = HttpServer(handler, [listener or TCPListener()], limits)
+        server = HttpServer(handler, [listener or TCPListener()], limits, guard=None)
         await server.start(host)
         try:
             yield server

@@ -52,6 +52,6 @@ async def https_server(directory, handler, client_authority=""):
     pair, clients = pki.server(["sea.default.svc"]), directory / "clients.crt"
     clients.write_text(client_authority)
     tls = ServerTLS(str(pair.certificate), str(pair.key), str(clients) if client_authority else None)
-    server = HttpServer(handler, [TCPListener("127.0.0.1", 0, tls)], Limits(drain_seconds=0.1))
+    server = HttpServer(handler, [TCPListener("127.0.0.1", 0, tls)], Limits(drain_seconds=0.1), guard=None)
     async with running({"server": server}):
         yield Served(server.addresses[0][1], pki.ca_bundle())

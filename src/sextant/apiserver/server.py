@@ -87,7 +87,8 @@ class ApiServer:
         )
         self.environment = environment
         self._extensions = list(extensions)
-        self._http = HttpServer(self.chain, self.config.listeners, self.config.limits, self.clock)
+        # No Host guard: every request is authorized, and pods and proxies know this server by many names.
+        self._http = HttpServer(self.chain, self.config.listeners, self.config.limits, self.clock, guard=None)
         self._host: Host | None = None
         self._logger = logging.getLogger("sextant.apiserver")
         self._add_paths()

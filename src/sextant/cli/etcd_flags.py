@@ -70,7 +70,7 @@ _REFUSED = {
     "discovery-srv": "there is one member",
     "discovery-token": "there is one member",
     "enable-distributed-tracing": "there are no traces yet",
-    "host-whitelist": "every host name is answered; keep it on loopback or use TLS",
+    "host-whitelist": "on loopback only local names and SEXTANT_ALLOWED_HOSTS are answered, elsewhere every name",
     "tls-max-version": "TLS 1.2 and 1.3 are spoken",
     "tls-min-version": "TLS 1.2 and 1.3 are spoken",
 }
@@ -177,7 +177,7 @@ def server_config(flags: Values) -> StoreServerConfig:
         advertised=_urls(flags, "advertise-client-urls"),
         monitoring=_urls(flags, "listen-metrics-urls"),
         peers=_urls(flags, "initial-advertise-peer-urls"),
-        origins=tuple(part for part in flags.get("cors", "*").split(",") if part),
+        origins=tuple(part for part in flags["cors"].split(",") if part) if "cors" in flags else None,
         cert_file=cert_file,
         key_file=key_file,
         client_ca_file=flags.get("trusted-ca-file", ""),

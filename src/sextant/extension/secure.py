@@ -61,7 +61,8 @@ class SecureServer:
         await self._read_trust(proxy_file)
         certificate, key = self._serving_pair(ClusterPKI(directory, host.clock))
         tls = ServerTLS(certificate, key, str(proxy_file) if self.trusts_a_proxy else None)
-        server = HttpServer(self._chain, [TCPListener(self._listening.address, self._listening.port, tls)])
+        # No Host guard: every request is authorized, and the API server passes its clients' Origin on.
+        server = HttpServer(self._chain, [TCPListener(self._listening.address, self._listening.port, tls)], guard=None)
         self._stack.push_async_callback(server.stop)
         await server.start(host)
         self.port = int(server.addresses[0][1])

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from sextant.foundation.component import Component, Host, Status
 from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.regex import Regex
 from sextant.foundation.registry import Registry
 from sextant.metrics.config_loader import Loaded, dialect, load, query_budget, stamps, storage_options
 from sextant.metrics.created_timestamps import ZeroingStorage
@@ -36,6 +37,7 @@ from sextant.prometheus.config.scalars import Duration
 from sextant.prometheus.scrape.loop import Options as ScrapeOptions
 from sextant.prometheus.scrape.manager import ScrapeManager
 from sextant.wire.http.accept import TCPListener
+from sextant.wire.http.host_guard import HostGuard, is_local_origin
 from sextant.wire.http.server import HttpServer
 from sextant.wire.limits import Limits
 from sextant.wire.tls import ServerTLS
@@ -156,9 +158,15 @@ class MetricsServer:
             idle_seconds=self.flags.number("web.read-timeout") / 1000 or float("inf"),
             http2=access is None or access.config.http_server_config.http2,
         )
-        return HttpServer(
-            partial(access.guard, site, host.clock) if access else site, self._listeners, limits, host.clock
-        )
+        handler = partial(access.guard, site, host.clock) if access else site
+        return HttpServer(handler, self._listeners, limits, host.clock, guard=self._host_guard())
+
+    def _host_guard(self) -> HostGuard | None:
+        """Behind an external URL there is none. Prometheus' default of every origin means the local ones here."""
+        if self.flags.text("web.external-url"):
+            return None
+        is_given = "web.cors.origin" in self.flags.given
+        return HostGuard(Regex(self.flags.text("web.cors.origin")).fullmatch if is_given else is_local_origin)
 
     async def _report_problems(self, host: Host) -> None:
         alert = StorageAlert(self.notifier, urlsplit(self._external_url).netloc)

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from functools import partial
+from urllib.parse import urlsplit
 
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError
@@ -13,6 +14,7 @@ from sextant.store.etcd_api.grpc_services import GrpcServices
 from sextant.store.etcd_api.methods import Methods
 from sextant.store.gateway import Gateway
 from sextant.wire.grpc import GRPC_LIMITS, Services
+from sextant.wire.http.host_guard import HostGuard, is_local_host, is_local_origin
 from sextant.wire.http.observer import Traffic
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
 
@@ -23,7 +25,8 @@ class StoreServer:
     """An engine and its API as one component: the engine is open before the first request, and after the last.
 
     The ``monitoring`` listeners serve the pages for probes and metrics alone. ``advertised`` URLs are what clients are told,
-    ``peers`` those that other members would use. Web pages of the ``origins`` may use the JSON API.
+    ``peers`` those that other members would use. Web pages of the ``origins`` may use the JSON API;
+    None is etcd's default of all, which on loopback means the pages of this machine.
     """
 
     def __init__(
@@ -36,7 +39,7 @@ class StoreServer:
         advertised: Sequence[str] = (),
         token_seconds: float = TOKEN_SECONDS,
         peers: Sequence[str] = (),
-        origins: Sequence[str] = ("*",),
+        origins: Sequence[str] | None = None,
     ) -> None:
         self._peers = peers
         self._origins = origins
@@ -63,13 +66,21 @@ class StoreServer:
             await self.stop()
             raise
 
+    def _host_guard(self) -> HostGuard | None:
+        """There is none where clients are told a name that is not local."""
+        if not all(is_local_host(urlsplit(url).netloc or "localhost") for url in self._advertised):
+            return None
+        origins = self._origins
+        return HostGuard(is_local_origin if origins is None else lambda origin: "*" in origins or origin in origins)
+
     async def _serve(self, host: Host) -> None:
         api = Api.over(self._engine, host, self._token_seconds)
         api.name = self._name
         methods = Methods(api)
         api.peer_urls += self._peers
-        gateway, streams = Gateway(methods, self._origins), GrpcServices(methods).services
-        http = HttpServer(gateway.handle, self._listeners, GRPC_LIMITS, host.clock, streams=streams)
+        gateway = Gateway(methods, ("*",) if self._origins is None else self._origins)
+        streams, guard = GrpcServices(methods).services, self._host_guard()
+        http = HttpServer(gateway.handle, self._listeners, GRPC_LIMITS, host.clock, streams=streams, guard=guard)
         api.exposition += [
             streams.exposition,
             partial(_requests, streams),

@@ -50,7 +50,7 @@ class Answers:
 async def answering(texts: Mapping[str, str | bytes | Response]) -> AsyncIterator[Answers]:
     """Serve on a free port of 127.0.0.1."""
     answers = Answers(dict(texts))
-    server = HttpServer(answers.handle, [TCPListener("127.0.0.1", 0, None)])
+    server = HttpServer(answers.handle, [TCPListener("127.0.0.1", 0, None)], guard=None)
     async with StandaloneHost("answers") as host:
         await server.start(host)
         try:

@@ -135,7 +135,9 @@ class LocalMesh:
         self._add("Service", name, spec={"selector": {"app": name}, "ports": [{"name": protocol, "port": port}]})
         for version in versions or ("v1",):
             pod, labels = f"{name}-{version}", {"app": name, "version": version}
-            host, target = await self._listen(HttpServer(handler or partial(self._echo, pod), [TCPListener(tls=tls)]))
+            host, target = await self._listen(
+                HttpServer(handler or partial(self._echo, pod), [TCPListener(tls=tls)], guard=None)
+            )
             if sidecar:
                 endpoint, host, target = f"{host}:{target}", f"127.0.1.{len(self._proxies) + 1}", free_port()
                 ingress = [{"port": {"number": target, "protocol": protocol}, "defaultEndpoint": endpoint}]

@@ -133,7 +133,7 @@ async def test_slow_senders_give_way(target: Target, protocol: str) -> None:
 
 def begun_post(size: int) -> bytes:
     """Return a request that lacks its last byte."""
-    return b"POST /v1/logs HTTP/1.1\r\nhost: x\r\ncontent-length: %d\r\n\r\n" % (size + 1) + bytes(size)
+    return b"POST /v1/logs HTTP/1.1\r\nhost: localhost\r\ncontent-length: %d\r\n\r\n" % (size + 1) + bytes(size)
 
 
 def begun_call(size: int) -> bytes:

@@ -88,7 +88,7 @@ async def backend(name: str) -> AsyncIterator[int]:
     async def answer(_request: Any) -> Response:
         return Response(200, [], name.encode())
 
-    server = HttpServer(answer, [TCPListener()])
+    server = HttpServer(answer, [TCPListener()], guard=None)
     async with running({"backend": server}):
         yield server.addresses[0][1]
 

@@ -27,7 +27,7 @@ async def serve() -> AsyncIterator[Serve]:
                 assert isinstance(reply, Response)
                 return reply
 
-            server = HttpServer(answer, [TCPListener("127.0.0.1", 0, tls)])
+            server = HttpServer(answer, [TCPListener("127.0.0.1", 0, tls)], guard=None)
             await stack.enter_async_context(running({"server": server}))
             return f"{'https' if tls else 'http'}://127.0.0.1:{server.addresses[0][1]}"
 

@@ -190,7 +190,7 @@ async def test_proxies_of_the_environment_are_not_used(monkeypatch):
     services = Services()
     services.unary("/t.T/Echo", lambda request, call: request)
     async with StandaloneHost("http") as host:
-        server = HttpServer(handler, [TCPListener()], streams=services)
+        server = HttpServer(handler, [TCPListener()], streams=services, guard=None)
         await server.start(host)
         address = "{}:{}".format(*server.addresses[0])
         for http2 in (False, True):
@@ -232,7 +232,7 @@ async def test_a_body_behind_a_head_that_is_too_large_harms_nobody(caplog):
         return Response(200, [], b"ok")
 
     async with StandaloneHost("http") as host:
-        server = HttpServer(handler, [TCPListener()])
+        server = HttpServer(handler, [TCPListener()], guard=None)
         await server.start(host)
         attacker = await GrpcAttacker.dial(server)
         fields = ":method=POST :scheme=http :path=/ :authority=a"

@@ -24,7 +24,7 @@ GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 @contextlib.asynccontextmanager
 async def serving(handler, limits=None, clock=None, listener=None):
     async with StandaloneHost("http") as host:
-        server = HttpServer(handler, [listener or TCPListener()], limits, clock)
+        server = HttpServer(handler, [listener or TCPListener()], limits, clock, guard=None)
         await server.start(host)
         try:
             yield server

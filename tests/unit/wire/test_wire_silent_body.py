@@ -21,7 +21,7 @@ async def test_the_head_arrives_before_the_first_piece(http2):
     async def handler(request):
         return Response(200, [], pieces())
 
-    server = HttpServer(handler, [TCPListener()])
+    server = HttpServer(handler, [TCPListener()], guard=None)
     async with running({"server": server}):
         client = HttpClient(f"http://127.0.0.1:{server.addresses[0][1]}", http2=http2)
         stream = await client.stream("GET", "/", timeout_seconds=30)

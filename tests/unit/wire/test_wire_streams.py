@@ -39,7 +39,7 @@ class Topic:
 
 class Serving:
     def __init__(self, topic, limits=None, clock=None):
-        self.server = HttpServer(topic, [TCPListener()], limits, clock)
+        self.server = HttpServer(topic, [TCPListener()], limits, clock, guard=None)
         self.host = StandaloneHost("streams")
 
     async def __aenter__(self):

@@ -106,7 +106,7 @@ class Turns:
 async def serving():
     turns = Turns()
     async with StandaloneHost("http") as host:
-        server = HttpServer(turns, [TCPListener()])
+        server = HttpServer(turns, [TCPListener()], guard=None)
         await server.start(host)
         try:
             yield server, turns

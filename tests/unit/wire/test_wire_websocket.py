@@ -70,7 +70,7 @@ class Echo:
 @contextlib.asynccontextmanager
 async def opened(echo, limits=None, early=b""):
     async with StandaloneHost("ws") as host:
-        server = HttpServer(echo, [TCPListener()], limits)
+        server = HttpServer(echo, [TCPListener()], limits, guard=None)
         await server.start(host)
         reader, writer = await asyncio.open_connection(*server.addresses[0])
         head = (

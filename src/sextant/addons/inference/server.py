@@ -25,6 +25,7 @@ from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.foundation.tasks import guard
 from sextant.wire.grpc.server import GrpcServer
+from sextant.wire.http.host_guard import HostGuard
 from sextant.wire.http.server import TCPListener
 from sextant.wire.tls import ServerTLS
 
@@ -97,6 +98,7 @@ class InferenceServer:
             [TCPListener(config.address, port, tls) for port in dict.fromkeys((config.http_port, config.grpc_port))],
             clock=host.clock,
             handler=lambda request: protocol(request) if request.path.startswith("/v2") else page(request),
+            guard=HostGuard(guards_writes_everywhere=True),
         )
         await server.start(host)
         address = f"[{config.address}]" if ":" in config.address else config.address

@@ -19,6 +19,7 @@ from sextant.images.registry.node import NodeImages
 from sextant.images.registry.storage import Storage
 from sextant.images.registry.uploads import Uploads
 from sextant.images.registry.users import Users
+from sextant.wire.http.host_guard import HostGuard
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.pages import health_page
 from sextant.wire.http.proxies import is_loopback
@@ -82,9 +83,8 @@ class RegistryServer:
             uploads = stack.enter_context(closing(Uploads(storage.content, host.clock, config.max_blob_bytes)))
             self._api = DistributionAPI(storage, uploads, self._audit, node)
             tls = ServerTLS(config.tls_certificate, config.tls_key) if config.tls_key else None
-            server = HttpServer(
-                self._handle, [TCPListener(config.host, config.port, tls)], Limits(body_seconds=120.0), host.clock
-            )
+            listeners, guard = [TCPListener(config.host, config.port, tls)], HostGuard(guards_writes_everywhere=True)
+            server = HttpServer(self._handle, listeners, Limits(body_seconds=120.0), host.clock, guard=guard)
             await server.start(host)
             stack.callback(lambda: host.logger.info("the audit log ends at %s", self._audit.head))
             stack.push_async_callback(server.stop)
@@ -126,8 +126,6 @@ class RegistryServer:
     def _check_allowed(self, request: Request) -> None:
         if request.method in _READS:
             return
-        if request.headers.get("origin"):
-            raise ProtocolError(403, "DENIED", "web pages may not change this registry")
         if self._config.read_only:
             raise ProtocolError(405, "UNSUPPORTED", "this registry is read-only")
         is_upload = unquote(request.path).rpartition("/")[0].endswith("/blobs/uploads")

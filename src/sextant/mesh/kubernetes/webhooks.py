@@ -38,6 +38,8 @@ async def review(world: World, installation: Installation, request: Request) -> 
         verdict = _denial(str(error))
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         return text_page(400, f"could not decode the AdmissionReview: {error!r}\n")
+    except RecursionError:
+        return text_page(400, "the AdmissionReview is nested too deeply\n")
     answer = {
         "apiVersion": document.get("apiVersion"),
         "kind": "AdmissionReview",

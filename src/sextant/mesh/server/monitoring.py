@@ -1,6 +1,5 @@
 """The HTTP port: readiness and metrics for everybody; the page, ``/debug`` and the proxy's image for this machine."""
 
-import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from importlib.resources import files
@@ -29,12 +28,11 @@ from sextant.mesh.server.load_reports import Traffic
 from sextant.mesh.sources.files import configs_of
 from sextant.mesh.validation.analysis import analyze
 from sextant.mesh.xds.resources import Snapshot
+from sextant.wire.http.host_guard import is_local_host
 from sextant.wire.http.messages import Handler, Reply, Request, Response
 from sextant.wire.http.pages import StatusPages, not_found, text_page
 
 MAX_BODY_BYTES: Final = 16 << 20
-_LOCAL_HOST: Final = re.compile(r"(localhost|[0-9.]+|\[[0-9a-f:]+\])(:[0-9]+)?")
-"""A browser that was led here under another name must not read anything."""
 _POLICY: Final = "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; frame-ancestors 'none'"
 
 
@@ -79,8 +77,9 @@ class Monitoring:
             return text_page(200, __version__)
         if section not in ("", "debug", "v2", "page.css", "ready"):
             return await self._status(request)
+        # These stay private also where the port is opened to probes and scrapers, and the server's guard is off.
         if section != "ready" and not (
-            is_local(request.peer) and _LOCAL_HOST.fullmatch(request.headers.get("host", "localhost"))
+            is_local(request.peer) and is_local_host(request.headers.get("host", "localhost"))
         ):
             return text_page(403, "this is served to localhost only\n")
         if section == "v2":
@@ -103,6 +102,8 @@ class Monitoring:
             answer = self._debug[name](msgspec.json.decode(body, type=dict[str, Any]) if body else query)
         except (SextantError, msgspec.DecodeError) as error:
             return text_page(400, f"{error}\n")
+        except RecursionError:
+            return text_page(400, "the request is nested too deeply\n")
         return Response(200, [("content-type", "application/json")], msgspec.json.encode(answer))
 
     def _metrics(self) -> list[str]:

@@ -61,8 +61,9 @@ class KubeletServer:
         if config.internal_ip not in local_addresses() and len(places) > 1:
             logger.warning("the kubelet API is served at %s only: this machine has no %s", *places)
             del places[config.internal_ip]
+        # No Host guard: every request is authenticated, and the API server passes its clients' Origin on.
         self._server = HttpServer(
-            self.handle, [TCPListener(place, config.kubelet_port, server_tls) for place in places]
+            self.handle, [TCPListener(place, config.kubelet_port, server_tls) for place in places], guard=None
         )
         self._host: Host | None = None
         self._logs: PodLogs | None = None

@@ -59,7 +59,8 @@ class StreamingServer:
         self._execs = execs
         self._clock = clock
         self._tokens: dict[str, tuple[float, str, Message]] = {}
-        self._server = HttpServer(self._handle, [TCPListener(host, port, None)], clock=clock)
+        # No Host guard: each URL is a one-time secret, and a kubelet passes its clients' Host and Origin on.
+        self._server = HttpServer(self._handle, [TCPListener(host, port, None)], clock=clock, guard=None)
 
     async def start(self, host: Host) -> None:
         await self._server.start(host)

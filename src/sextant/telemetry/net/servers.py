@@ -16,6 +16,7 @@ from sextant.wire.budget import UploadBudget
 from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.grpc.server import GrpcServer, ServerCall, Services
 from sextant.wire.http.dispatch import plain
+from sextant.wire.http.host_guard import HostGuard
 from sextant.wire.http.messages import BodyTooLargeError, Headers, Reply, Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
 
@@ -128,7 +129,9 @@ class HTTPEndpoint(_Endpoint):
             self._headers.append(("connection", "close"))
 
     async def start(self, host: Host) -> None:
-        await self._begin(HttpServer(self._handle, [await self._open()], self._config.limits(), host.clock), host)
+        guard = HostGuard(self._cors.allows if self._cors else None)
+        server = HttpServer(self._handle, [await self._open()], self._config.limits(), host.clock, guard=guard)
+        await self._begin(server, host)
 
     async def _handle(self, request: Request) -> Reply:
         allowed = [] if self._cors is None else self._cors.headers(request)
@@ -234,6 +237,9 @@ class CrossOrigin:
         self._exposed = ", ".join(config.exposed_headers)
         self._max_age = config.max_age
 
+    def allows(self, origin: str) -> bool:
+        return any(pattern.fullmatch(origin.lower()) for pattern in self._origins)
+
     def is_preflight(self, request: Request) -> bool:
         return request.method == "OPTIONS" and "access-control-request-method" in request.headers
 
@@ -241,7 +247,7 @@ class CrossOrigin:
         """Return what allows the request; nothing for origins that may not send."""
         origin = request.headers.get("origin")
         found = [("vary", "Origin")]
-        if not origin or not any(pattern.fullmatch(origin.lower()) for pattern in self._origins):
+        if not origin or not self.allows(origin):
             return found
         found += [
             ("access-control-allow-origin", "*" if self._is_open else origin),

@@ -29,6 +29,7 @@ from sextant.wire.http.dispatch import plain
 from sextant.wire.http.h2.fields import RequestHead
 from sextant.wire.http.h2.frames import ErrorCode
 from sextant.wire.http.h2.stream import NOBODY, Stream
+from sextant.wire.http.host_guard import DEFAULT_GUARD, HostGuard
 from sextant.wire.http.hpack import Field, encode_plain
 from sextant.wire.http.messages import Handler, Reply, Request
 from sextant.wire.http.observer import Observer, Served
@@ -199,9 +200,16 @@ class GrpcServer(HttpServer):
         clock: Clock | None = None,
         handler: Handler | None = None,
         observer: Observer | None = None,
+        guard: HostGuard | None = DEFAULT_GUARD,
     ) -> None:
         super().__init__(
-            handler or _no_http, listeners, limits or GRPC_LIMITS, clock, streams=services, observer=observer
+            handler or _no_http,
+            listeners,
+            limits or GRPC_LIMITS,
+            clock,
+            streams=services,
+            observer=observer,
+            guard=guard,
         )
 
 

@@ -1,9 +1,11 @@
 """The HTTP client: ``messages.Transport`` over TCP, TLS and unix sockets."""
 
 from collections.abc import Awaitable, Iterable
+from dataclasses import replace
 from typing import Literal
 
 from sextant.foundation.clock import Clock, SystemClock, timeout
+from sextant.wire.egress import EgressPolicy
 from sextant.wire.http import heads
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
 from sextant.wire.http.dispatch import open_websocket
@@ -41,6 +43,7 @@ class HttpClient:
     ``read_idle_seconds`` bounds the silence of a streamed body; None trusts TCP keep-alive (about 70 s).
     ``host`` is what the Host field says over HTTP/1.1, where that is not the server's address.
     ``proxy`` is the URL of an HTTP or SOCKS5 proxy, through which requests go as HTTP/1.1.
+    ``egress`` is the policy for a server that a tenant has named; requests go as HTTP/1.1 then too.
     """
 
     def __init__(
@@ -55,6 +58,7 @@ class HttpClient:
         http2: bool | Literal["auto"] = False,
         host: str = "",
         proxy: str = "",
+        egress: EgressPolicy | None = None,
     ) -> None:
         self._origin = Origin.parse(url)
         self._limits = limits or ClientLimits()
@@ -64,7 +68,10 @@ class HttpClient:
         self._clock = clock or SystemClock()
         if proxy and http2 is True:
             raise ValueError("HTTP/2 is not spoken through a proxy")
-        self._route = Route.through(proxy, self._origin) if proxy and not self._origin.path else Route(self._origin)
+        if egress and http2:
+            raise ValueError("HTTP/2 is not spoken under an egress policy")
+        route = Route.through(proxy, self._origin) if proxy and not self._origin.path else Route(self._origin)
+        self._route = replace(route, egress=egress)
         self._pool = Pool(self._origin, tls, self._limits, self._clock, self._route.dial)
         self._h2: H2Requests | None = None
         if http2 is True or (http2 == "auto" and self._origin.is_tls and not proxy):

@@ -3,12 +3,15 @@
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import Path
 from typing import TypeVar, cast
 from urllib.parse import urlsplit
 
 from sextant.foundation.clock import Clock, timeout
+from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.client_connection import ClientConnection
 from sextant.wire.http.messages import TransportError
 from sextant.wire.http.sockets import peer_of
@@ -44,7 +47,8 @@ class Origin:
             )
         is_tls = parts.scheme == "https"
         port = parts.port if parts.port is not None else (443 if is_tls else 80)
-        return cls(parts.hostname, port, "", parts.path.rstrip("/"), is_tls)
+        host = parts.hostname.replace("%25", "%", 1) if ":" in parts.hostname else parts.hostname  # an IPv6 zone
+        return cls(host, port, "", parts.path.rstrip("/"), is_tls)
 
     @property
     def authority(self) -> str:
@@ -72,6 +76,20 @@ async def dial(origin: Origin, context: ssl.SSLContext | None, tls: ClientTLS | 
         )
         check_server_uri(transport, tls)
     return protocol
+
+
+async def dial_permitted(
+    egress: EgressPolicy, origin: Origin, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], P]
+) -> P:
+    """Like ``dial``, but only to an address or socket that ``egress`` permits; else raise ``EgressDeniedError``."""
+    if origin.path:
+        return await dial(replace(origin, path=str(await egress.check_file(Path(origin.path)))), context, tls, make)
+    named = tls if tls is not None and tls.server_name else replace(tls or ClientTLS(), server_name=origin.host)
+    *others, last = await egress.resolve(origin.host, origin.port)
+    for address in others:
+        with suppress(OSError):  # as in create_connection, the next address is tried
+            return await dial(replace(origin, host=address), context, named, make)
+    return await dial(replace(origin, host=last), context, named, make)
 
 
 def check_server_uri(transport: asyncio.BaseTransport, tls: ClientTLS | None) -> None:

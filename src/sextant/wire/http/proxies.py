@@ -7,10 +7,11 @@ from ipaddress import ip_address, ip_network
 from typing import Self
 from urllib.parse import unquote, urlsplit
 
+from sextant.wire.egress import EgressPolicy
 from sextant.wire.http import heads
 from sextant.wire.http.basic_auth import basic_header
 from sextant.wire.http.client_connection import ClientConnection
-from sextant.wire.http.pool import Origin, check_server_uri, dial
+from sextant.wire.http.pool import Origin, check_server_uri, dial, dial_permitted
 from sextant.wire.http.tunnel import Tunnel
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
@@ -60,6 +61,8 @@ class Route:
     """What the proxy itself is told: credentials, and the headers that are set for it."""
     socks_login: tuple[str, str] | None = field(default=None, repr=False)
     """User and password, perhaps empty, where the proxy speaks SOCKS5."""
+    egress: EgressPolicy | None = field(default=None, repr=False, compare=False)
+    """Applies to the origin where a tenant has named it; the proxy is the administrator's choice."""
 
     @property
     def is_absolute(self) -> bool:
@@ -109,7 +112,11 @@ class Route:
     ) -> ClientConnection:
         """Like ``pool.dial``, by this route."""
         if self.proxy is None:
+            if self.egress is not None:
+                return await dial_permitted(self.egress, self.origin, context, tls, make)
             return await dial(self.origin, context, tls, make)
+        if self.egress is not None:
+            await self.egress.check_proxied(self.origin.host, self.origin.port)
         proxy_context = ClientTLS().context() if self.proxy.is_tls else None
         if self.is_absolute:
             return await dial(self.proxy, proxy_context, None, make)

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Host, Status
 from sextant.wire.http.accept import Acceptor, SocketFile, TCPListener, UnixListener, bind_tcp, bind_unix
+from sextant.wire.http.host_guard import DEFAULT_GUARD, HostGuard
 from sextant.wire.http.messages import Handler
 from sextant.wire.http.observer import Observer
 from sextant.wire.http.state import Admission, ServerState, Stats
@@ -23,6 +24,7 @@ class HttpServer:
 
     ``streams`` is asked first for what arrives over HTTP/2 and may take it without a task: gRPC does.
     ``observer`` is told of every request when it is over.
+    ``guard`` keeps web pages away while the server listens on loopback only; None is for servers that authenticate.
 
     ``stop`` closes the listeners and idle connections, ends streams in order, cancels upgraded connections, waits for requests
     in flight up to ``limits.drain_seconds`` and aborts the rest.
@@ -37,8 +39,10 @@ class HttpServer:
         *,
         streams: StreamHandler | None = None,
         observer: Observer | None = None,
+        guard: HostGuard | None = DEFAULT_GUARD,
     ) -> None:
         self._handler = handler
+        self._guard = guard
         self._streams = streams
         self._observer = observer
         self._listeners = listeners
@@ -114,6 +118,9 @@ class HttpServer:
         self._acceptors.append(Acceptor(state, sock, tls))
         host, port = sock.getsockname()[:2]
         self.addresses.append((host, port))
+        if self._guard is not None:
+            bound = [address[0] for address in self.addresses if isinstance(address, tuple)]
+            state.handler = self._guard.protect(self._handler, bound)
 
     def _keep_certificate(self, error: Exception) -> None:
         self._logger.error("changed certificate cannot be loaded, the old one stays in use: %s", error)

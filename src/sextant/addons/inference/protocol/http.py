@@ -71,8 +71,6 @@ class HttpProtocol:
     async def _route(self, request: Request) -> Response:
         path = request.path.rstrip("/")
         match request.method, path:
-            case "POST", _ if request.headers.get("sec-fetch-site") in ("cross-site", "same-site"):
-                return json_reply({"error": "requests from other sites' pages are refused"}, 403)
             case "GET", "/v2":
                 return json_reply(SERVER)
             case "GET", "/v2/health/live":

@@ -1,7 +1,6 @@
 """The pages and the JSON API behind them."""
 
 import asyncio
-import re
 from functools import partial
 from importlib.resources import files
 from typing import Final
@@ -26,24 +25,20 @@ _QUERIES: Final = {
 }
 _TYPES: Final = {"html": "text/html", "css": "text/css", "js": "text/javascript", "json": "application/json"}
 _POLICY: Final = "default-src 'self'; img-src data:; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
-_LOOPBACK: Final = re.compile(r"(localhost|127(\.\d+){3}|\[::1\])(:\d+)?", re.IGNORECASE)
 
 
 class Site:
-    """Answers browsers. On loopback only loopback names are served, which defeats DNS rebinding."""
+    """Answers the browsers that come to ``endpoint``."""
 
     def __init__(self, store: Store, clock: Clock, endpoint: str) -> None:
         self._store = store
         self._clock = clock
-        self._is_local = bool(_LOOPBACK.fullmatch(endpoint))
+        self.endpoint = endpoint
         self._reading = asyncio.Lock()
         self._assets = {f"/assets/{file.name}": file for file in (files(__package__) / "assets").iterdir()}
 
     async def answer(self, incoming: Incoming) -> Response:
         request = incoming.request
-        host = request.headers.get("host")
-        if self._is_local and host and not _LOOPBACK.fullmatch(host):
-            return _error(403, f"host {host!r} is not served here: use localhost")
         if request.method not in ("GET", "HEAD"):
             refusal = _error(405, f"method {request.method} is not allowed")
             refusal.headers.append(("allow", "GET, HEAD"))

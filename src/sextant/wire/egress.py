@@ -1,0 +1,244 @@
+"""The egress policy: which addresses and files a system may reach on behalf of a namespaced API object.
+
+Sextant's systems run on the host, where the originals run in pods. This policy keeps a tenant's object from using them
+for server-side request forgery: the host's files, its loopback and link-local addresses are denied unless an
+administrator allows them. A connection is made to the very address that was checked, so DNS cannot change it between.
+"""
+
+import asyncio
+import os
+import re
+import socket
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass, replace
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from pathlib import Path
+from typing import Final, Self
+from urllib.parse import unquote, urlsplit
+
+from sextant.foundation.errors import SextantError
+from sextant.wire.urls import join_host_port
+
+Address = IPv4Address | IPv6Address
+
+ALLOW_LIST_NAMESPACE: Final = "kube-system"
+ALLOW_LIST_NAME: Final = "sextant-egress"
+"""The ConfigMap whose key ``allow`` holds the administrator's allow-list."""
+EXEMPTIONS_NAME: Final = "sextant-egress-exemptions"
+"""The ConfigMap that records what objects named before the cluster had this policy."""
+
+_DENIED: Final = {
+    "a loopback address": ("127.0.0.0/8", "::1/128"),
+    "an unspecified address": ("0.0.0.0/8", "::/128"),
+    "a link-local address": ("169.254.0.0/16", "fe80::/10"),
+    "a multicast or broadcast address": ("224.0.0.0/4", "255.255.255.255/32", "ff00::/8"),
+    "a cloud's metadata address": ("fd00:ec2::254/128", "fd20:ce::254/128", "100.100.100.200/32"),
+}
+_DENIED_NETWORKS: Final = [(ip_network(text), reason) for reason, texts in _DENIED.items() for text in texts]
+_EMBEDDING_IPV4: Final = [IPv6Network(text) for text in ("::ffff:0:0/96", "::ffff:0:0:0/96", "64:ff9b::/96", "::/96")]
+"""IPv4-mapped, IPv4-translated, NAT64 and IPv4-compatible addresses."""
+_NUMERIC: Final = re.compile(r"[0-9][0-9a-fx.]*", re.IGNORECASE)
+_ENDPOINT: Final = re.compile(r"(?:\[(?P<ipv6>[0-9a-f:.]+)\]|(?P<name>[a-z0-9_.-]+))(?::(?P<port>[0-9]{1,5}))?")
+
+
+class EgressDeniedError(SextantError, PermissionError):
+    """The egress policy denies an address or a file. The message does not tell whether either exists."""
+
+    def __init__(self, destination: str, reason: str) -> None:
+        super().__init__(
+            f"{destination} is {reason}, which the egress policy denies to namespaced objects "
+            f"(an administrator can allow it in the ConfigMap {ALLOW_LIST_NAMESPACE}/{ALLOW_LIST_NAME})"
+        )
+
+
+def parse_address(host: str) -> Address | None:
+    """Return the address that ``host`` spells, or None for a name.
+
+    The forms of ``inet_aton`` count (``127.1``, ``0x7f000001``), and IPv4 embedded in IPv6 is returned as IPv4.
+    """
+    text = host.strip("[]").partition("%")[0].removesuffix(".")
+    try:
+        address = IPv4Address(socket.inet_aton(text)) if _NUMERIC.fullmatch(text) else ip_address(text)
+    except (OSError, ValueError):
+        return None
+    if int(address) > 1 and any(address in network for network in _EMBEDDING_IPV4):
+        return IPv4Address(address.packed[-4:])
+    return address
+
+
+def denial_reason(address: Address) -> str:
+    """Return why ``address`` is denied by default, such as "a loopback address"; "" if it is not."""
+    return next((reason for network, reason in _DENIED_NETWORKS if address in network), "")
+
+
+def is_localhost_name(host: str) -> bool:
+    """Whether ``host`` is ``localhost`` or a name below it, which RFC 6761 reserves for loopback."""
+    return host.lower().removesuffix(".").rpartition(".")[2] == "localhost"
+
+
+@dataclass(frozen=True, slots=True)
+class AllowList:
+    """Exceptions to the default rules. Pure.
+
+    An entry is ``HOST``, ``HOST:PORT``, a CIDR, or an absolute path that stands for everything below it.
+    """
+
+    endpoints: tuple[tuple[str | IPv4Network | IPv6Network, int | None], ...] = ()
+    paths: tuple[Path, ...] = ()
+    invalid: tuple[str, ...] = ()
+    """The entries that were not understood, and allow nothing."""
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Read one entry per line; a line that begins with ``#`` is a comment."""
+        lines = (line.strip() for line in text.splitlines())
+        return cls.of(line for line in lines if line and not line.startswith("#"))
+
+    @classmethod
+    def of(cls, entries: Iterable[str]) -> Self:
+        endpoints, paths, invalid = [], [], []
+        for entry in entries:
+            if entry.startswith("/"):
+                paths.append(Path(entry))
+            elif endpoint := _parse_endpoint(entry.lower()):
+                endpoints.append(endpoint)
+            else:
+                invalid.append(entry)
+        return cls(tuple(endpoints), tuple(paths), tuple(invalid))
+
+    def allows_address(self, host: str, address: Address, port: int) -> bool:
+        """Whether an entry covers ``port`` of ``host``, which resolved to ``address``."""
+        name = host.lower().removesuffix(".")
+        return any(
+            allowed_port in (None, port) and (allowed == name if isinstance(allowed, str) else address in allowed)
+            for allowed, allowed_port in self.endpoints
+        )
+
+
+def _parse_endpoint(entry: str) -> tuple[str | IPv4Network | IPv6Network, int | None] | None:
+    try:
+        return ip_network(entry, strict=False), None
+    except ValueError:
+        found = _ENDPOINT.fullmatch(entry)
+    if found is None or int(found["port"] or 0) > 65535:
+        return None
+    host, port = found["ipv6"] or found["name"], int(found["port"]) if found["port"] else None
+    address = parse_address(host)
+    return (host.removesuffix(".") if address is None else ip_network(address)), port
+
+
+def entry_for(location: str) -> str:
+    """Return the narrowest allow-list entry that covers a URL, a path or an image reference; "" if there is none."""
+    if location.startswith("/"):
+        return location
+    try:
+        parts = urlsplit(location if "://" in location else f"oci://{location}")
+        port = parts.port or {"http": 80, "https": 443}.get(parts.scheme)
+    except ValueError:
+        return ""
+    if parts.scheme == "file":
+        return unquote(parts.path)
+    if not parts.hostname or parts.scheme not in ("http", "https", "oci", "registry"):
+        return ""
+    return join_host_port(parts.hostname, port) if port else parts.hostname
+
+
+async def _nothing_allowed() -> AllowList:
+    return AllowList()
+
+
+@dataclass(frozen=True, slots=True)
+class EgressPolicy:
+    """The policy for one object. The lists are read only when a default rule would deny, and then anew each time."""
+
+    allow_list: Callable[[], Awaitable[AllowList]] = _nothing_allowed
+    exemptions: Callable[[], Awaitable[AllowList]] = _nothing_allowed
+    """What the object named before there was a policy; each use is passed to ``warn``."""
+    warn: Callable[[str], None] | None = None
+    trusted: AllowList = AllowList()
+    """What the system's own configuration names."""
+
+    def trusting(self, *entries: str) -> Self:
+        """Return this policy with ``entries`` as what the system's own configuration names."""
+        return replace(self, trusted=AllowList.of(entries))
+
+    async def resolve(self, host: str, port: int) -> list[str]:
+        """Return the addresses of ``host`` that may be dialled, at least one. Connect to these, never to the name.
+
+        Raises:
+            EgressDeniedError: the policy denies them all.
+            OSError: the name has no address.
+
+        """
+        permitted: list[str] = []
+        denials: list[EgressDeniedError] = []
+        for text in await _look_up(host, port):
+            try:
+                await self._check_address(host, text, port)
+            except EgressDeniedError as denial:
+                denials.append(denial)
+            else:
+                permitted.append(text)
+        if not permitted:
+            raise denials[0]
+        return permitted
+
+    async def check_proxied(self, host: str, port: int) -> None:
+        """Check a host that a proxy will resolve: no address that it has here may be denied.
+
+        Raises:
+            EgressDeniedError: one is.
+
+        """
+        try:
+            found = await _look_up(host, port)
+        except socket.gaierror:
+            return  # behind a proxy, outside names often resolve only there
+        for text in found:
+            await self._check_address(host, text, port)
+
+    async def check_file(self, path: Path) -> Path:
+        """Return ``path`` with its symbolic links resolved, if that is below an allowed path.
+
+        Raises:
+            EgressDeniedError: it is not.
+
+        """
+        real = await asyncio.to_thread(_real_path, path)
+
+        def covers(allowed: AllowList) -> bool:
+            return any(real.is_relative_to(_real_path(root)) for root in allowed.paths)
+
+        await self._require(covers, str(path), "a file of the host")
+        return real
+
+    async def _check_address(self, host: str, text: str, port: int) -> None:
+        address = parse_address(text)
+        assert address is not None, "a resolver returns addresses"
+        if reason := denial_reason(address):
+            destination = join_host_port(host, port)
+            await self._require(lambda allowed: allowed.allows_address(host, address, port), destination, reason)
+
+    async def _require(self, covers: Callable[[AllowList], bool], destination: str, reason: str) -> None:
+        if covers(self.trusted) or covers(await self.allow_list()):
+            return
+        if not covers(await self.exemptions()):
+            raise EgressDeniedError(destination, reason)
+        if self.warn is not None:
+            self.warn(
+                f"{destination} is {reason}, allowed only until this object is edited because it predates the egress "
+                f"policy: add it to the ConfigMap {ALLOW_LIST_NAMESPACE}/{ALLOW_LIST_NAME}"
+            )
+
+
+def _real_path(path: Path) -> Path:
+    return Path(os.path.realpath(str(path).replace("\0", "\ufffd")))
+
+
+async def _look_up(host: str, port: int) -> list[str]:
+    if is_localhost_name(host):
+        return ["127.0.0.1", "::1"]
+    if (address := parse_address(host)) is not None:
+        return [host if ":" in host else str(address)]
+    found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    return list(dict.fromkeys(str(info[4][0]) for info in found))

@@ -1,0 +1,104 @@
+"""The Host and Origin guard: protection of loopback servers from DNS rebinding and cross-site requests.
+
+A loopback port without authentication trusts the machine's users, but not the web pages that they visit.
+``HttpServer`` applies the guard by default; the rules themselves are pure.
+"""
+
+import os
+import re
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass
+from functools import lru_cache
+from ipaddress import ip_address
+from typing import Final
+
+from sextant.wire.egress import is_localhost_name
+from sextant.wire.http.dispatch import plain
+from sextant.wire.http.messages import Handler, Reply, Request
+
+ALLOWED_HOSTS_VARIABLE: Final = "SEXTANT_ALLOWED_HOSTS"
+"""Comma-separated names under which a reverse proxy or a tunnel passes requests on; ``*`` stands for all."""
+
+_SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
+_AUTHORITY: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([a-z0-9_.-]+))(?::[0-9]*)?")
+
+
+def _host_of(authority: str) -> str:
+    found = _AUTHORITY.fullmatch(authority.lower())
+    return (found[1] or found[2]) if found else ""
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return is_localhost_name(host)
+    return (getattr(address, "ipv4_mapped", None) or address).is_loopback
+
+
+@lru_cache(maxsize=16)
+def is_local_host(authority: str) -> bool:
+    """Whether a Host field cannot come from DNS rebinding: it is an IP address, ``localhost`` or a name below that."""
+    host = _host_of(authority)
+    try:
+        ip_address(host)
+    except ValueError:
+        return is_localhost_name(host)
+    return True
+
+
+def is_local_origin(origin: str) -> bool:
+    """Whether an Origin field names a page that this machine serves on loopback."""
+    scheme, _, authority = origin.partition("://")
+    return scheme in ("http", "https") and _is_loopback(_host_of(authority))
+
+
+@dataclass(frozen=True, slots=True)
+class HostGuard:
+    """Answers 403 to a foreign Host, to a foreign Origin, and to a write that a browser marks as cross-origin.
+
+    It guards a server whose TCP listeners are all on loopback. The Host is not checked over TLS, where the certificate
+    binds the name. Unix sockets and gRPC calls, which browsers cannot reach, are not checked at all.
+    """
+
+    allows_origin: Callable[[str], object] | None = None
+    """The server's CORS setting: an origin for which it returns something true passes."""
+    guards_writes_everywhere: bool = False
+    """Whether cross-origin writes are refused also when the server listens beyond loopback."""
+
+    def protect(self, handler: Handler, listen_hosts: Collection[str]) -> Handler:
+        """Return the handler for a server that is bound to the IP addresses ``listen_hosts``."""
+        on_loopback = all(map(_is_loopback, listen_hosts))
+        names = {name.strip().lower() for name in os.environ.get(ALLOWED_HOSTS_VARIABLE, "").split(",")} - {""}
+        if not listen_hosts or not (on_loopback or self.guards_writes_everywhere):
+            return handler
+
+        def guarded(request: Request) -> Awaitable[Reply]:
+            is_checked = request.peer.address != "unix" and (on_loopback or request.method not in _SAFE_METHODS)
+            reason = self.refusal(request, names, checks_host=on_loopback) if is_checked else ""
+            return _forbidden(reason) if reason else handler(request)
+
+        return guarded
+
+    def refusal(self, request: Request, names: Collection[str] = (), *, checks_host: bool = True) -> str:
+        """Return why ``request`` is refused, or "". ``names`` count as local."""
+        host, origin = request.headers.get("host"), request.headers.get("origin")
+        is_any_host = not checks_host or request.peer.is_tls or "*" in names
+        if host and not (is_any_host or is_local_host(host) or _host_of(host) in names):
+            return f"host {host!r:.100} is not served here: use localhost, or list it in {ALLOWED_HOSTS_VARIABLE}"
+        if origin and self.allows_origin is not None and self.allows_origin(origin):
+            return ""
+        authority = origin.partition("://")[2].lower()
+        is_own = authority and (authority == host.lower() or _host_of(authority) in names)
+        if origin and not (is_own or is_local_origin(origin)):
+            return f"requests from other sites' pages are refused: origin {origin!r:.100}"
+        if request.method not in _SAFE_METHODS and request.headers.get("sec-fetch-site") in ("cross-site", "same-site"):
+            return "requests from other sites' pages are refused"
+        return ""
+
+
+async def _forbidden(reason: str) -> Reply:
+    return plain(403, reason, [("x-content-type-options", "nosniff")])
+
+
+DEFAULT_GUARD: Final = HostGuard()
