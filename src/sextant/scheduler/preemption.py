@@ -165,7 +165,7 @@ class Search:
     def _by_filters(
         self, slot: int, lower: Sequence[PodInfo], rivals: Sequence[PodInfo]
     ) -> tuple[list[PodInfo], list[str]]:
-        """Remove the less important pods, then let back in, in order, whoever leaves room. Return the others, or why none help."""
+        """Remove all lower-priority pods, then reprieve those that fit; return the victims or the failure reasons."""
         columns, node = self._columns, self._columns.node(slot).name
         victims = []
         with columns.trying([(rival, node) for rival in rivals], lower):

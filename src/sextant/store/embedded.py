@@ -391,7 +391,7 @@ class EmbeddedEngine:
             raise self._writer.error
 
     def _check_space(self, size: int = 0) -> None:
-        """Refuse what grows by ``size`` beyond the quota, and all that grows until somebody clears the alarm."""
+        """Reject a write whose ``size`` would exceed the quota, and any growth during a NOSPACE alarm."""
         if not self._alarms:
             if self._writer.size.in_use + size <= self._options.quota_bytes or self._writer.error is not None:
                 return

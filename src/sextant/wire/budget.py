@@ -1,17 +1,20 @@
-"""A bound on unfinished requests over all connections of a server."""
+"""A server-wide memory limit for partially received requests."""
 
 from collections.abc import Callable
 
 
 class UploadBudget:
-    """When unfinished requests hold more than ``most_bytes`` the oldest give way, so slow senders cannot keep others out."""
+    """Evicts the oldest partial requests when they exceed ``most_bytes``, so slow senders cannot block others."""
 
     def __init__(self, most_bytes: int) -> None:
         self._free = most_bytes
         self._held: dict[object, tuple[int, Callable[[], None]]] = {}
 
     def hold(self, request: object, size: int, evict: Callable[[], None]) -> None:
-        """Note that ``request`` holds ``size`` bytes now; ``evict`` must let go of them. No request evicts itself."""
+        """Record that ``request`` now holds ``size`` bytes, which ``evict`` must free.
+
+        A request never evicts itself.
+        """
         before = self._held.get(request)
         self._free -= size - (before[0] if before else 0)
         self._held[request] = (size, evict)
@@ -22,6 +25,6 @@ class UploadBudget:
             evict_oldest()
 
     def release(self, request: object) -> None:
-        """Note that ``request`` holds nothing any more. Safe twice."""
+        """Record that ``request`` no longer holds any memory. Idempotent."""
         if request in self._held:
             self._free += self._held.pop(request)[0]

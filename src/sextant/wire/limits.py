@@ -1,4 +1,4 @@
-"""What a peer may cost: every size, count and time that the other side controls has a bound here."""
+"""Limits on every size, count and duration that a peer controls."""
 
 import resource
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ MOST_OPEN_FILES = 65536
 
 @dataclass(frozen=True, slots=True)
 class HeadLimits:
-    """Bounds on the part of a message before its body."""
+    """Limits on the start line and headers of a message."""
 
     target_bytes: int = 32 * 1024
     head_bytes: int = 64 * 1024
@@ -28,13 +28,13 @@ class H2Limits:
     """Streams that are open or whose handler has not ended; further ones are refused."""
     stream_window: int = 1024 * 1024
     connection_window: int = 16 * 1024 * 1024
-    """Request bytes that may wait for the handlers of one connection."""
+    """The connection-level flow control window: request bytes that may be buffered for handlers."""
     header_list_bytes: int = 64 * 1024
     header_fields: int = 256
     header_bomb_bytes: int = 1024 * 1024
-    """A header list that expands beyond this ends the connection; between the two limits the request is answered 431."""
+    """The decoded header list size that closes the connection. Between the normal limit and this, the reply is 431."""
     header_block_bytes: int = 128 * 1024
-    """A header list as it is sent, in all its frames."""
+    """The maximum encoded size of a header block, across all its frames."""
     continuation_frames: int = 16
     young_seconds: float = 1.0
     """A stream reset before it is this old and before its reply has begun counts as a rapid reset."""
@@ -42,23 +42,23 @@ class H2Limits:
     resets_per_second: float = 100.0
     idle_frame_burst: int = 1000
     idle_frames_per_second: float = 100.0
-    """Frames that bring nothing forward: empty, unknown, for closed streams, windows opened by a few bytes."""
+    """The rate limit for frames that make no progress: empty, unknown, on closed streams, or tiny window updates."""
     settings_per_minute: int = 50
     unsent_bytes: int = 64 * 1024 * 1024
-    """Reply bytes that wait for the peer beyond which its new streams are refused."""
+    """The buffered response bytes beyond which the peer's new streams are refused."""
     incomplete_message_bytes: int = 64 * 1024 * 1024
     """Bytes of gRPC messages that have begun and not ended, of all streams, beyond which calls end with RESOURCE_EXHAUSTED."""
     unsent_answers: int = 500
-    """Answers to PING, SETTINGS and broken streams that wait because the peer does not read."""
+    """The maximum number of unsent replies to PING, SETTINGS and stream errors, for a peer that does not read."""
     busy_ping_seconds: float = 5.0
     idle_ping_seconds: float = 20.0
     ping_strikes: int = 3
-    """PINGs closer together than this with nothing sent in between, with and without open streams, and how many are forgiven."""
+    """The number of PINGs tolerated that violate the minimum ping intervals with nothing sent in between."""
     keepalive_seconds: float | None = 30.0
-    """Silence after which the peer is asked for a sign of life; None never asks."""
+    """The idle time after which a keepalive PING is sent; None disables it."""
     keepalive_timeout_seconds: float = 15.0
     max_age_seconds: float | None = None
-    """A server ends older connections in order, so that clients spread anew."""
+    """The age at which a server gracefully closes a connection, so that clients rebalance."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,22 +74,22 @@ class Limits:
     read_ahead_bytes: int = 64 * 1024
     """Unread input of one connection beyond which the server stops reading from it."""
     discarded_body_bytes: int = 256 * 1024
-    """How much of a body no handler wanted is read to keep the connection."""
+    """The maximum unread request body that is discarded in order to reuse the connection."""
     stream_pending_bytes: int = 4 * 1024 * 1024
-    """A stream with more than this waiting is aborted at its next write."""
+    """The maximum buffered output of a stream. Beyond it, the next write aborts the stream."""
     websocket_message_bytes: int = 16 * 1024 * 1024
     header_seconds: float = 10.0
     idle_seconds: float = 300.0
     body_seconds: float = 10.0
     """How long a handler waits for body bytes in total, plus a second per KiB that did arrive."""
     stall_seconds: float = 30.0
-    """How long a peer may take no byte of what waits for it."""
+    """How long a peer may refuse to read pending output before it counts as stalled."""
     handshake_seconds: float = 10.0
     linger_seconds: float = 1.0
     """How long input is thrown away after a final reply, so that the peer can read it before the reset."""
     drain_seconds: float = 5.0
     resolution_seconds: float = 0.25
-    """How late a time limit may act."""
+    """The timer resolution: how late a timeout may fire."""
     connections: int | None = None
     """Connections of the whole server; None leaves 256 of the process's open files for other uses."""
     connections_per_peer: int = 1000

@@ -23,7 +23,7 @@ _STATUS_ERROR: Final = 2
 
 
 class SpanExporter:
-    """Best effort: while the collector is slow or away spans are dropped, and no system waits for it."""
+    """A best-effort span exporter. It never blocks, and drops spans while the collector is slow or unreachable."""
 
     def __init__(self, url: str) -> None:
         parts = urlsplit(url)

@@ -1,4 +1,4 @@
-"""A certificate that a server makes for itself, as etcd does for ``--auto-tls``: only those who are handed it can trust it."""
+"""Self-signed server certificates, like etcd's ``--auto-tls``. Clients must be given the certificate to trust it."""
 
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta

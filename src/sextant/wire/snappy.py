@@ -1,4 +1,4 @@
-"""Snappy's two forms, both read with a bound on what comes out: one block, and a stream of frames."""
+"""Snappy compression in the block and the framed format, with a limit on decompressed size."""
 
 from typing import Final
 
@@ -8,21 +8,21 @@ STREAM_HEAD: Final = b"\xff\x06\x00\x00sNaPpY"
 
 
 def compress(data: bytes) -> bytes:
-    """Return one block."""
+    """Compress data in the block format."""
     return bytes(cramjam.snappy.compress_raw(data))
 
 
 def compress_stream(data: bytes) -> bytes:
-    """Return a stream of frames."""
+    """Compress data in the framed stream format."""
     return bytes(cramjam.snappy.compress(data))
 
 
 def decompress(data: bytes, limit: int) -> bytes:
-    """Read a block, or a stream if it begins like one.
+    """Decompress the block or the framed format, detected from the data.
 
     Raises:
-        OverflowError: it has more than ``limit`` bytes; they were not made.
-        ValueError: the data is broken.
+        OverflowError: the output would exceed ``limit`` bytes.
+        ValueError: the data is corrupt.
 
     """
     read = cramjam.snappy.decompress if data.startswith(STREAM_HEAD) else cramjam.snappy.decompress_raw

@@ -1,7 +1,7 @@
-"""TLS for servers and clients: contexts made from files or PEM data, and what a client certificate says of its owner.
+"""TLS contexts for servers and clients, from files or PEM data, and client certificate identities.
 
-A server asks for a client certificate and serves peers without one. A certificate that is presented must verify: OpenSSL ends the
-handshake of an expired or foreign one with an alert, where Go's servers can look at it and answer 401.
+A server requests a client certificate but also serves clients without one. A presented certificate must verify: OpenSSL
+aborts the handshake for an expired or untrusted one, whereas Go's servers can respond 401.
 """
 
 import ssl
@@ -24,9 +24,9 @@ Stamp = tuple[tuple[int, int, int], ...]
 
 @dataclass(frozen=True, slots=True)
 class ServerTLS:
-    """A server's certificate and, to know its clients, the authority that signs theirs.
+    """Server TLS settings: the certificate and key, and the CA that verifies client certificates.
 
-    A client may come without a certificate unless ``requires_client_cert``. ``only_tls13`` refuses those that speak TLS 1.2.
+    Client certificates are optional unless ``requires_client_cert`` is set. ``only_tls13`` rejects TLS 1.2.
     """
 
     cert_file: str
@@ -50,15 +50,15 @@ class ServerTLS:
         return context
 
     def stamp(self) -> Stamp:
-        """Return what changes when one of the files is replaced."""
+        """Return a fingerprint that changes when one of the files is replaced."""
         files = [self.cert_file, self.key_file, *([self.client_ca_file] if self.client_ca_file else [])]
         return tuple((s.st_mtime_ns, s.st_size, s.st_ino) for s in (Path(file).stat() for file in files))
 
 
 class ReloadingContext:
-    """The context for the next connection, made anew when the files have changed.
+    """A server TLS context that is reloaded when its files change.
 
-    Connections keep the context they began with. Files that cannot be loaded leave the last good context in use.
+    Existing connections keep their context. If the new files cannot be loaded, the last good context stays in use.
     """
 
     def __init__(self, tls: ServerTLS, on_error: Callable[[Exception], None], *, http2: bool = False) -> None:
@@ -81,10 +81,10 @@ class ReloadingContext:
 
 @dataclass(frozen=True, slots=True)
 class ClientTLS:
-    """How a client checks the server and shows who it is. PEM data and files are alternatives.
+    """Client TLS settings: server verification and the client certificate, each as PEM data or files.
 
-    ``server_uri`` asks for a server by the URI in its certificate, a SPIFFE ID, instead of its host name.
-    ``adjust`` is given each context when it is made.
+    ``server_uri`` verifies the server by a URI in its certificate (a SPIFFE ID) instead of its host name. ``adjust`` is
+    called with each new context.
     """
 
     ca_file: str | None = None

@@ -58,7 +58,7 @@ _DAEMON_TOLERATIONS = [
 
 
 class Rehearsal:
-    """Objects are created as dry runs, so they are validated and get defaults, limits and priorities; ``snapshot`` takes them in."""
+    """Creates objects as dry runs, for validation, defaults and admission, and adds them to ``snapshot``."""
 
     def __init__(self, snapshot: Snapshot, client: RestClient, namespace: str) -> None:
         self._snapshot, self._client, self._namespace = snapshot, client, namespace
@@ -132,7 +132,7 @@ class Rehearsal:
         return pods
 
     async def _model(self, template: JSONObject, owner: JSONObject, claims: Sequence[JSONObject]) -> JSONObject:
-        """One admitted pod. Its account and its priority class may be in the manifests, where the server cannot see them."""
+        """Return one admitted pod, allowing for an account or priority class that exists only in the manifests."""
         spec = {
             key: value for key, value in (template.get("spec") or {}).items() if not key.startswith("serviceAccount")
         }

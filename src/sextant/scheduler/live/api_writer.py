@@ -63,7 +63,7 @@ class Writer:
         self._events[pod.scheduler].normal(_reference(pod), "Scheduled", f"Successfully assigned {pod.key} to {node}")
 
     async def node_of(self, pod: PodInfo) -> str:
-        """Ask until the server answers: a binding whose reply was lost may have been written."""
+        """Return the pod's node, retrying until the server responds, since a failed binding may have succeeded."""
         while True:
             try:
                 found = await self._client.get(PODS, pod.name, pod.namespace)

@@ -26,7 +26,7 @@ class QuickCalls:
         self._api = api
 
     def handler(self, path: str, general: UnaryHandler) -> UnaryHandler:
-        """Return a handler of ``path`` that leaves to ``general`` what takes time; ``general`` itself for other methods."""
+        """Return the fast-path handler of ``path``, falling back to ``general``; without one, ``general``."""
         known: dict[str, UnaryHandler] = {
             "etcdserverpb.KV/Put": self._put,
             "etcdserverpb.KV/Range": self._range,

@@ -111,7 +111,7 @@ class Calls:
             raise ClientClosedError
 
     def _bound(self, tries: int) -> float:
-        """Return how long a request may take: a client that never reached anybody has asked each member, and gives up soon."""
+        """Return the request's total timeout; short if the client has tried every member and never connected."""
         if self.endpoints.has_answered or tries < len(self.endpoints):
             return self.patience.total_seconds
         return min(self.patience.connect_seconds, self.patience.total_seconds)

@@ -1,7 +1,7 @@
-"""One call on the server: what handlers hold, and the four ways in which bodies become messages.
+"""Server-side gRPC calls: the call objects that handlers receive.
 
-A call ends in one of two ways. Its handler sends the status (``answer``, ``finish``, ``fail``), or it is cancelled: by the
-client, its deadline or the server's shutdown. Either way ``_close`` counts it once and ``_release`` lets go of its handler.
+A call ends when its handler sends a status (``answer``, ``finish``, ``fail``) or when it is cancelled by the client,
+its deadline or a shutdown. Either way, ``_close`` counts it once and ``_release`` detaches its handler.
 """
 
 import asyncio
@@ -26,10 +26,10 @@ HEAD_FIELDS: Final[list[Field]] = [(b":status", b"200"), (b"content-type", b"app
 HEAD_BLOCK: Final = encode_plain(HEAD_FIELDS)
 OK_BLOCK: Final = encode_plain([(b"grpc-status", b"0")])
 QUEUE_BYTES: Final = 256 * 1024
-"""Messages waiting for a handler beyond which its peer gets no more room."""
+"""The bytes of unread messages beyond which the stream's flow control window is not replenished."""
 
 _NO_FIELDS: Final[list[Field]] = []
-"""Shared by the calls without metadata of their own: never changed in place."""
+"""An empty field list shared by calls without metadata. Never modified."""
 _logger: Final = logging.getLogger("sextant.wire.grpc")
 
 
@@ -46,28 +46,28 @@ def status_of(error: Exception, method: str) -> GrpcError:
 
 
 class CallCallbacks(Protocol):
-    """What a streaming handler without a task is told. Calls come from the connection's input: be quick."""
+    """The callbacks of a task-free streaming handler. They run on the connection's read path, so they must be quick."""
 
     def on_message(self, message: bytes) -> None: ...
 
     def on_half_close(self) -> None:
-        """The client sends no more messages."""
+        """Called when the client has finished sending messages."""
         ...
 
     def on_end(self, error: GrpcError | None) -> None:
-        """Once, when the call has ended: None after ``finish`` or ``fail``, else why (cancelled, deadline, connection lost)."""
+        """Called once when the call ends: with None after ``finish`` or ``fail``, else with the cancellation error."""
         ...
 
     def on_writable(self) -> None:
-        """After ``watch_writable``: little waits to be sent."""
+        """Called after ``watch_writable``, once the send buffer has mostly drained."""
         ...
 
 
 class ServerCall:
-    """What a handler may know of its call and do with it.
+    """A gRPC call as its handler sees it.
 
-    ``method`` is the path, ``deadline`` a time of the server's monotonic clock or None, ``peer`` who calls.
-    ``compression`` (b"gzip", b"zstd" or b"") may be set before the first reply.
+    ``method`` is the path, ``deadline`` a time on the server's monotonic clock or None, and ``peer`` the caller.
+    ``compression`` (b"gzip", b"zstd" or b"") may be set before the first response.
     """
 
     __slots__ = (
@@ -123,7 +123,7 @@ class ServerCall:
 
     @property
     def metadata(self) -> Metadata:
-        """The application's header fields, decoded anew."""
+        """The request's metadata, decoded on each access."""
         return framing.decode_metadata(self.head.fields)
 
     @property
@@ -158,10 +158,10 @@ class ServerCall:
         self._reader = MessageReader(self._limit, encoding)
 
     def drained(self) -> None:
-        """Nobody waits."""
+        """Do nothing: no writer waits for this stream to drain."""
 
     def going_away(self) -> None:
-        """A unary call is waited for."""
+        """Do nothing: on shutdown, a unary call is allowed to finish."""
 
     def was_reset(self, code: int, message: str, *, is_unprocessed: bool) -> None:
         if not self._is_done:
@@ -172,13 +172,13 @@ class ServerCall:
         self._cancel(GrpcError(Status.DEADLINE_EXCEEDED, "deadline exceeded"))
 
     def _cancel(self, error: GrpcError) -> None:
-        """End the call without its handler: the client gets the error, the handler too."""
+        """Cancel the call, delivering the error to both the client and the handler."""
         if not self._is_done:
             ServerCall.fail(self, error)
             self._release(error)
 
     def _release(self, error: GrpcError | None) -> None:
-        """Let go of the handler of a closed call; ``error`` is why the call was cancelled, if it was."""
+        """Detach the handler of a closed call. ``error`` is the cancellation cause, if any."""
         del error
         if self._task is not None:
             self._task.cancel()
@@ -197,11 +197,11 @@ class ServerCall:
 
     @property
     def _is_between(self) -> bool:
-        """Whether no message is incomplete."""
+        """Whether the input is at a message boundary."""
         return self._reader is None or self._reader.is_between
 
     def _keep(self, size: int) -> None:
-        """Count ``size`` bytes of an incomplete message towards what the connection may keep."""
+        """Count ``size`` bytes of a partial message against the connection's limit."""
         host = self._host
         host.incomplete_bytes += size - self._kept
         self._kept = size
@@ -289,7 +289,7 @@ UnaryHandler = Callable[[bytes, "UnaryCall"], bytes | list[bytes] | Awaitable[by
 
 
 class UnaryCall(ServerCall):
-    """One message in, one message out; a task only if the handler returns an awaitable."""
+    """A unary call. A task is created only if the handler returns an awaitable."""
 
     __slots__ = ("_handler", "_message")
 
@@ -362,7 +362,7 @@ class UnaryCall(ServerCall):
         self._stream.send_trailers(OK_BLOCK)
 
     def answer(self, reply: bytes | GrpcError) -> None:
-        """End a call whose handler returned None, once; no matter whether the client still waits."""
+        """Send the deferred response of a handler that returned None. Call it once, even if the client has gone."""
         self._stream.release()
         if isinstance(reply, GrpcError):
             self.fail(reply)
@@ -377,9 +377,9 @@ class UnaryCall(ServerCall):
 
 
 class StreamCall(ServerCall):
-    """Any number of messages both ways, by callbacks and without a task.
+    """A streaming call driven by callbacks, without a task.
 
-    ``send`` and ``send_framed`` never block: what the client is not ready for waits, ``pending`` bytes of it.
+    ``send`` and ``send_framed`` never block; unsent data is buffered, and ``pending`` is its size in bytes.
     """
 
     __slots__ = ("callbacks", "ends_when_going_away")
@@ -394,7 +394,7 @@ class StreamCall(ServerCall):
     ) -> None:
         super().__init__(stream, head, host, method)
         self.ends_when_going_away = True
-        """Whether the call is ended with UNAVAILABLE when the server stops, or waited for."""
+        """Whether a server shutdown ends the call with UNAVAILABLE instead of waiting for it."""
         self.callbacks: CallCallbacks = open_call(self)
 
     @property
@@ -431,7 +431,7 @@ class StreamCall(ServerCall):
             self._release(None)
 
     def watch_writable(self) -> None:
-        """Ask for one ``on_writable``, when at most 64 KiB wait."""
+        """Request one ``on_writable`` callback, for when at most 64 KiB are buffered."""
         if self._stream.queued <= LOW_WATER:
             self._host.loop.call_soon(self.drained)
         else:
@@ -490,7 +490,7 @@ class StreamCall(ServerCall):
 
 
 class AsyncCall(StreamCall):
-    """A streaming call served by a coroutine. The messages not yet asked for are bounded by the stream's window."""
+    """A streaming call served by a coroutine. Unread messages are bounded by the stream's flow control window."""
 
     __slots__ = ("_messages", "_owed", "_waiting_bytes", "_wake", "_writable", "is_half_closed")
 
@@ -535,7 +535,7 @@ class AsyncCall(StreamCall):
         return message
 
     async def write(self, message: bytes) -> None:
-        """Send a message and return when the client is not far behind."""
+        """Send a message, waiting while the send buffer is full."""
         self.send(message)
         while self._stream.queued > LOW_WATER and not self._is_done:
             self._stream.is_watched = True

@@ -1,4 +1,4 @@
-"""Calls to one of several servers of the same services."""
+"""The gRPC client channel, with failover between equivalent servers."""
 
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -17,14 +17,14 @@ from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
 
 ATTEMPTS = 4
-"""How often a call is made that no server has acted on."""
+"""The maximum number of attempts for a call that no server has processed."""
 WAIT_SECONDS = 0.2
-"""Between rounds over the endpoints, for calls that wait for a server."""
+"""The delay between connection rounds over all endpoints, for wait-for-ready calls."""
 
 
 @dataclass(slots=True)
 class UnaryReply:
-    """A reply with what came around it."""
+    """A unary response with its metadata."""
 
     message: bytes
     initial_metadata: Metadata
@@ -32,11 +32,11 @@ class UnaryReply:
 
 
 class GrpcChannel:
-    """A client of the servers at ``targets``: ``host:port``, ``http://host:port``, ``https://host:port``, ``unix:///path``.
+    """A gRPC client for ``targets``: ``host:port``, ``http://host:port``, ``https://host:port`` or ``unix:///path``.
 
-    The first target that can be reached serves until it cannot be reached any more. ``metadata`` goes with every call.
-    ``keepalive_seconds`` asks silent servers for signs of life while calls are open; not below what the server allows (5 minutes
-    unless it says otherwise, 5 s for etcd).
+    The first reachable target is used until it becomes unreachable (pick-first). ``metadata`` is sent with every call.
+    ``keepalive_seconds`` pings an idle server while calls are open; keep it above the server's minimum (5 minutes by
+    default, 5 s for etcd).
     """
 
     def __init__(
@@ -80,7 +80,7 @@ class GrpcChannel:
         metadata: Pairs = (),
         wait_for_ready: bool = False,
     ) -> bytes:
-        """One message there, one back.
+        """Make a unary call and return the response.
 
         Raises:
             GrpcError: the call did not end with OK.
@@ -110,13 +110,13 @@ class GrpcChannel:
         metadata: Pairs = (),
         wait_for_ready: bool = False,
     ) -> "StreamContext":
-        """Return a context manager that begins a call of any shape and cancels it at its end, if it has not ended."""
+        """Return a context manager that starts a call of any type and cancels it on exit if it is still open."""
         return StreamContext(self, method, timeout_seconds, metadata, wait_for_ready=wait_for_ready)
 
     async def server_stream(
         self, method: str, request: bytes, *, timeout_seconds: float | None = None, metadata: Pairs = ()
     ) -> AsyncIterator[bytes]:
-        """One message there, any number back."""
+        """Make a server-streaming call and yield the responses."""
         async with self.stream(method, timeout_seconds=timeout_seconds, metadata=metadata) as call:
             await call.send(request, end=True)
             async for message in call:
@@ -130,7 +130,7 @@ class GrpcChannel:
         timeout_seconds: float | None = None,
         metadata: Pairs = (),
     ) -> bytes:
-        """Any number of messages there, one back."""
+        """Make a client-streaming call and return the response."""
         async with self.stream(method, timeout_seconds=timeout_seconds, metadata=metadata) as call:
             await call.send_all(messages)
             reply = await call.receive()
@@ -174,7 +174,7 @@ class GrpcChannel:
     async def begin(
         self, method: str, timeout_seconds: float | None, metadata: Pairs, *, wait_for_ready: bool
     ) -> ClientCall:
-        """Open a call of any shape; for ``StreamContext``."""
+        """Start a call of any type. Used by ``StreamContext``."""
         extra = framing.encode_metadata(metadata)
         deadline = None if timeout_seconds is None else self._clock.monotonic() + timeout_seconds
         connection = await self._connect(deadline, wait_for_ready=wait_for_ready)
@@ -243,7 +243,7 @@ class GrpcChannel:
 
 
 class StreamContext:
-    """``async with`` gives a ``ClientCall``."""
+    """An async context manager that yields a ``ClientCall``."""
 
     def __init__(
         self,

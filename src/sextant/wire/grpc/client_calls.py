@@ -1,4 +1,4 @@
-"""One call on the client: what its stream brings, and what the caller holds."""
+"""Client-side gRPC calls."""
 
 import asyncio
 from collections import deque
@@ -33,12 +33,12 @@ class _Call:
 
     @property
     def initial_metadata(self) -> Metadata:
-        """What came ahead of the first message, once it has."""
+        """The response's initial metadata, once received."""
         return framing.decode_metadata(self._fields or [])
 
     @property
     def trailing_metadata(self) -> Metadata:
-        """What came with the status, once the call has ended."""
+        """The response's trailing metadata, once the call has ended."""
         return framing.decode_metadata(self._trailers)
 
     # sink
@@ -91,7 +91,7 @@ class _Call:
                 self._close(framing.error_of_reset(code, message, is_unprocessed=is_unprocessed))
 
     def drained(self) -> None:
-        """Nobody waits."""
+        """Do nothing: no writer waits for this stream to drain."""
 
     def _take(self, message: bytes) -> None:
         raise NotImplementedError
@@ -106,7 +106,7 @@ class _Call:
 
 
 class UnaryClientCall(_Call):
-    """One message there, one back."""
+    """A unary call on the client."""
 
     __slots__ = ("_ended", "_message")
 
@@ -122,10 +122,10 @@ class UnaryClientCall(_Call):
         return self._message
 
     async def wait(self, seconds: float | None) -> None:
-        """Return when the reply is complete.
+        """Wait for the complete response.
 
         Raises:
-            GrpcError: there is none.
+            GrpcError: the call failed.
 
         """
         timer = None
@@ -161,7 +161,7 @@ class UnaryClientCall(_Call):
 
 
 class ClientCall(_Call):
-    """A call of any shape. Messages not yet asked for are bounded by the stream's window."""
+    """A streaming call on the client. Unread messages are bounded by the stream's flow control window."""
 
     __slots__ = ("_frame", "_messages", "_owed", "_timer", "_waiting_bytes", "_wake", "_writable")
 
@@ -220,7 +220,7 @@ class ClientCall(_Call):
         return message
 
     async def send(self, message: bytes, *, end: bool = False) -> None:
-        """Send a message and return when the server is not far behind. After the call has ended this does nothing."""
+        """Send a message, waiting while the send buffer is full. Does nothing after the call has ended."""
         self._stream.send_data(self._frame(message), end=end)
         while self._stream.queued > LOW_WATER and not self._is_done:
             self._stream.is_watched = True
@@ -229,7 +229,7 @@ class ClientCall(_Call):
             await asyncio.shield(self._writable)
 
     async def send_all(self, messages: Iterable[bytes] | AsyncIterable[bytes]) -> None:
-        """Send every message, then the end."""
+        """Send all messages, then half-close the call."""
         if isinstance(messages, AsyncIterable):
             async for message in messages:
                 await self.send(message)
@@ -239,7 +239,7 @@ class ClientCall(_Call):
         await self.end()
 
     async def end(self) -> None:
-        """Say that no more messages come from here."""
+        """Half-close the call: no more messages will be sent."""
         self._stream.send_data(b"", end=True)
 
     def cancel(self) -> None:

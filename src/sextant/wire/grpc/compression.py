@@ -1,4 +1,4 @@
-"""Message compression: gzip, snappy and zstd. Inflating stops at the limit, whatever the sender packed."""
+"""Message compression: gzip, snappy and zstd. Decompression stops at a size limit, to resist bombs."""
 
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
@@ -18,20 +18,20 @@ _ZSTD_WINDOW: Final = 2**23
 
 
 class DecompressionError(ValueError):
-    """The data is not what its encoding says."""
+    """The data is not valid for its declared encoding."""
 
 
 class Codec(Protocol):
-    """One message coding."""
+    """A message compression algorithm."""
 
     def compress(self, data: bytes) -> bytes: ...
 
     def decompress(self, data: bytes, limit: int) -> bytes:
-        """Return the original.
+        """Decompress ``data``.
 
         Raises:
-            OverflowError: it has more than ``limit`` bytes; no more than that were made.
-            DecompressionError: ``data`` is broken or cut short.
+            OverflowError: the output would exceed ``limit`` bytes; no more than that is produced.
+            DecompressionError: ``data`` is corrupt or truncated.
 
         """
         ...

@@ -9,16 +9,16 @@ from typing import Final
 from sextant.foundation.clock import Clock, Timer, call_later
 
 RESOLUTION: Final = 0.005
-"""How late a deadline may act, in seconds."""
+"""The maximum delay with which a deadline fires, in seconds."""
 
 _NEAR_SLOTS: Final = 2000
-"""Slots this close to the next are kept though nothing is left in them: others will use them, and they end soon."""
+"""Empty slots within this distance of the next one are kept, since they will soon be reused or expire."""
 
 Callback = Callable[[], None]
 
 
 class Deadlines:
-    """Calls back once per entry, unless it is removed before. Adding and removing costs a dictionary operation."""
+    """Deadline callbacks that share one timer. Each fires once unless removed; adding and removing are O(1)."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, clock: Clock) -> None:
         del loop  # timers are set on the running one
@@ -29,7 +29,7 @@ class Deadlines:
         self._armed: float = math.inf
 
     def add(self, when: float, callback: Callback) -> int:
-        """Call ``callback`` at ``when`` on the clock; return what ``remove`` wants."""
+        """Schedule ``callback`` for the time ``when``; return a handle for ``remove``."""
         slot = math.ceil(when / RESOLUTION)
         entries = self._slots.get(slot)
         if entries is None:
@@ -48,7 +48,7 @@ class Deadlines:
                 self._forget(slot)
 
     def _forget(self, slot: int) -> None:
-        """Drop an empty slot; what is left of it in the order is dropped when that is mostly such."""
+        """Drop an empty slot. Stale entries in the slot order are purged once they are the majority."""
         del self._slots[slot]
         if len(self._order) > 2 * len(self._slots) + _NEAR_SLOTS:
             self._order = list(self._slots)

@@ -1,4 +1,4 @@
-"""gRPC's forms on the wire, without I/O: messages, status, deadlines, metadata."""
+"""The gRPC wire format, without I/O: message framing, status, timeouts and metadata."""
 
 import base64
 import binascii
@@ -13,10 +13,10 @@ from sextant.wire.grpc.compression import Codec, DecompressionError, codec
 from sextant.wire.http.hpack import Field
 
 MESSAGE_BYTES: Final = 4 * 1024 * 1024
-"""The largest message taken unless somebody says otherwise, like every gRPC library."""
+"""The default maximum size of a received message, as in other gRPC libraries."""
 
 MESSAGE_OVERHEAD: Final = 64
-"""What a waiting message costs beside its bytes: empty ones are not free."""
+"""The bytes charged per queued message in addition to its size, so that empty messages are not free."""
 PREFIX: Final = struct.Struct(">BL")
 _TIMEOUT: Final = re.compile(rb"([0-9]{1,8})([HMSmun])")
 _UNITS: Final = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
@@ -30,12 +30,12 @@ _HTTP_CODES: Final = {
 _RESET_CODES: Final = {0: 13, 7: 14, 8: 1, 11: 8, 12: 7}
 
 Metadata = list[tuple[str, str | bytes]]
-"""Pairs in order; values of names that end in ``-bin`` are bytes."""
+"""gRPC metadata as ordered pairs. Values of names that end in ``-bin`` are bytes."""
 Pairs = Iterable[tuple[str, str | bytes]]
 
 
 class Status(IntEnum):
-    """The canonical codes."""
+    """The gRPC status codes."""
 
     OK = 0
     CANCELLED = 1
@@ -57,9 +57,9 @@ class Status(IntEnum):
 
 
 class GrpcError(Exception):
-    """A call that did not end with OK. ``details`` is an encoded google.rpc.Status, where there is one.
+    """A gRPC call ended with a status other than OK. ``details`` is an encoded google.rpc.Status, if any.
 
-    On the client ``is_unprocessed`` says that the server has provably not acted on the call.
+    On the client, ``is_unprocessed`` means that the server certainly did not process the call.
     """
 
     def __init__(
@@ -93,9 +93,9 @@ def only_message(data: bytes, limit: int) -> bytes | None:
 
 
 class MessageReader:
-    """Cuts messages out of a body, however it was split.
+    """Reassembles length-prefixed messages from arbitrarily split body data.
 
-    Raises from ``feed``: ``GrpcError`` RESOURCE_EXHAUSTED as soon as a message says it is too large, before it is read.
+    ``feed`` raises ``GrpcError`` RESOURCE_EXHAUSTED as soon as a length prefix exceeds the limit.
     """
 
     __slots__ = ("_buffer", "_codec", "_limit")
@@ -112,7 +112,7 @@ class MessageReader:
 
     @property
     def is_between(self) -> bool:
-        """Whether no message is incomplete."""
+        """Whether the input is at a message boundary."""
         return not self._buffer
 
     def feed(self, data: bytes) -> list[bytes]:
@@ -178,13 +178,13 @@ def frame_compressed(message: bytes, encoding: bytes) -> bytes:
 
 
 def parse_timeout(value: bytes) -> float | None:
-    """Return seconds; None when ``value`` is no timeout."""
+    """Parse a ``grpc-timeout`` value into seconds; None if it is invalid."""
     match = _TIMEOUT.fullmatch(value)
     return None if match is None else int(match[1]) * _UNITS[match[2]]
 
 
 def format_timeout(seconds: float) -> bytes:
-    """Return the finest form that has at most eight digits."""
+    """Format a ``grpc-timeout`` value in the finest unit that needs at most eight digits."""
     for unit in (b"u", b"m", b"S", b"M"):
         amount = int(seconds / _UNITS[unit])
         if amount < 10**8:
@@ -225,7 +225,7 @@ def encode_metadata(metadata: Pairs) -> list[Field]:
 
 
 def decode_metadata(fields: Iterable[Field]) -> Metadata:
-    """Return what is the application's among header fields; broken base64 is left out."""
+    """Return the application metadata among header fields, skipping values with invalid base64."""
     metadata: Metadata = []
     for name, value in fields:
         if name in _RESERVED or name[:1] == b":":
@@ -242,7 +242,7 @@ def decode_metadata(fields: Iterable[Field]) -> Metadata:
 
 
 def decode_binary(value: bytes) -> bytes | None:
-    """Return what base64 with or without padding says, None if it is none."""
+    """Decode base64, with or without padding; None if it is invalid."""
     value = value.strip().rstrip(b"=")
     try:
         return base64.b64decode(value + b"=" * (-len(value) % 4), validate=True)

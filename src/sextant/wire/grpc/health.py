@@ -1,4 +1,4 @@
-"""grpc.health.v1.Health: whether services can be used, asked once or watched."""
+"""The gRPC health checking service, grpc.health.v1.Health."""
 
 from enum import IntEnum
 
@@ -20,7 +20,7 @@ class Serving(IntEnum):
 
 
 class Health:
-    """Knows a state per service name, "" for the server as a whole, and tells those who watch of changes."""
+    """Holds a serving status per service name ("" for the whole server) and notifies watchers of changes."""
 
     def __init__(self) -> None:
         self._states: dict[str, Serving] = {"": Serving.SERVING}
@@ -81,7 +81,7 @@ class _Watch:
             self._health.remove(self._service, self)
 
     def on_writable(self) -> None:
-        """Changes are few: nothing waits."""
+        """Do nothing: status changes are too rare to need backpressure."""
 
 
 def service_of(request: bytes) -> str:

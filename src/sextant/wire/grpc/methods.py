@@ -1,6 +1,6 @@
-"""The methods that a server knows, and what has become of their calls.
+"""Registered gRPC methods and their call counters.
 
-The exposition has the names that Go's Prometheus interceptors for gRPC gave these counters: dashboards and alerts ask for them.
+The metrics have the names used by Go's gRPC Prometheus interceptors, so existing dashboards and alerts work.
 """
 
 from collections.abc import Iterable
@@ -21,7 +21,7 @@ class Method:
         self.message_bytes = message_bytes
         """The largest request message."""
         self.budget: UploadBudget | None = None
-        """What bounds the incomplete messages of all connections together."""
+        """The server-wide limit on partially received messages."""
         self.started = 0
         self.succeeded = 0
         self.failed: dict[int, int] = {}

@@ -103,7 +103,7 @@ def _error(code: Status, message: str) -> bytes:
 
 
 class _Conversation:
-    """Questions and answers, one for one."""
+    """One reflection stream, with one response per request."""
 
     def __init__(self, reflection: Reflection, call: StreamCall) -> None:
         self._reflection = reflection
@@ -119,7 +119,7 @@ class _Conversation:
         self._call.finish()
 
     def on_end(self, error: GrpcError | None) -> None:
-        """Nothing is kept."""
+        """Do nothing: there is no state to release."""
 
     def on_writable(self) -> None:
-        """Nothing waits."""
+        """Do nothing: this stream does not use backpressure."""

@@ -43,10 +43,10 @@ _Maker = Callable[[Stream, RequestHead, StreamHost, Method], UnaryCall | StreamC
 
 
 class Services:
-    """The methods of any number of services; the ``streams`` of an ``HttpServer``.
+    """A registry of gRPC methods, passed as ``streams`` to an ``HttpServer``.
 
-    Every request and reply is bytes, encoded messages. A handler raises ``GrpcError`` to end its call with that status; whatever
-    else it raises is logged, and the client sees UNKNOWN.
+    Requests and responses are encoded messages, as bytes. A handler raises ``GrpcError`` to end its call with that
+    status. Any other exception is logged, and the client sees UNKNOWN.
     """
 
     def __init__(self, *, message_bytes: int = MESSAGE_BYTES, compression: bytes = b"") -> None:
@@ -70,20 +70,21 @@ class Services:
         return self._methods[path.encode()][0]
 
     def exposition(self) -> list[str]:
-        """Return how often each method was called, and with what end, as lines of the Prometheus text format."""
+        """Return the call counts by method and status, as lines of the Prometheus text format."""
         return exposition(method for method, _ in self._methods.values())
 
     def unary(self, path: str, handler: UnaryHandler, *, message_bytes: int | None = None) -> None:
-        """Serve ``path`` by ``handler(request, call)``.
+        """Register a unary method, served by ``handler(request, call)``.
 
-        It returns bytes, or a list of them if they are many: they are not copied together; or an awaitable of bytes, and then gets a task; or None, and calls ``call.answer`` later.
+        The handler returns bytes; a list of byte strings, which avoids joining a large response; an awaitable of bytes,
+        which runs in a task; or None, and then calls ``call.answer`` later.
         """
         self._add(path, "unary", _unary(handler), message_bytes)
 
     def stream(
         self, path: str, open_call: Callable[[StreamCall], CallCallbacks], *, message_bytes: int | None = None
     ) -> None:
-        """Serve ``path``, of any shape, by callbacks: ``open_call`` runs when a call begins and returns them."""
+        """Register a callback-driven method of any type. ``open_call`` runs for each call and returns its callbacks."""
         self._add(path, "bidi_stream", _callbacks(open_call), message_bytes)
 
     def unary_stream(
@@ -151,7 +152,7 @@ class Services:
     def _refuse_begun(
         self, stream: Stream, head: RequestHead, host: StreamHost, method: Method, error: Exception
     ) -> StreamSink:
-        """End a call whose callbacks could not be made; ``GrpcError`` says why, anything else is a mistake of ours."""
+        """End a call whose ``open_call`` raised: with the ``GrpcError``'s status, or as a server bug otherwise."""
         error = status_of(error, method.path)
         _observe_refusal(host, head, error.code)
         method.ended(error.code)
@@ -168,7 +169,7 @@ class Services:
     def _refusal(
         self, head: RequestHead, timeout: bytes | None, seconds: float | None, *, is_served: bool
     ) -> list[Field]:
-        """Return the trailers for a request that no handler is to see."""
+        """Return the trailers for a request that is rejected before it reaches a handler."""
         path = head.path.decode("latin-1")
         if head.method != b"POST":
             return _error_fields(Status.INTERNAL, "gRPC wants the method POST")

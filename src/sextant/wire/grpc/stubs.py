@@ -29,7 +29,7 @@ class Stub:
     async def stream(
         self, method: str, request: JSONMapping, on_sent: Callable[[], None] = lambda: None
     ) -> AsyncGenerator[JSONObject, None]:
-        """The replies to one request; calls that are made after ``on_sent`` reach the server later than this one."""
+        """Yield the responses to one request. Calls made after ``on_sent`` runs reach the server after this one."""
         signature = self._signature(method)
         async with self._channel.stream(f"/{self._service}/{method}") as call:
             await call.send(_encode(self._schema, signature.request, request), end=True)

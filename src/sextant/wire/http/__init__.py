@@ -1,11 +1,9 @@
 """HTTP/1.1, HTTP/2 and WebSocket, server and client.
 
-``messages`` is the seam: handlers and callers see only its types. ``server.HttpServer``, ``client.HttpClient`` and
-``inprocess.InProcessTransport`` carry them over sockets or within one process; ``failover.FailoverTransport`` over several servers.
+Handlers and callers use only the types in ``messages``. ``server.HttpServer`` and ``client.HttpClient`` carry them over
+sockets, ``inprocess.InProcessTransport`` within a process, and ``failover.FailoverTransport`` over several servers.
 
-Promises: a handler runs in a task of its own and is cancelled when its peer goes; replies of any size are sent in slices at the
-peer's pace; a stream costs its peer no task and one bounded buffer; input that breaks HTTP is answered 400 and the connection
-closed, without a trace in any other connection.
-Does not: compress, cache, follow redirects or use proxies.
-Upstream counterpart: Go's net/http.
+A handler runs in its own task and is cancelled when the client disconnects. Responses are sent with backpressure, and a
+stream needs only one bounded buffer and no task. Malformed input gets 400 and closes only its own connection. There is
+no compression, caching or redirect following. Upstream counterpart: Go's net/http.
 """

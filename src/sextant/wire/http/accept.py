@@ -1,4 +1,4 @@
-"""From an accepted socket to an HTTP connection: admission, TLS handshake, unix socket files."""
+"""Listeners: accepting connections, connection limits, TLS handshakes and unix socket files."""
 
 import asyncio
 import errno
@@ -38,16 +38,16 @@ class TCPListener:
 
 @dataclass(frozen=True, slots=True)
 class UnixListener:
-    """A unix socket to serve on, for those whom ``mode`` admits. A dead server's socket is replaced, a live one's is not."""
+    """A unix socket to serve on, with file permissions ``mode``. A stale socket file is replaced; a live one is not."""
 
     path: str
     mode: int = 0o600
 
 
 class Acceptor:
-    """Takes the connections of one listening socket: counts them in, shakes hands, makes a ``Connection`` of each.
+    """The accept loop of one listening socket: applies connection limits and TLS, and creates each ``Connection``.
 
-    A peer that sends anything but a TLS handshake, or is too slow at it, costs one socket for ``handshake_seconds``.
+    A peer that does not complete the TLS handshake holds its socket for at most ``handshake_seconds``.
     """
 
     def __init__(self, state: ServerState, sock: socket.socket, tls: ReloadingContext | None) -> None:
@@ -60,13 +60,13 @@ class Acceptor:
         self._pace = Bucket(rate, rate, state.clock.monotonic()) if tls is not None else None
 
     async def watch(self) -> None:
-        """Raise what ends the accepting, other than ``stop``."""
+        """Wait for the accept loop and raise its error, unless ``stop`` ended it."""
         await asyncio.wait([self._task])
         if not self._task.cancelled():
             self._task.result()
 
     async def stop(self) -> None:
-        """Accept no more, give up handshakes, close the socket; every connection taken before has been made or given up."""
+        """Stop accepting, abort pending handshakes and close the socket. No half-accepted connection remains."""
         self._task.cancel()
         await asyncio.wait([self._task])  # a handshake cancelled before it has begun would leave its socket open
         if self._tls is not None:
@@ -100,7 +100,7 @@ class Acceptor:
             await state.clock.sleep(0)  # a full backlog must not keep the loop from its other work
 
     async def _readable(self) -> None:
-        """Return when a connection may wait. Unlike ``sock_accept`` this loses none when it is cancelled."""
+        """Wait until a connection may be pending. Unlike ``sock_accept``, this loses none when cancelled."""
         ready = asyncio.Event()
         self._state.loop.add_reader(self._socket, ready.set)
         try:
@@ -142,7 +142,7 @@ class Acceptor:
 
 
 def _counted_address(address: object) -> str:
-    """Return what counts towards the limit per peer: none for unix and loopback, an IPv6 peer's whole /64, which is one host's."""
+    """Return the key for the per-peer connection limit: none for unix and loopback, the /64 for IPv6."""
     if not isinstance(address, tuple):
         return ""
     ip = ip_address(address[0].partition("%")[0])
@@ -199,7 +199,7 @@ def bind_unix(listener: UnixListener) -> socket.socket:
 
 
 class SocketFile:
-    """The file of a bound unix listener, known again by its inode."""
+    """The socket file of a unix listener, identified by its inode."""
 
     def __init__(self, listener: UnixListener) -> None:
         self._path = Path(listener.path)

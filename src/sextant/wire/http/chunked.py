@@ -22,7 +22,7 @@ class ProtocolError(Exception):
 
 
 class End(Enum):
-    """The event after the last byte of a message."""
+    """The parser event that marks the end of a message."""
 
     END = "end"
 
@@ -32,7 +32,7 @@ Piece = bytes | End | None
 
 
 class Body(Protocol):
-    """Cuts one message's body out of the input."""
+    """Decodes one message's body from the input."""
 
     def decode(self, data: bytes, position: int) -> tuple[Piece, int]:
         """Return the next piece from ``position`` and where it ended; None asks for more input."""

@@ -34,16 +34,17 @@ Pairs = Iterable[tuple[str, str]]
 
 
 class HttpClient:
-    """Requests to one server, ``https://host:port``, ``http://host:port`` or ``unix:///path``, over pooled connections.
+    """A pooling HTTP client for one server: ``https://host:port``, ``http://host:port`` or ``unix:///path``.
 
-    A request is sent again, once, only if its kept connection turned out to be closed before anything of the reply arrived and
-    its method is idempotent. Every other failure is the caller's to judge by ``TransportError.sent``.
-    With ``http2`` requests share connections as streams: True wants HTTP/2 (by prior knowledge where there is no TLS), "auto" takes
-    it where the server offers it over TLS. WebSockets and upgrades go over HTTP/1.1 in any case.
-    ``read_idle_seconds`` bounds the silence of a streamed body; None trusts TCP keep-alive (about 70 s).
-    ``host`` is what the Host field says over HTTP/1.1, where that is not the server's address.
-    ``proxy`` is the URL of an HTTP or SOCKS5 proxy, through which requests go as HTTP/1.1.
-    ``egress`` is the policy for a server that a tenant has named; requests go as HTTP/1.1 then too.
+    An idempotent request is retried once if its pooled connection was closed before any response data arrived. Other
+    failures are left to the caller, who can check ``TransportError.sent``.
+
+    - ``http2``: True requires HTTP/2 (with prior knowledge if there is no TLS); "auto" uses it if the server offers it
+      over TLS. WebSockets and upgrades always use HTTP/1.1.
+    - ``read_idle_seconds``: the idle timeout of a streamed body. None relies on TCP keepalive (about 70 s).
+    - ``host``: overrides the Host header over HTTP/1.1.
+    - ``proxy``: the URL of an HTTP or SOCKS5 proxy. Requests then use HTTP/1.1.
+    - ``egress``: the egress policy for a server that a tenant has named. Requests then use HTTP/1.1 too.
     """
 
     def __init__(
@@ -210,7 +211,7 @@ class HttpClient:
 
 
 class _H1Reply:
-    """A reply on a lent HTTP/1.1 connection, which ``close`` gives back."""
+    """A response on a pooled HTTP/1.1 connection, which ``close`` returns to the pool."""
 
     def __init__(self, pool: Pool, connection: ClientConnection, head: ResponseHead) -> None:
         self._pool = pool

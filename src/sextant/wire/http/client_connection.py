@@ -1,4 +1,4 @@
-"""One HTTP/1.1 connection of a client: a request, its reply, the next request."""
+"""A client's HTTP/1.1 connection, which carries one request at a time."""
 
 import asyncio
 from collections.abc import Callable
@@ -12,7 +12,7 @@ from sextant.wire.limits import ClientLimits
 
 
 class BrokenConnectionError(Exception):
-    """The connection ended, or stopped making sense, before the reply was complete."""
+    """The connection closed or violated the protocol before the response was complete."""
 
 
 class ClientConnection(asyncio.Protocol):
@@ -52,7 +52,7 @@ class ClientConnection(asyncio.Protocol):
         return self._is_lost
 
     def send(self, method: str, head: bytes, body: bytes) -> None:
-        """Send a request; what the server is not ready to take follows at its pace, while the reply may already be read."""
+        """Send a request. The body is written with backpressure, and the response may be read meanwhile."""
         self._keep_alive = True
         self._is_at_end = False
         self.has_received = False
@@ -79,7 +79,7 @@ class ClientConnection(asyncio.Protocol):
         return b""
 
     def take_over(self) -> RawConnection:
-        """Leave HTTP after a 101."""
+        """Detach the raw connection after a 101 Switching Protocols."""
         return RawConnection(self._transport, self._outbound, self._parser.take_rest(), self.connection_lost)
 
     def close(self) -> None:

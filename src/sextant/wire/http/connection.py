@@ -1,4 +1,4 @@
-"""One HTTP/1.1 connection of a server: input, requests one after another, time limits, end."""
+"""A server's HTTP/1.1 connection: request parsing, pipelining, timeouts and shutdown."""
 
 import asyncio
 import math
@@ -24,7 +24,7 @@ REQUESTS_PER_TURN: Final = 16
 
 
 class Phase(Enum):
-    """What the connection's deadline is about."""
+    """The connection's state, which determines the timeout that applies."""
 
     IDLE = "idle"
     HEAD = "head"
@@ -43,10 +43,10 @@ LINGER: Final = Phase.LINGER
 
 
 class Connection(asyncio.Protocol):
-    """Parses, starts an ``Exchange`` per request, one at a time, and keeps the peer's limits.
+    """Parses requests, runs one ``Exchange`` at a time and enforces the connection's limits.
 
-    While a request is in flight later ones stay unparsed and, beyond ``read_ahead_bytes``, unread; until then the peer's
-    departure is still noticed, and cancels the handler.
+    Pipelined requests stay unparsed while one is in flight, and reading pauses beyond ``read_ahead_bytes``. Until then
+    a disconnect is still noticed and cancels the handler.
     """
 
     outbound: Outbound
@@ -69,9 +69,9 @@ class Connection(asyncio.Protocol):
         self._is_choked = False
         """Whether reading is paused."""
         self._looked_at_by = math.inf
-        """When the timer looks here next, at the latest."""
+        """The latest time of this connection's next timeout check."""
         self._opening: bytes | None = b"" if state.limits.http2 else None
-        """The first bytes, as long as they may turn out to be HTTP/2."""
+        """The first bytes received, kept while they could still be the HTTP/2 preface."""
 
     # asyncio.Protocol
 
@@ -121,7 +121,7 @@ class Connection(asyncio.Protocol):
         self.state.connections.discard(self)
 
     def _become_h2(self, transport: asyncio.Transport, opening: bytes) -> None:
-        """Hand the connection over, before anything of it was used."""
+        """Hand the still unused connection over to the HTTP/2 implementation."""
         connection = H2ServerConnection(self.state, self._release)
         transport.set_protocol(connection)
         connection.connection_made(transport)
@@ -144,7 +144,7 @@ class Connection(asyncio.Protocol):
         self.state.forget(self)
 
     def give_up_unless_made(self) -> None:
-        """Count the connection out again if it came to nothing."""
+        """Release the connection's slot in the limits if it was never established."""
         if self._transport is None and not self._is_lost:
             self._is_lost = True
             self._release()
@@ -212,7 +212,7 @@ class Connection(asyncio.Protocol):
     # requests
 
     def _begin_requests(self) -> None:
-        """Begin what has arrived, one request after another, until one is not answered at once."""
+        """Start the buffered requests in order, until one does not complete immediately."""
         if self._exchange is not None or self._phase is LINGER or self._is_lost:
             return
         parser = self._parser
@@ -256,7 +256,7 @@ class Connection(asyncio.Protocol):
             self._transport.pause_reading()
 
     def _discard_body(self) -> None:
-        """Read what is left of a body nobody wanted, within bounds, to keep the connection."""
+        """Discard the unread request body, up to a limit, so that the connection can be reused."""
         try:
             while self._discarded <= self.state.limits.discarded_body_bytes:
                 event = self._parser.next_event()
@@ -287,7 +287,7 @@ class Connection(asyncio.Protocol):
             self._transport.resume_reading()
 
     def _refuse(self, error: ProtocolError | BodyReadError) -> None:
-        """Answer broken input and close; nobody else is concerned."""
+        """Respond to malformed input with an error and close the connection."""
         if isinstance(error, ProtocolError):
             self.state.stats.protocol_errors += 1
         self.state.logger.debug("refused request from %s: %s", self.peer.address, error)
@@ -300,7 +300,10 @@ class Connection(asyncio.Protocol):
         self._finish(needs_linger=True)
 
     def _finish(self, *, needs_linger: bool) -> None:
-        """Close after what is queued. A peer still sending gets a moment to read the reply before a reset destroys it."""
+        """Close after flushing.
+
+        Linger if the peer is still sending, so that a TCP reset does not destroy the response.
+        """
         assert self._transport is not None
         self.outbound.flush()
         self._exchange = None

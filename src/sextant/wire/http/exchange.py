@@ -37,7 +37,7 @@ _OWN_FIELDS: Final = frozenset({"connection", "keep-alive", "transfer-encoding",
 
 
 class Carrier(Protocol):
-    """What an exchange needs of its connection."""
+    """The connection methods that an exchange needs."""
 
     state: ServerState
     outbound: Outbound
@@ -46,7 +46,7 @@ class Carrier(Protocol):
     def next_body_event(self) -> bytes | End | None: ...
 
     def await_body(self) -> None:
-        """Input is wanted: read on, and watch how slowly it comes."""
+        """Resume reading for the request body, and start its timeout."""
         ...
 
     def exchange_done(self) -> None: ...
@@ -110,7 +110,10 @@ class Exchange:
             self._input.set_exception(error)
 
     def lost(self) -> None:
-        """End what runs for a connection that is gone. A raw upgrade ends by itself, when it has read what had arrived."""
+        """Cancel the handler after the connection is lost.
+
+        A raw upgrade instead ends after reading its buffered data.
+        """
         if self._stream is not None:
             self._stream.lost()
         if self.task is not None and self.raw is None:
@@ -256,7 +259,7 @@ class Exchange:
             stream.close()
 
     def _begin(self, status: int, headers: list[tuple[str, str]]) -> tuple[bool, bool, int | None]:
-        """Queue the head of a reply whose length is not known; say whether a body follows, chunked, of which length."""
+        """Queue a streaming response's headers; return whether it has a body, whether it is chunked, and its length."""
         has_body = heads.may_have_body(self.request.method, status)
         has_length = any(name.lower() == "content-length" for name, _ in headers)
         is_chunked = not has_length and not self._head.is_http10
@@ -330,7 +333,7 @@ class Exchange:
         await raw.close()
 
     async def _switch(self, fields: list[tuple[str, str]]) -> RawConnection | None:
-        """Answer 101 and leave HTTP; without an upgrade to answer, refuse."""
+        """Send 101 and detach the raw connection. Sends an error if the request did not ask for an upgrade."""
         if not self._head.upgrade:
             await self._send(plain(400, "upgrade request required"))
             return None

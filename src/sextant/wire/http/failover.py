@@ -1,4 +1,4 @@
-"""One transport over several servers that serve the same."""
+"""A transport that fails over between equivalent servers."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -19,10 +19,10 @@ Pairs = Iterable[tuple[str, str]]
 
 
 class FailoverTransport:
-    """A ``messages.Transport`` over others, such as an ``HttpClient`` for each of several API servers.
+    """A ``messages.Transport`` that fails over between others, such as one ``HttpClient`` per API server.
 
-    The first that can be reached serves until it cannot be reached any more. What may have arrived at a server is never sent
-    to another: that is the caller's to judge, by ``TransportError.sent``.
+    The first reachable one is used until it becomes unreachable. A request that may have reached a server is never
+    resent; the caller decides, using ``TransportError.sent``.
     """
 
     def __init__(self, transports: Sequence[Transport]) -> None:
@@ -50,7 +50,7 @@ class FailoverTransport:
         return await self._ask(lambda server: server.upgrade(method, target, headers=headers))
 
     async def close(self) -> None:
-        """Close all of them."""
+        """Close all underlying transports."""
         await asyncio.gather(*(server.close() for server in self._transports))
 
     async def _ask(self, ask: Callable[[Transport], Awaitable[T]]) -> T:

@@ -1,8 +1,8 @@
-"""HTTP/1.1 without I/O: bytes in, events out, for both sides of a connection.
+"""Sans-I/O HTTP/1.1 parsers for servers and clients: bytes in, events out.
 
-Heads are parsed by httptools, one parser per message and never fed beyond the head's last byte; bodies are cut here.
-Events are pulled, so a caller that does not ask leaves the rest of the input unparsed: a pipelined request costs its bytes only.
-However the input is split, the events are the same, and what no strict peer would send is a ``ProtocolError``.
+Headers are parsed by httptools, with a new parser per message; bodies are decoded here. Events are pulled, so pipelined
+requests stay unparsed until they are needed. The events do not depend on how the input is split, and anything that a
+strict peer would not send raises ``ProtocolError``.
 """
 
 import re
@@ -74,7 +74,7 @@ class ResponseHead:
 
 
 class _Collector:
-    """Takes httptools' callbacks for one head and counts what they bring."""
+    """Collects httptools' callbacks for one message head and tracks its size."""
 
     __slots__ = ("_limits", "fields", "is_complete", "refusal", "target")
 
@@ -84,7 +84,7 @@ class _Collector:
         self.target = b""
         self.is_complete = False
         self.refusal: ProtocolError | None = None
-        """What a callback has raised: httptools tells only that one did."""
+        """The error raised in a callback, which httptools does not pass on."""
 
     def on_url(self, piece: bytes) -> None:
         self.target += piece
@@ -324,7 +324,7 @@ class RequestParser(_Parser):
             self._check_line(data)
 
     def _check_line(self, data: bytes) -> None:
-        """Refuse what httptools takes for other protocols' sake: RTSP, ICE, and more than one blank."""
+        """Reject request lines that httptools accepts only for other protocols: RTSP, ICE and repeated spaces."""
         end = data.find(b"\n") + 1
         assert self._line is not None
         self._line += data[:end] if end else data

@@ -61,7 +61,7 @@ class H2ClientConnection(H2Protocol):
         return self.core.open(self.core.sender.encoder.encode(fields), end=end, now=self.clock.monotonic())
 
     def done(self, stream: Stream) -> None:
-        """Say that nobody wants anything of ``stream`` any more."""
+        """Release a stream that the caller no longer needs."""
         if not stream.is_closed:
             stream.reset(ErrorCode.CANCEL)
         stream.release()
@@ -79,7 +79,7 @@ class H2ClientConnection(H2Protocol):
         await asyncio.shield(self._settled)
 
     def close(self) -> None:
-        """Say goodbye and close; streams that are open end, and whoever waits for them is told."""
+        """Send GOAWAY and close. Open streams end, and their waiters are notified."""
         if not self.is_lost:
             for stream in list(self.core.streams.values()):
                 stream.reset(ErrorCode.CANCEL)
@@ -169,7 +169,7 @@ class H2Reply:
         self._error: BrokenConnectionError | None = None
         self._waiter: asyncio.Future[None] | None = None
         self.is_unprocessed = False
-        """Whether the server has provably not acted on the request, once something was raised."""
+        """After an error, whether the server certainly did not process the request."""
 
     async def head(self) -> tuple[int, Headers]:
         while self._head is None:
@@ -218,7 +218,7 @@ class H2Reply:
         self._wake()
 
     def drained(self) -> None:
-        """The body was queued whole."""
+        """Do nothing: the request body was queued in full."""
 
     async def _wait(self) -> None:
         if self._error is not None:

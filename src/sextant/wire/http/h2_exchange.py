@@ -32,14 +32,14 @@ _OWN_FIELDS: Final = frozenset(
 
 
 class Carrier(Protocol):
-    """What an exchange needs of its connection."""
+    """The connection methods that an exchange needs."""
 
     state: ServerState
     peer: Peer
     waiting: "set[H2Exchange]"
 
     def await_body(self, exchange: "H2Exchange", until: float) -> None:
-        """Look at ``exchange`` by ``until``: it waits for input."""
+        """Schedule a timeout check by ``until`` for an exchange that is waiting for its body."""
         ...
 
 
@@ -168,7 +168,7 @@ class H2Exchange:
             self._input.set_result(None)
 
     def check(self, now: float) -> None:
-        """Give up on a body that does not arrive."""
+        """Fail the request if its body has timed out."""
         if now >= self.waits_until and self._failure is None:
             self._carrier.state.stats.timeouts += 1
             self._failure = BodyReadError("the request's body does not arrive in time", 408)
@@ -257,7 +257,7 @@ class H2Exchange:
             await asyncio.shield(self._drain)
 
     def _begin(self, status: int, headers: list[tuple[str, str]]) -> tuple[bool, int | None]:
-        """Send the head of a reply whose length is not known; say whether a body follows, and of which length."""
+        """Send a streaming response's headers; return whether it has a body, and its length."""
         fields, given = self._fields(status, headers)
         has_body = heads.may_have_body(self.request.method, status)
         if given is not None:
@@ -348,7 +348,7 @@ class H2BodyStream:
             self._stream.is_watched = True
 
     def lost(self) -> None:
-        """End the stream for its writer: all of it was handed on, or its peer is gone."""
+        """Notify the writer that the stream has ended, either fully sent or because the peer is gone."""
         if self._has_ended:
             return
         self._is_closed = True

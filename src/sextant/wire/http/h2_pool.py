@@ -1,4 +1,4 @@
-"""A client's HTTP/2 connections to one server: one, until its streams are used up."""
+"""A client's HTTP/2 connection pool. It opens another connection only when the stream limit is reached."""
 
 import asyncio
 import ssl
@@ -23,9 +23,9 @@ class SpeaksHttp1Error(Exception):
 
 
 class H2Pool:
-    """Finds a connection for the next request.
+    """Selects a connection for each request.
 
-    ``take`` returns without a pause where it can, and what it returns has room for one stream until the next pause.
+    ``take`` avoids suspending where it can. Its result has capacity for one stream until the caller next suspends.
     """
 
     def __init__(
@@ -43,7 +43,7 @@ class H2Pool:
         self._changed = Signal()
         self._dialling = asyncio.Lock()
         self._failures: list[TransportError] = []
-        """The last attempt's, if it failed: whoever waited for that attempt shares its end."""
+        """The error of the last connection attempt, shared with everyone who waited for it."""
         self._is_closed = False
         self._is_http1 = False
 
@@ -153,7 +153,7 @@ class H2Pool:
         self._changed.notify()
 
     def _heed(self, connection: H2ClientConnection) -> None:
-        """Ask less often for signs of life if the server minded."""
+        """Increase the keepalive interval if the server complained of too many pings."""
         goaway = connection.goaway
         every = self._h2_limits.keepalive_seconds
         if goaway and every and goaway.code == ErrorCode.ENHANCE_YOUR_CALM and goaway.debug == b"too_many_pings":

@@ -1,4 +1,4 @@
-"""An HTTP/2 connection on an asyncio transport: what both sides share."""
+"""The asyncio protocol for HTTP/2 connections, shared by client and server."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -26,18 +26,18 @@ from sextant.wire.limits import H2Limits
 
 SLICE_BYTES: Final = 256 * 1024
 HIGH_WATER: Final = 256 * 1024
-"""Handed to the transport beyond what the kernel takes: answers to PING wait behind this much."""
+"""The transport's write buffer limit, and so the most data that can delay a PING acknowledgement."""
 LOW_WATER: Final = 64 * 1024
 TURN_BYTES: Final = 1024 * 1024
 STALL_BYTES: Final = 1024
-"""A peer that takes less than this in the time of a stall is stalled, and so is a stream."""
+"""A peer or stream that accepts fewer bytes than this within the stall timeout is stalled."""
 ENDS_PER_TURN: Final = 16
-"""Streams whose users are told in one turn of the loop that the connection has ended: each may have a handler to cancel."""
+"""The number of streams notified of a lost connection per loop iteration, since each may cancel a handler."""
 KEEPALIVE_PING: Final = b"sextant?"
 
 
 class H2Protocol(asyncio.Protocol):
-    """Feeds the core, sends what it has to say once per turn of the loop, dispatches events to the sinks of streams."""
+    """Feeds input to the HTTP/2 state machine, dispatches its events, and flushes once per loop iteration."""
 
     is_dirty = False
 
@@ -52,9 +52,9 @@ class H2Protocol(asyncio.Protocol):
         self._traffic = traffic
         self._is_receiving = False
         self._is_behind = False
-        """Whether input waits for its next turn, and reading is paused."""
+        """Whether reading is paused because input is waiting for the next loop iteration."""
         self._ends: Sequence[StreamReset] = ()
-        """Ends of streams that their users have not been told of."""
+        """Stream resets not yet delivered to their sinks."""
         self._is_paused = False
         self._is_closing = False
         self._transport: asyncio.Transport
@@ -101,7 +101,7 @@ class H2Protocol(asyncio.Protocol):
             self.loop.call_soon(self._read_on)
 
     def _read_on(self) -> None:
-        """Go on with what was too much for one turn of the loop: others have had theirs."""
+        """Continue processing input that was deferred to this loop iteration."""
         self._is_behind = False
         if self.is_lost:
             return
@@ -110,7 +110,7 @@ class H2Protocol(asyncio.Protocol):
             self._transport.resume_reading()
 
     def _put_off_ends(self, events: list[Event]) -> list[Event]:
-        """Take out the ends of streams that ended with their connection: their users are told in the next turns of the loop."""
+        """Defer the resets caused by a closed connection, to deliver them over the next loop iterations."""
         ends = [event for event in events if type(event) is StreamReset]
         if ends:
             if not self._ends:
@@ -156,7 +156,7 @@ class H2Protocol(asyncio.Protocol):
     # output
 
     def flush(self) -> None:
-        """Hand on what the peer's windows and pace allow."""
+        """Write as much output as flow control and the transport's buffer allow."""
         self.is_dirty = False
         sender = self.core.sender
         turn = TURN_BYTES
@@ -175,11 +175,11 @@ class H2Protocol(asyncio.Protocol):
             self.finish()
 
     def answer(self) -> None:
-        """Send what the input has led to."""
+        """Flush the output produced by processing input."""
         self.flush()
 
     def schedule_flush(self) -> None:
-        """See to it that ``flush`` is called once, later in this turn of the loop."""
+        """Schedule a single ``flush`` for later in this loop iteration."""
         raise NotImplementedError
 
     def abort(self) -> None:
@@ -196,11 +196,11 @@ class H2Protocol(asyncio.Protocol):
                 stream.sink.drained()
 
     def finish(self) -> None:
-        """Close: the last frame has been handed on."""
+        """Close the connection once the last frame has been written."""
         self._close()
 
     def _close(self) -> None:
-        """Close after what was handed on."""
+        """Close the transport after its buffered output."""
         if not self._is_closing:
             self._is_closing = True
             self._transport.close()
@@ -208,7 +208,7 @@ class H2Protocol(asyncio.Protocol):
     # events
 
     def on_gone(self) -> None:
-        """The connection is lost, and every user of its streams has been told."""
+        """Hook: the connection is lost and all its streams have been notified."""
 
     def on_request(self, event: RequestReceived) -> None:
         raise NotImplementedError
@@ -231,16 +231,16 @@ class H2Protocol(asyncio.Protocol):
             event.stream.sink.was_reset(event.code, event.message, is_unprocessed=event.is_unprocessed)
 
     def on_refusal(self, event: StreamRefused) -> None:
-        """Nobody has begun anything for it."""
+        """Hook: a stream was refused before any handler started."""
 
     def on_settings(self, event: SettingsReceived) -> None:
-        """The peer's limits may have changed."""
+        """Hook: the peer's SETTINGS may have changed its limits."""
 
     def on_ping_ack(self, event: PingAcknowledged) -> None:
-        """Any input is a sign of life."""
+        """Hook: a PING was acknowledged. Any input already counts for keepalive."""
 
     def on_goaway(self, event: GoAwayReceived) -> None:
-        """The streams it concerns have been reset already."""
+        """Hook: GOAWAY was received, and the affected streams have already been reset."""
 
     def on_failure(self, event: ConnectionFailed) -> None:
         raise NotImplementedError
@@ -248,7 +248,7 @@ class H2Protocol(asyncio.Protocol):
     # time
 
     def check_health(self, now: float, stall_seconds: float) -> bool:
-        """Act on silence and stalls; False when the connection was given up."""
+        """Enforce the keepalive and stall timeouts. Returns False if the connection was closed."""
         if self._is_stalled(now, stall_seconds):
             self.on_stall()
             self.abort()
@@ -268,10 +268,10 @@ class H2Protocol(asyncio.Protocol):
         return True
 
     def on_stall(self) -> None:
-        """Count it."""
+        """Hook for counting this timeout in metrics."""
 
     def on_silence(self) -> None:
-        """Count it."""
+        """Hook for counting this timeout in metrics."""
 
     def _is_stalled(self, now: float, seconds: float) -> bool:
         """Whether the peer has taken next to nothing for ``seconds`` though there is something to take."""
@@ -285,7 +285,7 @@ class H2Protocol(asyncio.Protocol):
         return now - self._progress_at >= seconds
 
     def _reset_stalled(self, now: float, seconds: float) -> None:
-        """Reset streams whose peer gives them no window."""
+        """Reset streams that flow control has blocked for too long."""
         stalls = self._stalls
         for stream in list(self.core.streams.values()):
             if not stream.queued:
@@ -306,7 +306,7 @@ class H2Protocol(asyncio.Protocol):
 
 
 def _nothing() -> None:
-    """Nobody is left to wake."""
+    """The no-op wake-up callback of a closed connection."""
 
 
 _DISPATCH: Final[dict[type[Event], Callable[[H2Protocol, Any], None]]] = {

@@ -12,7 +12,7 @@ from sextant.wire.http.pool import Origin
 from sextant.wire.limits import ClientLimits
 
 ATTEMPTS = 4
-"""How often a request is sent that no server has acted on."""
+"""The maximum number of attempts for a request that no server has processed."""
 _OWN_FIELDS = frozenset(
     {"host", "content-length", "transfer-encoding", "connection", "keep-alive", "upgrade", "proxy-connection", "te"}
 )

@@ -1,4 +1,4 @@
-"""One HTTP/2 connection of a server: streams to handlers, time limits, orderly end."""
+"""A server's HTTP/2 connection: stream dispatch, timeouts and graceful shutdown."""
 
 import asyncio
 import math
@@ -18,7 +18,7 @@ from sextant.wire.http.sockets import keep_alive, peer_of
 from sextant.wire.http.state import ServerState
 
 DRAIN_SECONDS: Final = 1.0
-"""How long a peer may take to answer the PING that comes with the announcement of the end."""
+"""How long to wait for the acknowledgement of the PING sent with the first GOAWAY."""
 _TOO_LARGE: Final = encode_plain([(b":status", b"431"), (b"content-length", b"0")])
 
 
@@ -38,7 +38,7 @@ class H2ServerConnection(H2Protocol):
         self._ends_at = math.inf
         self._lingers_until = math.inf
         self._is_watched = False
-        """Whether the timer looks as often as open streams want."""
+        """Whether timeout checks run at the frequency that open streams need."""
         self.incomplete_bytes = 0
         self.most_incomplete_bytes = state.limits.h2.incomplete_message_bytes
         self.most_unsent_bytes = state.limits.h2.unsent_bytes
@@ -88,7 +88,7 @@ class H2ServerConnection(H2Protocol):
         self.state.mark_dirty(self)
 
     def drain(self) -> None:
-        """Announce the end; streams finish, and those that would not end by themselves are told to."""
+        """Begin a graceful shutdown. Open streams may finish, and long-lived ones are told to end."""
         if self.is_lost:
             return
         self.core.announce_end()
@@ -155,7 +155,7 @@ class H2ServerConnection(H2Protocol):
         self.state.wheel.schedule(self, until)
 
     def finish(self) -> None:
-        """Close. A peer that broke the rules, or may have just sent more to a server that ends, can read so before a reset destroys it."""
+        """Close, lingering if the peer may still be sending, so that a TCP reset does not destroy the GOAWAY."""
         transport = self._transport
         if (self.core.failure is None and not self.state.is_draining) or not transport.can_write_eof():
             self._close()

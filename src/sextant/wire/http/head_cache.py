@@ -1,4 +1,4 @@
-"""Requests that differ from the one before in their first line only: most of a connection's. No I/O."""
+"""A per-connection cache of parsed request headers, since most requests differ only in the request line."""
 
 import re
 from typing import Final, Self
@@ -14,10 +14,10 @@ _PLAIN_LINE: Final = re.compile(
 
 
 class KeptFields:
-    """The header section of a request without a body, as it was sent and as it was understood.
+    """The raw and the parsed header section of a bodiless request.
 
-    A section that comes again, byte by byte, behind a first line that leaves no room for doubt, means the same again. So does
-    a whole head: probes, scrapes and polls ask for one thing again and again.
+    It is reused when identical bytes follow an unambiguous request line. Probes, scrapes and polls often repeat the
+    request line as well.
     """
 
     __slots__ = ("_head", "_line", "_section", "headers", "keep_alive")
@@ -31,7 +31,7 @@ class KeptFields:
 
     @classmethod
     def of(cls, head: bytes, headers: Headers, *, keep_alive: bool) -> Self | None:
-        """Keep what ``head``, the whole of a request's, has said."""
+        """Return a cache entry for the complete request ``head``, or None if it cannot be cached."""
         line = _PLAIN_LINE.match(head)
         if line is None or len(head) > KEPT_BYTES:
             return None

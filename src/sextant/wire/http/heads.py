@@ -52,11 +52,11 @@ def status_line(status: int) -> bytes:
 
 
 known_lines: Final[dict[tuple[str, str], bytes]] = {}
-"""What ``application_line`` has encoded lately: most replies have the fields of others."""
+"""A cache of header lines recently encoded by ``application_line``."""
 
 
 def application_line(field: tuple[str, str]) -> bytes:
-    """Encode a field that means nothing to the connection as a line with its end."""
+    """Encode a header that does not affect the connection, including its CRLF."""
     line = encode_fields((field,))
     if len(line) <= _KNOWN_BYTES:
         if len(known_lines) >= _KNOWN_LINES:

@@ -1,7 +1,7 @@
-"""HPACK (RFC 7541) without I/O: header lists to blocks and back.
+"""Sans-I/O HPACK header compression (RFC 7541).
 
-A decoder and an encoder belong to one direction of one connection; every block must pass through in order, those of refused
-streams too, or the tables of the two ends part for ever. Nothing is remembered of a block but what the dynamic table says.
+A decoder or encoder serves one direction of one connection. Every block must pass through it in order, even those of
+refused streams, or the two dynamic tables diverge.
 """
 
 from collections import deque
@@ -35,7 +35,7 @@ class HpackError(Exception):
 
 
 class HeaderListTooLargeError(Exception):
-    """The block expands beyond what a connection may cost."""
+    """A header block decompresses to more than the connection's limit."""
 
 
 def huffman_decode(data: bytes) -> bytes:
@@ -151,7 +151,10 @@ class Decoder:
         self._last_fields: list[Field] | None = None
         self.is_truncated = False
         self.is_repeated = False
-        """Whether the last list is the one returned before, the same object: most requests of a client are alike."""
+        """Whether the last decoded list is the same object as the previous one.
+
+        Most of a client's requests are alike.
+        """
 
     @property
     def table_bytes(self) -> int:
@@ -178,7 +181,7 @@ class Decoder:
         return fields
 
     def _remember(self, block: bytes, fields: list[Field]) -> None:
-        """Keep a short block that left the table as it was: it means the same next time. Its list, when it comes twice."""
+        """Cache a short block that did not change the dynamic table; its list is cached once it repeats."""
         if not self._is_same_table or self.is_truncated or len(block) > _REMEMBERED_BLOCK_BYTES:
             self._last_block, self._last_fields = b"", None
         else:
@@ -320,7 +323,7 @@ def encode_plain(fields: Iterable[Field]) -> bytes:
 
 
 class Encoder:
-    """Header lists to blocks with a dynamic table. Secrets are never indexed; what changes each time only on request."""
+    """The HPACK encoder. Sensitive fields are never indexed, and frequently changing ones only on request."""
 
     __slots__ = (
         "_capacity",

@@ -1,4 +1,4 @@
-"""A transport that calls the handler: everything a client does over a socket, without one."""
+"""The in-process transport, which calls a handler directly instead of using a socket."""
 
 import asyncio
 import logging
@@ -49,7 +49,7 @@ class _Source(Protocol):
 
 
 class _Whole:
-    """A body that is there already."""
+    """A response body that is already complete."""
 
     def __init__(self, body: bytes) -> None:
         self._body = body
@@ -63,9 +63,9 @@ class _Whole:
 
 
 class _Pieces:
-    """A body that its iterator makes as it is read.
+    """A response body produced lazily by an iterator.
 
-    Each piece is made in a task of its own, so that a reader who gives up waiting can come back for it, as over a socket.
+    Each piece is produced in its own task, so a reader that times out can resume, as with a socket.
     """
 
     def __init__(self, body: AsyncIterator[bytes], logger: logging.Logger) -> None:

@@ -11,7 +11,7 @@ PIPE_BYTES = 256 * 1024
 
 
 class Signal:
-    """Wakes everyone who waits for a change."""
+    """A broadcast notification that wakes all current waiters."""
 
     def __init__(self) -> None:
         self._waiters: set[asyncio.Future[None]] = set()
@@ -103,7 +103,7 @@ class MemoryBodyStream:
         return data
 
     def end(self) -> None:
-        """End the stream for its writer: the reader has all of it, or is gone."""
+        """Notify the writer that the stream has ended, either fully read or because the reader is gone."""
         if self._has_ended:
             return
         self._is_closed = True

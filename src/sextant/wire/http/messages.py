@@ -1,4 +1,4 @@
-"""The seam between handlers and transports: what a handler receives and what it returns.
+"""The transport-independent HTTP types: requests, responses, streams and the client Transport interface.
 
 The same handler serves HTTP/1.1, HTTP/2 and the in-process transport; nothing here knows which.
 """
@@ -12,11 +12,11 @@ from sextant.wire.identity import TLSIdentity as TLSIdentity  # noqa: PLC0414 - 
 
 
 class Headers:
-    """An ordered multi-map of header fields; names compare without case, values are latin-1 text."""
+    """An ordered multi-map of header fields. Names are case-insensitive; values are latin-1 text."""
 
     __slots__ = ("_items",)
     _items: list[tuple[str, str]]
-    """Never changed in place: copies share it."""
+    """The fields. The list is never modified in place, because copies share it."""
 
     def __init__(self, items: "Headers | Iterable[tuple[str, str]] | Mapping[str, str]" = ()) -> None:
         if type(items) is Headers:
@@ -80,7 +80,7 @@ class RawStream(Protocol):
         ...
 
     async def write(self, data: bytes) -> None:
-        """Return when the data is handed on and the peer is not too far behind."""
+        """Write data, waiting while the send buffer is full."""
         ...
 
     async def close(self) -> None: ...
@@ -102,10 +102,10 @@ class WebSocket(Protocol):
 
 
 class BodyStream(Protocol):
-    """The body of a streaming reply, written without a task per stream.
+    """The body of a streaming response, written without a task per stream.
 
-    ``write`` never blocks: the bytes wait in a bounded buffer (``pending`` bytes). A peer that falls behind the listener's
-    limit is aborted and ``on_closed`` runs; a writer that wants back-pressure awaits ``drain``.
+    ``write`` never blocks; data waits in a bounded buffer of ``pending`` bytes. A client that falls behind by more than
+    the limit is aborted, and ``on_closed`` runs. Await ``drain`` for backpressure.
     """
 
     @property
@@ -123,7 +123,7 @@ class BodyStream(Protocol):
     async def drain(self) -> None: ...
 
     def close(self) -> None:
-        """End the body in order; buffered bytes are still delivered."""
+        """End the body gracefully. Buffered data is still delivered."""
         ...
 
     def abort(self) -> None:
@@ -255,7 +255,7 @@ class Request:
 
 
 class RequestBody:
-    """The pieces of a request's body, as they are asked for. Read by one task."""
+    """A request body that is read on demand, by a single task."""
 
     __slots__ = ("_is_reading", "_next_piece")
 
@@ -280,7 +280,7 @@ class RequestBody:
 
 
 class _NoBody:
-    """The pieces of no body: shared by all requests that have none."""
+    """The empty body, shared by all requests without one."""
 
     def __aiter__(self) -> AsyncIterator[bytes]:
         return self
@@ -342,7 +342,7 @@ class ClientStream(Protocol):
         ...
 
     async def close(self) -> None:
-        """Give the connection back if the body was read to its end, else drop it. Safe twice."""
+        """Return the connection to the pool if the body was fully read, otherwise close it. Idempotent."""
         ...
 
 
@@ -355,7 +355,7 @@ class TransportError(Exception):
 
 
 class Transport(Protocol):
-    """Where requests go: a server over the network, or a handler in the same process."""
+    """The client interface for sending requests, to a remote server or to an in-process handler."""
 
     async def request(
         self,
@@ -366,7 +366,7 @@ class Transport(Protocol):
         body: bytes = b"",
         timeout_seconds: float | None = None,
     ) -> ClientResponse:
-        """One exchange. ``target`` is the path with its query.
+        """Send a request and return the complete response. ``target`` is the path with its query.
 
         Raises:
             TransportError: no complete reply was received.

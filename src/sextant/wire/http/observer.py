@@ -1,4 +1,4 @@
-"""The one place that learns of every request served: access logs, metrics and traces are made from it."""
+"""The request observer hook, from which access logs, metrics and traces are produced."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -7,7 +7,7 @@ from sextant.wire.http.messages import Headers, Peer
 
 
 class Traffic:
-    """Bytes that connections have received and handed on, frames and all."""
+    """The bytes received and sent by connections, including framing."""
 
     def __init__(self) -> None:
         self.received = 0
@@ -16,9 +16,9 @@ class Traffic:
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """One request, when it is over. ``headers`` are the request's, with its traceparent.
+    """The record of a completed request. ``headers`` are the request's, including traceparent.
 
-    ``status`` is what HTTP said, 0 if the peer was gone before; ``grpc_status`` is None for what is not gRPC.
+    ``status`` is the HTTP status, or 0 if the client disconnected first. ``grpc_status`` is None for plain HTTP.
     """
 
     protocol: str

@@ -1,4 +1,4 @@
-"""Bytes on their way into a transport: joined when small, sliced when big, held while the peer is behind."""
+"""A connection's write buffer: coalesces small writes, slices large ones and applies backpressure."""
 
 import asyncio
 from collections import deque
@@ -9,7 +9,7 @@ SLICE_BYTES: Final = 256 * 1024
 HIGH_WATER: Final = 256 * 1024
 LOW_WATER: Final = 64 * 1024
 STALL_BYTES: Final = 1024
-"""A peer that takes less than this in the time of a stall is stalled."""
+"""A peer that accepts fewer bytes than this within the stall timeout is stalled."""
 TURN_BYTES: Final = 1024 * 1024
 """Written to one peer before other connections get their turn."""
 
@@ -17,10 +17,10 @@ Callback = Callable[[], None]
 
 
 class Outbound:
-    """The send side of one connection.
+    """The write buffer of one connection.
 
-    ``write`` only queues; ``flush`` hands on what the peer's pace allows, without ever joining a big body. Bytes wait here, not in
-    the transport, so an aborted connection frees them at once and ``pending`` says all that waits.
+    ``write`` only queues; ``flush`` writes as much as the peer accepts, without copying large bodies. Data waits here
+    rather than in the transport, so an abort frees it at once and ``pending`` is accurate.
     """
 
     __slots__ = (
@@ -51,9 +51,9 @@ class Outbound:
         self.queued = 0
         self.is_lost = False
         self.is_dirty = False
-        """Whether somebody has promised to call ``flush`` in this turn of the loop."""
+        """Whether a ``flush`` is scheduled for this loop iteration."""
         self.on_empty: Callback | None = None
-        """Called once, when the queue has been handed on and the peer is not behind."""
+        """Called once, when the queue is empty and the transport accepts more data."""
 
     @property
     def pending(self) -> int:
@@ -66,7 +66,7 @@ class Outbound:
 
     @property
     def is_behind(self) -> bool:
-        """Whether who writes more should wait: ``drain`` does."""
+        """Whether writers should wait for ``drain`` before writing more."""
         return self._is_paused or self.queued > SLICE_BYTES
 
     def write(self, data: bytes) -> None:
@@ -114,7 +114,7 @@ class Outbound:
         self._wake()
 
     async def drain(self) -> None:
-        """Return when the queue is handed on and the peer is not behind, or the connection is lost."""
+        """Wait until the queue is empty and the transport accepts more data, or the connection is lost."""
         self.flush()
         while not self.is_clear and not self.is_lost:
             if self._waiter is None:

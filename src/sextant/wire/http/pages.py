@@ -1,4 +1,4 @@
-"""The pages that every server has: health, readiness, metrics, and errors as plain text."""
+"""Standard server endpoints: health, readiness, metrics and plain-text errors."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
@@ -6,11 +6,11 @@ from sextant.foundation.exposition import process_lines
 from sextant.wire.http.messages import Request, Response
 
 Check = Callable[[], str | None]
-"""Returns None when all is well, else what is wrong."""
+"""A health check. It returns None if healthy, otherwise the reason."""
 
 
 def text_page(status: int, text: str) -> Response:
-    """Return text that no browser takes for anything else."""
+    """Return a plain-text response that browsers will not sniff as another content type."""
     headers = [("content-type", "text/plain; charset=utf-8"), ("x-content-type-options", "nosniff")]
     return Response(status, headers, text.encode())
 

@@ -1,4 +1,4 @@
-"""A client's connections to one server: newest idle one first, bounded in number."""
+"""A client's bounded HTTP/1.1 connection pool, which reuses the most recently idle connection first."""
 
 import asyncio
 import ssl
@@ -63,7 +63,7 @@ class Origin:
 
 
 async def dial(origin: Origin, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], P]) -> P:
-    """Connect to ``origin`` with a protocol that ``make`` makes; over TLS to nobody but whom ``tls`` names."""
+    """Connect to ``origin`` with the protocol built by ``make``. Over TLS, verify the identity that ``tls`` names."""
     loop = asyncio.get_running_loop()
     if origin.path:
         _, protocol = await loop.create_unix_connection(make, origin.path)
@@ -104,7 +104,7 @@ def check_server_uri(transport: asyncio.BaseTransport, tls: ClientTLS | None) ->
 
 
 class Pool:
-    """Lends connections. Every one that ``take`` or ``connect`` gives comes back by ``give_back`` or ends by itself."""
+    """A connection pool. A connection from ``take`` or ``connect`` is returned with ``give_back`` or closes itself."""
 
     def __init__(
         self, origin: Origin, tls: ClientTLS | None, limits: ClientLimits, clock: Clock, dialer: Dialer | None = None
@@ -153,7 +153,7 @@ class Pool:
         self._idle.append(connection)
 
     async def connect(self) -> ClientConnection:
-        """Make a connection outside the count, for an upgrade.
+        """Open a connection that does not count against the pool's limit, for an upgrade.
 
         Raises:
             TransportError: there is no server, or no agreement on TLS.

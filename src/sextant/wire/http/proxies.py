@@ -1,4 +1,4 @@
-"""The way to a server: straight, through a forward proxy, or through a CONNECT or SOCKS5 tunnel."""
+"""Proxy support: direct connections, forward proxies, and CONNECT or SOCKS5 tunnels."""
 
 import ssl
 from collections.abc import Callable, Mapping, Sequence
@@ -37,7 +37,11 @@ def proxy_for(origin: Origin, environment: Mapping[str, str]) -> str:
 
 
 def _covers(exception: str, origin: Origin) -> bool:
-    """Whether ``example.com`` (and below), ``.example.com`` (below only), ``10.0.0.0/8``, ``1.2.3.4:80`` or ``*`` names it."""
+    """Whether a NO_PROXY entry matches the origin.
+
+    The forms are ``example.com`` (with subdomains), ``.example.com`` (subdomains only), ``10.0.0.0/8``, ``1.2.3.4:80``
+    and ``*``.
+    """
     host = origin.host.lower()
     name, colon, port = exception.lower().rpartition(":")
     if colon and port.isdigit() and ":" not in name:
@@ -66,7 +70,7 @@ class Route:
 
     @property
     def is_absolute(self) -> bool:
-        """Whether requests name the server too, as the proxy passes them on by itself."""
+        """Whether requests use the absolute form of the target, as a forward proxy requires."""
         return self.proxy is not None and self.socks_login is None and not self.origin.is_tls
 
     @classmethod

@@ -9,9 +9,9 @@ READ_AHEAD_BYTES = 256 * 1024
 
 
 class RawConnection(asyncio.Protocol):
-    """A ``messages.RawStream`` over a transport whose HTTP days are over.
+    """A ``messages.RawStream`` over an upgraded connection.
 
-    The peer's half-close ends ``read`` only (not over TLS, which has none). A peer that does not read blocks ``write``.
+    The peer's half-close ends only ``read`` (TLS has no half-close). ``write`` blocks while the peer does not read.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""The HTTP server: a component over listeners, with one timer and an orderly stop."""
+"""The HTTP server component, with graceful shutdown."""
 
 import asyncio
 import logging
@@ -20,14 +20,14 @@ __all__ = ["HttpServer", "Stats", "TCPListener", "UnixListener"]
 
 
 class HttpServer:
-    """A component that calls ``handler`` for every request on its listeners, over HTTP/1.1 and HTTP/2.
+    """A component that calls ``handler`` for every HTTP/1.1 and HTTP/2 request on its listeners.
 
-    ``streams`` is asked first for what arrives over HTTP/2 and may take it without a task: gRPC does.
-    ``observer`` is told of every request when it is over.
-    ``guard`` keeps web pages away while the server listens on loopback only; None is for servers that authenticate.
+    ``streams`` is offered each HTTP/2 request first and may serve it without a task, as gRPC does. ``observer`` is
+    notified of every completed request. ``guard`` rejects requests from web pages while the server listens only on
+    loopback; pass None for a server that authenticates.
 
-    ``stop`` closes the listeners and idle connections, ends streams in order, cancels upgraded connections, waits for requests
-    in flight up to ``limits.drain_seconds`` and aborts the rest.
+    ``stop`` closes the listeners and idle connections, ends streams gracefully, cancels upgraded connections, waits up
+    to ``limits.drain_seconds`` for requests in flight, and aborts the rest.
     """
 
     def __init__(

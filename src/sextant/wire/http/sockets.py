@@ -1,4 +1,4 @@
-"""What both sides ask of the socket under a transport."""
+"""Socket helpers shared by client and server: TCP keepalive, peer addresses and ALPN."""
 
 import asyncio
 import socket
@@ -10,7 +10,7 @@ _ANSWERS = (("TCP_KEEPIDLE", 30), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 4))
 
 
 def keep_alive(transport: asyncio.BaseTransport) -> None:
-    """Let the kernel find TCP peers that vanished without a word: after 30 s of silence, 4 questions 10 s apart."""
+    """Enable TCP keepalive: after 30 s idle, 4 probes 10 s apart."""
     sock = transport.get_extra_info("socket")
     if sock is None or sock.family not in {socket.AF_INET, socket.AF_INET6}:
         return

@@ -1,4 +1,4 @@
-"""What the connections of one server share."""
+"""The state shared by the connections of one server."""
 
 import asyncio
 import logging
@@ -20,7 +20,7 @@ FLUSHES_PER_TURN: Final = 200
 """Connections written to before reads, timers and other tasks get their turn (about 3 ms)."""
 
 _LAST_SECONDS: Final = 1.0
-"""How long dropped connections may take to say they are gone; one turn of the loop is usual."""
+"""How long to wait for aborted connections to report that they are closed; usually one loop iteration."""
 
 
 @dataclass(slots=True)
@@ -36,14 +36,14 @@ class Stats:
     stalled: int = 0
     silent: int = 0
     paced: int = 0
-    """Times that TLS connections were left waiting in the backlog."""
+    """How often the TLS handshake rate limit left connections waiting in the backlog."""
     refused_streams: int = 0
     overrun_streams: int = 0
     handler_errors: int = 0
     h2_connections: int = 0
     h2_traffic: Traffic = field(default_factory=Traffic)
     abuses: dict[str, int] = field(default_factory=dict)
-    """HTTP/2 connections ended for what their peer did, by the name of the limit or error."""
+    """HTTP/2 connections closed for peer misbehavior, by the name of the limit or error."""
 
     def abuse(self, name: str) -> None:
         self.abuses[name] = self.abuses.get(name, 0) + 1
@@ -78,7 +78,7 @@ class Flushable(Protocol):
 
 
 class Admission:
-    """Counts connections, in all and per remote address."""
+    """Limits the number of connections, in total and per remote address."""
 
     def __init__(self, limits: Limits) -> None:
         self._most = limits.most_connections()
@@ -87,7 +87,7 @@ class Admission:
         self._per_peer: dict[str, int] = {}
 
     def admit(self, address: str) -> Callable[[], None] | None:
-        """Count a connection in and return how to count it out; None refuses it.
+        """Admit a connection and return its release function, or None if a limit is reached.
 
         ``address`` is the remote IP address, or empty for a peer that counts only towards the total.
         """
@@ -154,7 +154,7 @@ class ServerState:
             outbound.flush()
 
     def served(self, protocol: str, request: Request, status: int, since: float) -> None:
-        """Tell the observer that ``request`` is over."""
+        """Report a completed request to the observer."""
         if self.observer is not None:
             seconds = self.clock.monotonic() - since
             self.observe(

@@ -1,4 +1,4 @@
-"""The second level of handlers: callbacks on one HTTP/2 stream, without a task. gRPC is made of it."""
+"""The low-level handler interface: callbacks on an HTTP/2 stream, without a task. gRPC is built on it."""
 
 import asyncio
 from typing import Protocol
@@ -12,7 +12,7 @@ from sextant.wire.http.observer import Served
 
 
 class StreamSink(Protocol):
-    """What happens on one stream. Calls come from the connection's input: they must be quick and must not raise."""
+    """The callbacks of one stream. They run on the connection's read path, so they must be quick and must not raise."""
 
     def received(self, data: bytes, *, is_end: bool) -> None:
         """Part of the body. The receiver calls ``stream.consumed`` when it has room for more."""
@@ -23,29 +23,29 @@ class StreamSink(Protocol):
         ...
 
     def was_reset(self, code: int, message: str, *, is_unprocessed: bool) -> None:
-        """The stream has ended in disorder, or its connection has."""
+        """Called when the stream is reset or its connection is lost."""
         ...
 
     def drained(self) -> None:
-        """What was watched with ``stream.is_watched`` has come."""
+        """Called when the send buffer has drained, after ``stream.is_watched`` was set."""
         ...
 
     def going_away(self) -> None:
-        """The connection ends soon: finish."""
+        """Called when the connection is shutting down. The stream should finish."""
         ...
 
 
 class StreamHost(Protocol):
-    """What a stream's user may ask of the connection."""
+    """The connection services available to a stream handler."""
 
     peer: Peer
     loop: asyncio.AbstractEventLoop
     clock: Clock
     incomplete_bytes: int
-    """Of messages that have begun and not ended, on all streams of the connection."""
+    """The bytes of partially received messages, across all streams of the connection."""
     most_incomplete_bytes: int
     most_unsent_bytes: int
-    """Waiting for a peer who still sends, this is too much."""
+    """The limit on output buffered for a peer that keeps sending."""
 
     def own(self, task: asyncio.Task[None]) -> None:
         """Keep ``task`` until it ends; it is cancelled when the server stops."""
@@ -53,14 +53,14 @@ class StreamHost(Protocol):
 
     @property
     def is_observed(self) -> bool:
-        """Whether somebody wants to know what was served."""
+        """Whether the server has a request observer."""
         ...
 
     def observe(self, served: Served) -> None: ...
 
 
 class StreamHandler(Protocol):
-    """Takes requests over HTTP/2 as streams."""
+    """A handler that serves HTTP/2 requests as raw streams."""
 
     def open_stream(self, stream: Stream, head: RequestHead, host: StreamHost) -> StreamSink | None:
         """Take a stream and return its sink, or None to leave it to the ordinary handler.
@@ -70,5 +70,5 @@ class StreamHandler(Protocol):
         ...
 
     def refuse_head(self, stream: Stream, fields: list[Field]) -> bool:
-        """Answer a request whose header list is too large; False leaves that to the connection."""
+        """Respond to a request whose header list is too large. Return False to leave that to the connection."""
         ...

@@ -75,7 +75,7 @@ class H1BodyStream:
             self._callbacks.append(callback)
 
     def lost(self) -> None:
-        """End the stream because its connection has; for the connection."""
+        """Called by the connection when it is lost, to end the stream."""
         if self._has_ended:
             return
         self._is_closed = True

@@ -1,9 +1,8 @@
-"""Tasks that begin at once and are used again: a handler that does not wait costs no task of its own.
+"""A pool of reusable, eagerly started tasks, so that a handler that never suspends needs no new task.
 
-A task between two pieces of work waits for nothing. The first step of the next piece is made in its name, by the functions that
-asyncio documents for those who run a task's code themselves ("Extending", "Task lifetime support"), and in its context. Only work
-that waits then is handed to the task. So a handler runs in an ordinary task from its first line, with ``current_task``, timeouts
-and cancellation as anywhere, and may be over when ``run`` returns.
+A handler's first step runs synchronously as an idle pooled task, using asyncio's documented "Task lifetime support"
+functions. It is handed to that task only if it suspends. The handler therefore sees ``current_task``, timeouts and
+cancellation as usual, and may have finished when ``run`` returns.
 """
 
 import asyncio
@@ -14,7 +13,7 @@ from types import coroutine
 from typing import Any, Final
 
 SPARES: Final = 64
-"""Tasks that are kept between two pieces of work."""
+"""The maximum number of idle tasks kept in the pool."""
 
 _OVER: Final = object()
 
@@ -23,7 +22,7 @@ Work = Coroutine[Any, Any, None]
 
 @coroutine
 def _rest(steps: Generator[Any, Any, None], awaited: object) -> Generator[Any, Any, None]:
-    """Go on with work that has made its first steps elsewhere and waits for ``awaited``."""
+    """Resume a coroutine that was started elsewhere and is suspended on ``awaited``."""
     while True:
         try:
             yield awaited
@@ -42,7 +41,7 @@ async def _raise(error: BaseException) -> None:
 
 
 class _Worker:
-    """One task, and the future that it awaits while it has nothing to do: calling the callback it leaves here goes on with it."""
+    """A pooled task, and the future-like object that it awaits while idle. Calling its stored callback resumes it."""
 
     __slots__ = ("_asyncio_future_blocking", "_context", "_go_on", "_is_cancelled", "_pool", "task", "work")
 
@@ -57,7 +56,7 @@ class _Worker:
         self.task.add_done_callback(self._ended)
 
     def begin(self, work: Work) -> bool:
-        """Do ``work`` up to the first point where it waits, in the task's name, and say whether it does."""
+        """Run ``work`` as this task until it first suspends; return whether it did."""
         self.work = work
         steps = work.__await__()
         try:
@@ -72,7 +71,7 @@ class _Worker:
         return True
 
     def go_on(self) -> None:
-        """Let the task itself go on, now."""
+        """Resume the task immediately."""
         self._context.run(self._go_on, self)
         if self._is_cancelled and not self.task.done():  # in its first step: that reaches what it waits for
             self.task.cancel()
@@ -80,7 +79,7 @@ class _Worker:
 
     @property
     def is_as_new(self) -> bool:
-        """Whether no variable and no cancellation is left for the next work."""
+        """Whether the task is reusable: no context variable is changed and no cancellation is pending."""
         return self._context == self._pool.context and not self.task.cancelling()
 
     async def _live(self) -> None:
@@ -111,7 +110,7 @@ class _Worker:
         self._go_on = callback
 
     def result(self) -> None:
-        """Nothing: what there is to do is in ``work``."""
+        """Return nothing: the task finds its next coroutine in ``work``."""
 
     def cancel(self, msg: object = None) -> bool:
         del msg
@@ -124,22 +123,22 @@ class _Worker:
 
 
 class WorkerTasks:
-    """The tasks of one server. ``on_end`` is called when one is no longer busy."""
+    """The task pool of one server. ``on_end`` is called when a task finishes its work."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_end: Callable[[], None]) -> None:
         self.loop = loop
         self.context = copy_context()
-        """What every piece of work finds; nothing runs in it."""
+        """The template context that each handler starts with. No code runs in it."""
         self.busy: set[asyncio.Task[None]] = set()
-        """Those whose work is not over."""
+        """The tasks that are running a handler."""
         self._spares: list[_Worker] = []
         self._on_end = on_end
         self._is_closed = False
 
     def run(self, work: Work) -> asyncio.Task[None] | None:
-        """Begin ``work`` and return the task that goes on with it, or None if it is over.
+        """Start ``work``; return the task that continues it, or None if it has already finished.
 
-        From within a task, and when no task is spare, it begins in the loop's next turn.
+        If called from a task, or if no pooled task is idle, it starts in the next loop iteration.
         """
         if not self._spares or asyncio.current_task(self.loop) is not None:
             worker = _Worker(self, work)
@@ -160,7 +159,7 @@ class WorkerTasks:
         return task if waits and not task.done() else None
 
     def own(self, task: asyncio.Task[None]) -> None:
-        """Count a task that somebody else has made among the busy until it ends."""
+        """Track an externally created task as busy until it ends."""
         self.busy.add(task)
         task.add_done_callback(self.forget)
 
@@ -170,7 +169,7 @@ class WorkerTasks:
             self._on_end()
 
     def take_back(self, worker: _Worker) -> bool:
-        """Keep a worker that has done its work; False when it is not wanted."""
+        """Return a finished worker to the pool. Returns False if it should exit instead."""
         if worker.task in self.busy:
             self.forget(worker.task)
         if self._is_closed or len(self._spares) >= SPARES:
@@ -179,12 +178,12 @@ class WorkerTasks:
         return True
 
     def lose(self, worker: _Worker) -> None:
-        """Give no more work to a worker that is being cancelled."""
+        """Remove a cancelled worker from the pool."""
         if worker in self._spares:
             self._spares.remove(worker)
 
     async def close(self) -> None:
-        """End the tasks that have nothing to do; the others end with their work."""
+        """Stop the idle tasks. Busy ones stop when their work ends."""
         self._is_closed = True
         spares = [worker.task for worker in self._spares]
         for task in spares:

@@ -1,14 +1,14 @@
-"""One timer for many connections. No I/O, no clock: time is passed in."""
+"""A timer wheel shared by many connections. The caller passes the time."""
 
 import math
 from typing import Final, Protocol
 
 ENTRIES_PER_TURN: Final = 8
-"""Looked at before reads and other tasks get their turn: a thousand slow peers may have to go at once."""
+"""The maximum number of entries checked per loop iteration, since many slow peers may time out at once."""
 
 
 class Timed(Protocol):
-    """Something that has time limits. ``slot`` belongs to the wheel; None means not scheduled."""
+    """An object with timeouts. ``slot`` is managed by the wheel; None means not scheduled."""
 
     slot: int | None
 
@@ -18,9 +18,9 @@ class Timed(Protocol):
 
 
 class TimerWheel:
-    """Looks at each entry when its time has come, at most one resolution late.
+    """A timer wheel that checks each entry when it is due, at most one resolution late.
 
-    Moving a deadline later costs nothing: the entry is looked at in its old slot and says when to look again.
+    Postponing a deadline is free: the entry is checked in its old slot and returns its next check time.
     """
 
     def __init__(self, resolution: float) -> None:
@@ -29,7 +29,7 @@ class TimerWheel:
         self._last = -(2**62)
 
     def schedule(self, entry: Timed, when: float) -> None:
-        """See to it that ``entry`` is looked at by ``when``."""
+        """Ensure that ``entry`` is checked no later than ``when``."""
         if when == math.inf:
             return
         slot = max(math.ceil(when / self._resolution), self._last + 1)
@@ -46,7 +46,7 @@ class TimerWheel:
             entry.slot = None
 
     def advance(self, now: float, most: int = ENTRIES_PER_TURN) -> bool:
-        """Look at what is due at ``now``, up to ``most`` entries; return whether more is."""
+        """Check up to ``most`` entries that are due at ``now``; return whether more are due."""
         current = math.floor(now / self._resolution)
         self._last = max(self._last, current)
         for slot in sorted(slot for slot in self._slots if slot <= current):

@@ -48,7 +48,7 @@ class WebSocketStream:
         await self._raw.write(self._core.send(message))
 
     async def close(self, code: int = 1000, reason: str = "") -> None:
-        """Say close, wait a moment for the peer's, and end the connection. Safe twice."""
+        """Send a close frame, wait briefly for the peer's, and close the connection. Idempotent."""
         try:
             frame = self._core.close(code, reason)
             if frame:
@@ -61,7 +61,7 @@ class WebSocketStream:
             await self._raw.close()
 
     async def say_close(self, code: int, reason: str) -> None:
-        """Say close without waiting for an answer; for connections that end now."""
+        """Send a close frame without waiting for the peer's."""
         try:
             async with asyncio.timeout(GOODBYE_SECONDS):
                 frame = self._core.close(code, reason)

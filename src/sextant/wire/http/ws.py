@@ -99,7 +99,7 @@ class WebSocketCore:
 
     @property
     def is_closed(self) -> bool:
-        """Whether both sides have said close."""
+        """Whether both sides have sent a close frame."""
         return self._connection.state is ConnectionState.CLOSED
 
     def receive(self, data: bytes) -> tuple[list[bytes | str | Closed], bytes]:

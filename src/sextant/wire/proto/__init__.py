@@ -1,6 +1,6 @@
-"""Protocol Buffers from tables: messages are plain dictionaries, their fields and numbers are data.
+"""A table-driven Protocol Buffers codec whose messages are plain dictionaries.
 
-Promises: any bytes decode to a message or to ``ProtoError``, in time and memory linear in their length; unknown fields are
-skipped; what was encoded decodes to the same. Does not: generate code, keep unknown fields, know proto2.
-Upstream counterpart: google.protobuf, reduced to what services on the wire need.
+Any input decodes to a message or raises ``ProtoError``, in linear time and memory. Unknown fields are skipped, not
+preserved, and encoding round-trips. There is no code generation or proto2 support. Upstream counterpart: the subset of
+google.protobuf that network services need.
 """

@@ -27,7 +27,7 @@ class ProtoError(ValueError):
 
 
 class Kind(IntEnum):
-    """How a value is written."""
+    """A field's value type, which determines its encoding."""
 
     BYTES = 0
     STRING = 1
@@ -207,9 +207,9 @@ def encode_varint(number: int) -> bytes:
 
 
 _ONE_BYTE: Final = [bytes([number]) for number in range(0x80)]
-"""Numbers below 128 as they are written."""
+"""The one-byte varint encodings of 0 to 127."""
 _MORE: Final = [bytes([number | 0x80]) for number in range(0x80)]
-"""The same with the sign that more follows."""
+"""The same seven-bit values with the continuation bit set."""
 
 
 def decode_varint(data: bytes, at: int, end: int) -> tuple[int, int]:

@@ -1,7 +1,7 @@
-"""HTTP/2 (RFC 9113) without I/O: bytes in, events out, for both sides of a connection; time is passed in.
+"""Sans-I/O HTTP/2 (RFC 9113) for servers and clients: bytes and the time in, events out.
 
-``connection.Connection`` reads frames, ``sending.Sender`` orders what goes out, ``stream.Stream`` is what users hold.
-Promises: however the input is split the events are the same; nothing is sent beyond a window; every received byte is credited
-back exactly once; a peer's abuse ends its connection with the code that names it, and costs bounded memory until then.
-Does not: push, prioritise, upgrade from HTTP/1.1. Upstream counterpart: Go's x/net/http2.
+``connection.Connection`` reads frames, ``writer.Sender`` schedules output, and users hold a ``stream.Stream``. Events
+do not depend on how the input is split. Flow control windows are never exceeded, and every received byte is credited
+back exactly once. An abusive peer costs bounded memory and is disconnected with the matching error code. Server push,
+priorities and upgrade from HTTP/1.1 are not supported. Upstream counterpart: Go's x/net/http2.
 """

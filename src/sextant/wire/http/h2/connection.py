@@ -1,4 +1,4 @@
-"""The connection: frames in, events out, streams in between. The same class for both sides."""
+"""The HTTP/2 connection state machine, for both clients and servers."""
 
 from collections import deque
 from functools import lru_cache
@@ -50,12 +50,12 @@ _ENDED_KEPT: Final = 64
 _RESET_KEPT: Final = 1024
 _MOST_INTERIM: Final = 16
 _SMALL: Final = 256
-"""Data and windows in smaller pieces bring next to nothing forward."""
+"""DATA frames and window updates smaller than this count as making no progress."""
 
 
 @lru_cache(maxsize=64)
 def _opening(limits: H2Limits, *, is_client: bool) -> bytes:
-    """Return what a side sends first."""
+    """Return the connection preface of a client or a server."""
     values = {
         frames.INITIAL_WINDOW_SIZE: limits.stream_window,
         frames.MAX_HEADER_LIST_SIZE: limits.header_list_bytes,
@@ -108,7 +108,7 @@ class Connection(FrameReader):
         self.peer_concurrent_streams = 100 if is_client else 0
         self.goaway_received: int | None = None
         self.goaway_sent: int | None = None
-        """The last stream we said we would serve; ``LAST_ID`` while the end is only announced."""
+        """The last stream id in our GOAWAY; ``LAST_ID`` during the first phase of a graceful shutdown."""
         self.failure: ConnectionFailed | None = None
         self._decoder = hpack.Decoder(
             list_bytes=limits.header_list_bytes,
@@ -135,7 +135,7 @@ class Connection(FrameReader):
 
     @property
     def is_ending(self) -> bool:
-        """Whether new streams belong on another connection."""
+        """Whether the connection is shutting down, so that new streams must use another one."""
         return (
             self.failure is not None
             or self.goaway_received is not None
@@ -152,9 +152,9 @@ class Connection(FrameReader):
         return is_last and not self.streams
 
     def receive(self, data: bytes, now: float) -> list[Event]:
-        """Take input and return what it means; after a ``ConnectionFailed`` input is ignored.
+        """Process input and return its events. Input after a ``ConnectionFailed`` is ignored.
 
-        Much input is read in shares: while ``is_behind``, call again, with more input or none.
+        Large input is processed in batches: call again, with or without more data, while ``is_behind`` is true.
         """
         self._now = now
         events: list[Event] = []
@@ -182,14 +182,14 @@ class Connection(FrameReader):
         self.sender.put(frames.ping(payload))
 
     def announce_end(self) -> None:
-        """Ask the peer to open no more streams; those on their way are still served until ``settle_end``."""
+        """Begin a graceful shutdown with GOAWAY. Streams already in flight are accepted until ``settle_end``."""
         if self.goaway_sent is None and self.failure is None:
             self.goaway_sent = LAST_ID
             self.sender.put(frames.goaway(LAST_ID, ErrorCode.NO_ERROR))
             self.ping(DRAIN_PING)
 
     def settle_end(self, code: ErrorCode = ErrorCode.NO_ERROR, debug: bytes = b"") -> None:
-        """Serve no stream beyond those already open."""
+        """Send the final GOAWAY: only streams that are already open will be served."""
         if self.goaway_sent in {None, LAST_ID} and self.failure is None:
             self.goaway_sent = self._last_peer_id
             self.sender.put(frames.goaway(self._last_peer_id, code, debug))
@@ -205,7 +205,7 @@ class Connection(FrameReader):
         self._rest, self._position = b"", 0
 
     def lose(self, message: str, code: int = ErrorCode.CANCEL) -> list[Event]:
-        """End every stream because the connection has; return the events of it."""
+        """End all streams after the connection is lost; return the resulting events."""
         for stream in list(self.streams.values()):
             if not stream.is_closed:
                 self._close(stream)
@@ -274,7 +274,7 @@ class Connection(FrameReader):
         self._events.append(DataReceived(stream, data, is_end))
 
     def _stray_data(self, number: int, size: int, stream: Stream | None) -> None:
-        """Data that no stream wants still counts, and is given back."""
+        """Charge and immediately credit back the connection window for DATA that no stream wants."""
         self._check_not_idle(number)
         self.credit(size)
         was_reset = self._was_reset_here(number)
@@ -285,7 +285,7 @@ class Connection(FrameReader):
         raise StreamFailure(number, ErrorCode.STREAM_CLOSED, "data on a stream that has ended")
 
     def _on_block(self, flags: int, number: int, block: bytes) -> None:
-        """Decode always, for the table's sake; then see whom it is for."""
+        """Decode a header block, always, to keep the HPACK table in sync; then dispatch it to its stream."""
         try:
             fields = self._decoder.decode(block)
         except hpack.HpackError as error:
@@ -346,7 +346,7 @@ class Connection(FrameReader):
         )
 
     def _head_of(self, fields: list[hpack.Field]) -> RequestHead:
-        """Return the request that ``fields`` describe: what has been checked need not be again."""
+        """Return the validated request head for ``fields``, reusing the result for a repeated header list."""
         known = self._known_head
         if known is not None and known[0] is fields:
             return known[1]
@@ -526,7 +526,7 @@ class Connection(FrameReader):
     # streams
 
     def _answer(self, data: bytes) -> None:
-        """Send what the peer has provoked; only while reading, for it may raise."""
+        """Queue a control frame in response to the peer. Call it only while reading, since it may raise."""
         self.sender.answer(data)
         if self.sender.unsent_answers > self._limits.unsent_answers:
             raise ConnectionFailure(ErrorCode.ENHANCE_YOUR_CALM, "answers are not read", "unsent_answers")
@@ -544,7 +544,7 @@ class Connection(FrameReader):
             self._close(stream)
 
     def _stream_failed(self, failure: StreamFailure) -> None:
-        """Reset a stream for what the peer did to it."""
+        """Reset a stream after a stream error caused by the peer."""
         stream = self.streams.get(failure.stream_id)
         if not self.is_client:
             self._guard.reset(self._now)

@@ -1,4 +1,4 @@
-"""What a connection tells its owner of the bytes it received, in the order of the bytes."""
+"""The events that an HTTP/2 connection emits, in input order."""
 
 from dataclasses import dataclass
 
@@ -24,7 +24,7 @@ class RequestReceived:
 
 @dataclass(slots=True)
 class HeadTooLarge:
-    """A peer has opened a stream with more header fields than are kept; ``fields`` are the first of them."""
+    """A request's header list exceeded the limit. ``fields`` holds its first fields."""
 
     stream: Stream
     fields: list[Field]
@@ -41,7 +41,7 @@ class ResponseReceived:
 
 @dataclass(slots=True, init=False)
 class DataReceived:
-    """Part of a body. ``stream.consumed(len(data))`` gives the peer the room back."""
+    """Part of a body. Call ``stream.consumed(len(data))`` to replenish the flow control window."""
 
     stream: Stream
     data: bytes
@@ -63,9 +63,9 @@ class TrailersReceived:
 
 @dataclass(slots=True)
 class StreamReset:
-    """The stream has ended in disorder; nothing more can be sent or received on it.
+    """The stream was reset; nothing more can be sent or received on it.
 
-    ``is_unprocessed`` says that the peer has provably not acted on it.
+    ``is_unprocessed`` means that the peer certainly did not process it.
     """
 
     stream: Stream
@@ -77,7 +77,7 @@ class StreamReset:
 
 @dataclass(slots=True)
 class StreamRefused:
-    """A peer has opened a stream more than it may have, or while too much of what it asked for waits; it was told to try later."""
+    """A stream was refused (REFUSED_STREAM) because of the concurrency limit or too much unsent output."""
 
     stream_id: int
 

@@ -1,4 +1,4 @@
-"""What a header list must be (RFC 9113 section 8): checked on the way in, whoever sent it."""
+"""Validation of received HTTP/2 header lists (RFC 9113 section 8)."""
 
 import re
 from dataclasses import dataclass
@@ -57,7 +57,7 @@ def check_field(name: bytes, value: bytes) -> None:
 
 
 _SOUND: Final[set[Field]] = set()
-"""Fields that have passed the checks, as far as they are short: most come again and again."""
+"""A cache of short header fields that have passed validation, since most recur."""
 
 
 def _check_and_remember(field: Field) -> None:
@@ -106,10 +106,10 @@ _check_target_once: Final = lru_cache(maxsize=2048)(_check_target)
 
 
 def request_head(fields: list[Field]) -> RequestHead:
-    """Return the request that ``fields`` describe.
+    """Validate a request's header list and return its head.
 
     Raises:
-        MalformedError: they describe none.
+        MalformedError: it is not a valid request.
 
     """
     pseudo, others = _split(fields, _REQUEST_PSEUDO)

@@ -1,4 +1,4 @@
-"""Counts what honest peers do rarely. Token buckets over the time that is passed in."""
+"""HTTP/2 flood protection: token buckets for frames that well-behaved peers rarely send."""
 
 from typing import Final
 
@@ -7,7 +7,7 @@ from sextant.wire.limits import H2Limits
 
 IDLE_FRAMES_PER_ACT: Final = 4
 UPDATES_PER_USE: Final = 16
-"""A frame of data may be read, and its room given back, in pieces of a KiB."""
+"""The WINDOW_UPDATE frames allowed per frame sent, since a peer may consume it 1 KiB at a time."""
 _MOST_SAVED_UPDATES: Final = 2**17
 
 
@@ -38,7 +38,7 @@ class Bucket:
 
 
 class Guard:
-    """One connection's conduct. Every method counts one act and raises when it is one too many."""
+    """The flood limits of one connection. Each method counts one event and raises when its limit is exceeded."""
 
     __slots__ = (
         "_idle",
@@ -64,7 +64,7 @@ class Guard:
         self._uses_at_update = 0
 
     def reset(self, now: float) -> None:
-        """Count a young stream that the peer reset, or made us reset."""
+        """Count a rapid reset: a new stream that the peer reset or caused us to reset."""
         limits = self._limits
         if self._resets is None:
             self._resets = Bucket(limits.reset_burst, limits.resets_per_second, now)
@@ -72,7 +72,7 @@ class Guard:
             raise _calm("too many streams opened only to be reset", "rapid_reset")
 
     def idle_frame(self, now: float) -> None:
-        """Count a frame that brings nothing forward; ``progressed`` forgives."""
+        """Count a frame that makes no progress. ``progressed`` restores the allowance."""
         limits = self._limits
         if self._idle is None:
             self._idle = Bucket(limits.idle_frame_burst, limits.idle_frames_per_second, now)
@@ -80,7 +80,7 @@ class Guard:
             raise _calm("too many frames that bring nothing forward", "idle_frames")
 
     def progressed(self) -> None:
-        """Note a request, a reply or data: honest peers send a few idle frames around each."""
+        """Record a request, response or data, which allows a few more idle frames."""
         if self._idle is not None:
             self._idle.give(IDLE_FRAMES_PER_ACT)
 
@@ -92,7 +92,7 @@ class Guard:
             raise _calm("too many SETTINGS", "settings_flood")
 
     def window_update(self, now: float, uses: int, *, is_small: bool) -> None:
-        """Count a WINDOW_UPDATE; ``uses`` is how many frames we have sent that may call for some, but not for small ones."""
+        """Count a WINDOW_UPDATE. ``uses`` is the number of frames sent, which justify updates that are not small."""
         if uses != self._uses_at_update:
             earned = (uses - self._uses_at_update) * UPDATES_PER_USE
             self._updates = min(self._updates + earned, _MOST_SAVED_UPDATES)
@@ -103,7 +103,7 @@ class Guard:
             self.idle_frame(now)
 
     def ping(self, now: float, *, is_busy: bool, uses: int) -> None:
-        """Count a PING; one that follows something we sent is free, for it may measure that."""
+        """Count a PING. One that follows our own output is free, since it may be a bandwidth probe."""
         limits = self._limits
         least = limits.busy_ping_seconds if is_busy else limits.idle_ping_seconds
         if uses != self._uses_at_ping:

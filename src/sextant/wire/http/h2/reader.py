@@ -1,4 +1,4 @@
-"""Input to frames, and frames to header blocks: what does not depend on any stream's state."""
+"""The HTTP/2 frame reader: splits input into frames and assembles header blocks, independent of stream state."""
 
 from collections.abc import Callable
 from typing import Any, ClassVar, Final
@@ -24,15 +24,15 @@ from sextant.wire.http.h2.frames import (
 from sextant.wire.limits import H2Limits
 
 DEPENDS_ON_ITSELF: Final = 0x100
-"""A flag of ours: the HEADERS made their stream its own parent."""
+"""An internal flag: the HEADERS frame declares a priority dependency on its own stream."""
 SHARE: Final = 64
-"""Frames that one call of ``receive`` reads: the rest waits until others have had their turn."""
+"""The maximum number of frames processed per ``receive`` call, for fairness between connections."""
 REQUEST_SHARE: Final = 3
-"""How many more a request counts for: a handler may begin."""
+"""The extra frames that a request counts as against that maximum, since it may start a handler."""
 
 
 class FrameReader:
-    """Cuts frames, checks what comes first, and joins HEADERS with their CONTINUATIONs."""
+    """Splits input into frames, checks the preface, and joins HEADERS with their CONTINUATION frames."""
 
     readers: ClassVar[tuple[Callable[[Any, int, int, bytes], None], ...]]
     """What reads each type of frame, by its number."""
@@ -78,7 +78,7 @@ class FrameReader:
 
     @property
     def is_behind(self) -> bool:
-        """Whether input is left that the next ``receive`` reads, also without more of it."""
+        """Whether unprocessed input remains, so that ``receive`` should be called again."""
         return self._position > 0
 
     def _read_frames(self, data: bytes) -> None:

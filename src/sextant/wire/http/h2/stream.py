@@ -1,4 +1,4 @@
-"""One stream as its users hold it: sending, giving room back, ending."""
+"""An HTTP/2 stream: sending, flow control and reset."""
 
 from collections import deque
 from typing import Final, Protocol
@@ -28,13 +28,13 @@ _STATE_NAMES: Final = ("open", "half-closed (local)", "half-closed (remote)", "c
 
 JOINED_BYTES: Final = 4 * 1024
 _HEAD_BYTES: Final = FRAME_BYTES - 16
-"""Leaves room in the frame for updates of the table's size."""
+"""The largest header block sent in a single frame, leaving room for HPACK table size updates."""
 _END_OF_HEADERS: Final = 0x4
 _LAST_HEADERS: Final = 0x5
 
 
 def keep(pieces: deque[bytes], data: bytes) -> None:
-    """Queue part of a body for a slow reader. Small parts are joined: what waits costs hardly more memory than its window."""
+    """Buffer body data for a slow reader. Small pieces are joined, so memory use stays close to the window size."""
     if pieces and len(pieces[-1]) + len(data) <= JOINED_BYTES:
         pieces[-1] += data
     else:
@@ -42,36 +42,36 @@ def keep(pieces: deque[bytes], data: bytes) -> None:
 
 
 class _Nobody:
-    """The sink of a stream whose handler has ended, or never began: what still happens on it concerns nobody."""
+    """A sink that discards all events, for a stream without a handler."""
 
     def received(self, data: bytes, *, is_end: bool) -> None:
-        """Nobody reads it."""
+        """Discard the data."""
 
     def trailers_received(self, fields: list[tuple[bytes, bytes]]) -> None:
-        """Nobody reads them."""
+        """Discard the trailers."""
 
     def was_reset(self, code: int, message: str, *, is_unprocessed: bool) -> None:
-        """It was over anyway."""
+        """Do nothing: the stream has no handler."""
 
     def drained(self) -> None:
-        """Nobody waits."""
+        """Do nothing: the stream has no writer."""
 
     def going_away(self) -> None:
-        """It was over anyway."""
+        """Do nothing: the stream has no handler."""
 
 
 NOBODY: Final = _Nobody()
 
 
 class Owner(Protocol):
-    """A connection as its streams see it."""
+    """The connection methods that a stream needs."""
 
     sender: Sender
     is_client: bool
     half_window: int
 
     def credit(self, size: int) -> None:
-        """Give the peer room on the connection back."""
+        """Replenish the connection's flow control window by ``size`` bytes."""
         ...
 
     def ended_here(self, stream: "Stream") -> None: ...
@@ -82,10 +82,10 @@ class Owner(Protocol):
 
 
 class Stream(Outflow):
-    """Sending on a stream that has ended does nothing, so one dead peer cannot break a loop over many.
+    """An HTTP/2 stream. Sending on a closed stream does nothing, so one dead peer cannot break a broadcast loop.
 
-    ``sink`` belongs to the user. A user who sets ``is_watched`` finds the stream once in ``Sender.take_drained`` when at most
-    ``LOW_WATER`` bytes wait, or its end has been sent, or it was reset.
+    ``sink`` is set by the stream's user. After ``is_watched`` is set, ``Sender.take_drained`` returns the stream once:
+    when at most ``LOW_WATER`` bytes are buffered, its end has been sent, or it was reset.
     """
 
     __slots__ = (
@@ -107,12 +107,12 @@ class Stream(Outflow):
         self.state = OPEN
         self.recv_window = recv_window
         self.is_held = True
-        """Its user has not called ``release``."""
+        """True until the stream's user calls ``release``."""
         self.has_answered = False
         self.expected: int | None = None
         self.received = 0
         self.held_bytes = 0
-        """Received bytes whose room the peer has not got back."""
+        """Received bytes not yet credited back to the peer's flow control window."""
         self._unreturned = 0
         self.opened_at = now
 
@@ -144,7 +144,7 @@ class Stream(Outflow):
                 self._sent_end_stream()
 
     def send_data(self, data: bytes, *, end: bool = False) -> None:
-        """Send part of the body, now if everything has room for it, else at the peer's pace."""
+        """Send body data, buffering whatever flow control does not allow yet."""
         if not self.can_send:
             return
         size = len(data)
@@ -174,7 +174,7 @@ class Stream(Outflow):
             self._sent_end_stream()
 
     def respond(self, head: bytes, body: bytes, trailers: bytes) -> None:
-        """Send a whole reply: in one piece if everything has room for it."""
+        """Send a complete response, in a single write if flow control allows."""
         size = len(body)
         if not (self.can_send and self._fits(size) and len(head) < _HEAD_BYTES and len(trailers) < FRAME_BYTES):
             self.send_headers(head)
@@ -203,11 +203,11 @@ class Stream(Outflow):
         self._sent_end_stream()
 
     def reset(self, code: int = ErrorCode.CANCEL) -> None:
-        """End the stream at once; what waits is dropped."""
+        """Reset the stream, discarding buffered output."""
         self._owner.reset(self, code)
 
     def consumed(self, size: int) -> None:
-        """Give the peer room for ``size`` more bytes: the user has taken as many."""
+        """Replenish the flow control window after ``size`` bytes have been consumed."""
         size = min(size, self.held_bytes)
         if not size:
             return
@@ -221,7 +221,7 @@ class Stream(Outflow):
                 self._unreturned = 0
 
     def release(self) -> None:
-        """Say that the handler has ended: until then the stream counts as one of its peer's. Safe twice."""
+        """Report that the handler has ended, so the stream stops counting towards the concurrency limit. Idempotent."""
         if self.is_held:
             self.is_held = False
             self.sink = NOBODY  # stream and sink hold each other: without this, memory waits for the garbage collector

@@ -1,4 +1,4 @@
-"""What goes out and in which order: control frames first, then bodies, taking turns, within both windows."""
+"""The HTTP/2 write scheduler: control frames first, then bodies round-robin, within the flow control windows."""
 
 from collections import deque
 from collections.abc import Callable
@@ -13,13 +13,13 @@ LOW_WATER: Final = 64 * 1024
 QUANTUM: Final = 2 * FRAME_BYTES
 """Sent of one body before the next one gets its turn."""
 ROOM_BYTES: Final = 64 * 1024
-"""Waiting for the transport beyond this, bodies queue by stream."""
+"""The output buffered for the transport beyond which body data is queued per stream."""
 
 Chunk = bytes | memoryview
 
 
 def _nobody_listens() -> None:
-    """For a connection without a transport."""
+    """The no-op wake-up callback of a connection without a transport."""
 
 
 class Outflow:
@@ -45,12 +45,12 @@ class Outflow:
         self.queue: deque[bytes | memoryview] | None = None
         self.queued = 0
         self.sent = 0
-        """Bytes that left after waiting; tells whether a waiting stream moves."""
+        """Bytes sent from the queue, used to detect a stalled stream."""
         self.trailers: bytes | None = None
         self.is_ending = False
         """Nothing may be added: END_STREAM is queued or sent, or the stream was reset."""
         self.is_ready = False
-        """It has a place in the sender's ring."""
+        """Whether the stream is in the sender's round-robin queue."""
         self.is_watched = False
 
     def finish_queue(self) -> None:
@@ -90,12 +90,12 @@ class Sender:
         self.waiting = 0
         """Bytes of bodies that wait for their turn or their windows."""
         self.uses = 0
-        """Header lists and frames of data sent: what a peer may answer with PINGs and WINDOW_UPDATEs."""
+        """The number of HEADERS and DATA frames sent, which entitles the peer to PINGs and WINDOW_UPDATEs."""
         self.wake: Callable[[], None] = _nobody_listens
 
     @property
     def is_roomy(self) -> bool:
-        """Whether a body may pass by the queues: nobody is waiting for a turn."""
+        """Whether body data may bypass the queues because no stream is waiting."""
         return self._out_bytes < ROOM_BYTES and not self._ring
 
     @property
@@ -104,7 +104,7 @@ class Sender:
 
     @property
     def queued(self) -> int:
-        """Bytes that wait here, bodies that have no window left out."""
+        """The buffered bytes, excluding body data that is blocked by flow control."""
         return self._out_bytes + sum(stream.queued for stream in self._ring or ())
 
     def put(self, data: bytes) -> None:
@@ -115,7 +115,7 @@ class Sender:
         self.wake()
 
     def answer(self, data: bytes) -> None:
-        """Send a frame that the peer has provoked; counted until the transport takes it."""
+        """Queue a control frame in response to the peer. It counts against a limit until the transport takes it."""
         self._out.append(data)
         self._out_bytes += len(data)
         self.unsent_answers += 1
@@ -126,7 +126,7 @@ class Sender:
         self.put(frames.headers(stream_id, self.encoder.take_updates() + block, end=end))
 
     def ready(self, stream: Outflow) -> None:
-        """Give ``stream`` turns: it has data and may have window."""
+        """Add a stream with queued data to the round-robin queue."""
         if stream.is_ready or not stream.queued or stream.send_window <= 0:
             return
         stream.is_ready = True
@@ -164,7 +164,7 @@ class Sender:
         return bool(self._ring)
 
     def clear(self) -> None:
-        """Drop everything: nobody will take it."""
+        """Discard all queued output."""
         self._out, self._out_bytes, self._ring = [], 0, None
 
     def _cut(self, stream: Outflow, chunks: list[Chunk]) -> int:
