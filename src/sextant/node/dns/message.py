@@ -14,7 +14,6 @@ MAX_LABEL = 63
 PLAIN_UDP_SIZE = 512
 MAX_UDP_SIZE = 1232
 _HEADER = struct.Struct("!6H")
-_RECORD = struct.Struct("!HHIH")
 _POINTER_TO_QUESTION = b"\xc0\x0c"
 
 
@@ -125,51 +124,19 @@ def parse_answers(reply: bytes) -> list[Record]:
         DNSFormatError: it is cut short, or its names go round.
 
     """
-    if len(reply) < _HEADER.size:
-        raise DNSFormatError(f"message of {len(reply)} bytes is shorter than a header")
-    _, _, questions, answers, _, _ = _HEADER.unpack_from(reply)
-    offset = _HEADER.size
-    for _ in range(questions):
-        offset = _read_packed_name(reply, offset)[1] + 4
-    records = []
-    for _ in range(answers):
-        name, offset = _read_packed_name(reply, offset)
-        if offset + _RECORD.size > len(reply):
-            raise DNSFormatError("a record is cut short")
-        kind, _, ttl, size = _RECORD.unpack_from(reply, offset)
-        offset += _RECORD.size
-        data = reply[offset : offset + size]
-        if len(data) < size:
-            raise DNSFormatError("a record is cut short")
-        if kind == CNAME:
-            data = encode_name(_read_packed_name(reply, offset)[0])
-        if kind in (A, AAAA, CNAME):
-            records.append(Record(name, kind, data, ttl))
-        offset += size
-    return records
+    import dns.exception  # noqa: PLC0415 - slow to load, and only ExternalName services need it
+    import dns.message  # noqa: PLC0415
 
-
-def _read_packed_name(data: bytes, offset: int) -> tuple[str, int]:
-    """A name that may go on elsewhere in the message, and where it ends here."""
-    labels: list[str] = []
-    end = total = 0
-    while offset < len(data) and data[offset]:
-        length = data[offset]
-        if length & 0xC0 == 0xC0:
-            target = int.from_bytes(data[offset : offset + 2], "big") & 0x3FFF
-            end = end or offset + 2
-            if target >= offset:
-                raise DNSFormatError("a name refers to what comes after it")
-            offset = target
-            continue
-        total += length + 1
-        if length > MAX_LABEL or total > MAX_NAME:
-            raise DNSFormatError("a name has a bad label")
-        labels.append(data[offset + 1 : offset + 1 + length].decode("latin-1"))
-        offset += length + 1
-    if offset >= len(data):
-        raise DNSFormatError("a name is cut short")
-    return ".".join(labels).lower(), end or offset + 1
+    try:
+        response = dns.message.from_wire(reply, one_rr_per_rrset=True, ignore_trailing=True)
+    except dns.exception.DNSException as error:
+        raise DNSFormatError(str(error)) from error
+    return [
+        Record(decode_name(rrset.name.to_digestable()), int(rrset.rdtype), rdata.to_digestable(), rrset.ttl)
+        for rrset in response.answer
+        if rrset.rdtype in (A, AAAA, CNAME)
+        for rdata in rrset
+    ]
 
 
 def _edns_size(data: bytes, offset: int) -> int | None:

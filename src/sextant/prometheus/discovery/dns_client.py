@@ -1,21 +1,18 @@
 """Asks DNS servers as the system's settings say: by datagrams, and by a stream where the answer is too long for one."""
 
 import asyncio
-import contextlib
-import secrets
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, cast
+from typing import Final
 
 from sextant.prometheus.discovery.dns_messages import (
     NO_SUCH_NAME,
     OK,
     Answer,
-    MessageError,
     Record,
-    parse_answer,
-    question,
+    answer_of,
+    make_query,
 )
 
 SETTINGS_FILE: Final = Path("/etc/resolv.conf")
@@ -89,12 +86,14 @@ async def resolve(name: str, type_: str, settings: ResolverSettings) -> tuple[Re
 
 
 async def _ask_any(name: str, type_: str, settings: ResolverSettings) -> Answer:
+    from dns.exception import DNSException  # noqa: PLC0415
+
     problems = []
     for server in settings.servers:
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
                 answer = await _ask(name, type_, server, settings.port)
-        except (OSError, MessageError, asyncio.IncompleteReadError) as error:
+        except (OSError, ValueError, EOFError, DNSException) as error:
             problems.append(f"{server}: {str(error) or type(error).__name__}")
             continue
         if answer.code in (OK, NO_SUCH_NAME):
@@ -104,49 +103,15 @@ async def _ask_any(name: str, type_: str, settings: ResolverSettings) -> Answer:
 
 
 async def _ask(name: str, type_: str, server: str, port: int) -> Answer:
-    number = secrets.randbelow(1 << 16)
-    message = question(number, name, type_)
-    _, protocol = await asyncio.get_running_loop().create_datagram_endpoint(_Datagrams, remote_addr=(server, port))
-    with contextlib.closing(protocol):
-        protocol.send(message)
-        while True:
-            data = await protocol.received.get()
-            if isinstance(data, Exception):
-                raise data
-            try:
-                answer = parse_answer(data, number)
-            except MessageError:
-                continue  # somebody else's answer, or a forged one: the right one may still come
-            break
-    return await _ask_by_stream(message, number, server, port) if answer.is_truncated else answer
+    from dns.asyncquery import udp_with_fallback  # noqa: PLC0415 - slow to load, and few configurations use DNS
 
-
-async def _ask_by_stream(message: bytes, number: int, server: str, port: int) -> Answer:
-    reader, writer = await asyncio.open_connection(server, port)
-    try:
-        writer.write(len(message).to_bytes(2, "big") + message)
-        size = int.from_bytes(await reader.readexactly(2), "big")
-        return parse_answer(await reader.readexactly(size), number)
-    finally:
-        writer.close()
-
-
-class _Datagrams(asyncio.DatagramProtocol):
-    def __init__(self) -> None:
-        self.received: asyncio.Queue[bytes | Exception] = asyncio.Queue()
-        self._transport: asyncio.DatagramTransport
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast("asyncio.DatagramTransport", transport)  # uvloop's is not registered as one
-
-    def datagram_received(self, data: bytes, addr: object) -> None:  # noqa: ARG002 - the socket is connected
-        self.received.put_nowait(data)
-
-    def error_received(self, exc: Exception) -> None:
-        self.received.put_nowait(exc)
-
-    def send(self, data: bytes) -> None:
-        self._transport.sendto(data)
-
-    def close(self) -> None:
-        self._transport.close()
+    response, _ = await udp_with_fallback(
+        make_query(name, type_),
+        server,
+        port=port,
+        one_rr_per_rrset=True,
+        ignore_trailing=True,
+        ignore_unexpected=True,  # after a stray or forged datagram, the right one may still come
+        ignore_errors=True,
+    )
+    return answer_of(response)
