@@ -457,6 +457,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.wire.http.repeats": "sextant.wire.http.head_cache",
     "sextant.wire.http.seam": "sextant.wire.http.stream_handlers",
     "sextant.cli.kubectl.manifests": "sextant.cluster.manifests",
+    "sextant.metrics.remote.otlp.values": "sextant.prometheus.otlptranslator.values",
 }
 """Old module path to new path, or to several if the module was split or removed.
 
@@ -474,7 +475,12 @@ RENAMED: dict[str, str] = {
     "sextant.metrics.promql.syntax.text:parse_duration": "sextant.prometheus.model.durations:parse_duration",
     "sextant.metrics.promql.syntax.text:quote": "sextant.foundation.go.quoting:quote",
     "sextant.metrics.promtool.tsdb_format:shown_float": "sextant.foundation.go.floats:format_general",
-    "sextant.metrics.remote.otlp.values:plain_number": "sextant.foundation.go.floats:format_float",
+    "sextant.metrics.remote.otlp.exemplars:MOST_CHARACTERS": "sextant.prometheus.otlptranslator.points:MAX_EXEMPLAR_CHARACTERS",
+    "sextant.metrics.remote.otlp.exemplars:NANOSECONDS": "sextant.prometheus.otlptranslator.points:NANOSECONDS",
+    "sextant.metrics.remote.otlp.histograms:NO_VALUE": "sextant.prometheus.otlptranslator.points:NO_VALUE",
+    "sextant.metrics.remote.otlp.histograms:SCHEMAS": "sextant.prometheus.otlptranslator.points:SCHEMAS",
+    "sextant.metrics.remote.otlp.histograms:ZERO_THRESHOLD": "sextant.prometheus.otlptranslator.points:ZERO_THRESHOLD",
+    "sextant.prometheus.otlptranslator.values:plain_number": "sextant.foundation.go.floats:format_float",
     "sextant.node.cleanup.sweep:Housekeeper": "Sweeper",
     "sextant.node.machine.heartbeat:NodeStatusKeeper": "NodeHeartbeat",
     "sextant.runtime.pods.sandboxes:Keeper": "SandboxContainers",
@@ -487,6 +493,13 @@ RENAMED: dict[str, str] = {
     "sextant.cli.commands.up:join_running": "sextant.cluster.supervision.startup:join_running",
     "sextant.cli.commands.up:run_in_foreground": "sextant.cluster.supervision.startup:supervise",
     "sextant.cli.commands.up:cluster_parts": "sextant.cluster.supervision.startup:parts_of",
+    "sextant.telemetry.exporters.prometheus.naming:IDENTIFYING": "sextant.prometheus.otlptranslator.resources:IDENTIFYING",
+    "sextant.telemetry.exporters.prometheus.naming:SERVICE_INSTANCE": "sextant.prometheus.otlptranslator.resources:SERVICE_INSTANCE",
+    "sextant.telemetry.exporters.prometheus.naming:SERVICE_NAME": "sextant.prometheus.otlptranslator.resources:SERVICE_NAME",
+    "sextant.telemetry.exporters.prometheus.naming:SERVICE_NAMESPACE": "sextant.prometheus.otlptranslator.resources:SERVICE_NAMESPACE",
+    "sextant.telemetry.exporters.prometheus.naming:identifying_labels": "sextant.prometheus.otlptranslator.resources:identifying_labels",
+    "sextant.telemetry.exporters.prometheus.naming:kind_of": "sextant.prometheus.otlptranslator.points:kind_of",
+    "sextant.telemetry.exporters.prometheusremotewrite.histograms:CUSTOM_BUCKETS": "sextant.prometheus.model.histogram:CUSTOM_BUCKETS",
     "sextant.telemetry.extensions.basicauth.extension:MOST_KNOWN": "sextant.wire.http.passwords:MAX_CACHED",
     "sextant.wire.grpc.protofields:varint": "sextant.wire.proto.codec:encode_varint",
 }

@@ -7,10 +7,10 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
+from sextant.prometheus.prompb import V1, V2
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.errors import PermanentError, RefusedError
-from sextant.telemetry.exporters.prometheusremotewrite import encoding
 from sextant.telemetry.net.compression import decompress
 from sextant.testing.http_stub import answering
 from sextant.testing.telemetry_data import configured, exporter, payload
@@ -32,7 +32,7 @@ async def written(metrics: list[dict[str, Any]], config: str = PLAIN, resource: 
         finally:
             await stage.stop()
         is_second = "v2" in config
-        kind = encoding._V2["Request"] if is_second else encoding._V1["WriteRequest"]
+        kind = V2["Request"] if is_second else V1["WriteRequest"]
         for request in server.requests:
             assert request.headers.get("content-encoding") == "snappy"
             version = request.headers.get("x-prometheus-remote-write-version")

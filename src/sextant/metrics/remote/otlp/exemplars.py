@@ -1,16 +1,16 @@
 """Conversion of OTLP exemplars to Prometheus exemplars."""
 
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Any
 
-from sextant.metrics.remote.otlp.values import texts
 from sextant.prometheus.model.batch import Exemplar
 from sextant.prometheus.model.labels import labels_of
-
-MOST_CHARACTERS: Final = 128
-"""Maximum total length of an exemplar's label names and values. Beyond it, only the trace labels are kept."""
-NANOSECONDS: Final = 1_000_000
-"""Nanoseconds per millisecond."""
+from sextant.prometheus.otlptranslator.points import (
+    NANOSECONDS,
+    exemplar_labels,
+    value_of,
+)
+from sextant.prometheus.otlptranslator.values import texts
 
 
 def exemplars_of(messages: Iterable[Any]) -> list[Exemplar]:
@@ -19,13 +19,8 @@ def exemplars_of(messages: Iterable[Any]) -> list[Exemplar]:
 
 
 def _exemplar(message: Any) -> Exemplar:
-    trace = {"trace_id": message.trace_id.hex(), "span_id": message.span_id.hex()}
-    trace = {name: value for name, value in trace.items() if value.strip("0")}
-    labels = {**texts(message.filtered_attributes), **trace}
-    if sum(len(name) + len(value) for name, value in labels.items()) > MOST_CHARACTERS:
-        labels = trace
-    value = message.as_int if message.WhichOneof("value") == "as_int" else message.as_double
-    return Exemplar(labels_of(labels), float(value), message.time_unix_nano // NANOSECONDS)
+    labels = labels_of(exemplar_labels(message, texts(message.filtered_attributes)))
+    return Exemplar(labels, value_of(message), message.time_unix_nano // NANOSECONDS)
 
 
 def in_order(exemplars: Iterable[Exemplar]) -> tuple[Exemplar, ...]:

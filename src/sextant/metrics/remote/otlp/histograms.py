@@ -1,14 +1,14 @@
 """Conversion of OTLP histograms to native histograms."""
 
-from typing import Any, Final
+from typing import Any
 
 from sextant.metrics.model.samples import STALE
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
-
-NO_VALUE: Final = 1
-"""The data point flag for "no recorded value"."""
-ZERO_THRESHOLD: Final = 1e-128
-SCHEMAS: Final = range(-4, 9)
+from sextant.prometheus.otlptranslator.points import (
+    NO_VALUE,
+    ZERO_THRESHOLD,
+    native_schema,
+)
 
 
 def exponential(point: Any) -> Histogram | float:
@@ -20,11 +20,7 @@ def exponential(point: Any) -> Histogram | float:
     """
     if point.flags & NO_VALUE:
         return STALE
-    if point.scale < SCHEMAS.start:
-        raise ValueError(
-            f"cannot convert exponential to native histogram. Scale must be >= {SCHEMAS.start}, was {point.scale}"
-        )
-    schema = min(point.scale, SCHEMAS.stop - 1)
+    schema = native_schema(point.scale)
     shift = point.scale - schema
     return Histogram(
         schema=schema,

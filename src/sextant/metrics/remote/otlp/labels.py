@@ -5,11 +5,17 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from sextant.metrics.config.sections import Otlp
-from sextant.metrics.remote.otlp.values import text_of, texts
 from sextant.prometheus.model.labels import NAME, Labels, labels_of
 from sextant.prometheus.otlptranslator.names import Translation
+from sextant.prometheus.otlptranslator.resources import (
+    SERVICE_INSTANCE,
+    SERVICE_NAME,
+    SERVICE_NAMESPACE,
+    identifying_labels,
+)
+from sextant.prometheus.otlptranslator.values import text_of, texts
 
-IDENTITY: Final = ("service.namespace", "service.name", "service.instance.id")
+IDENTITY: Final = (SERVICE_NAMESPACE, SERVICE_NAME, SERVICE_INSTANCE)
 
 
 @dataclass(slots=True)
@@ -52,15 +58,13 @@ class LabelMaker:
 
     def resource(self, message: Any) -> Resource:
         attributes = texts(message.attributes)
-        namespace, name, instance = map(attributes.get, IDENTITY)
-        job = "" if name is None else name if namespace is None else f"{namespace}/{name}"
         settings = self._settings
         if settings.promote_all_resource_attributes:
             wanted = [key for key in attributes if key not in settings.ignore_resource_attributes]
         else:
             wanted = [key for key in attributes if key in settings.promote_resource_attributes]
         promoted = {self.name(key): attributes[key] for key in wanted}
-        return Resource(attributes, {"job": job, "instance": instance or ""}, promoted)
+        return Resource(attributes, {"job": "", "instance": ""} | identifying_labels(attributes), promoted)
 
     def scope(self, message: Any, schema_url: str) -> Mapping[str, str]:
         if not self._settings.promote_scope_metadata or not message.name:

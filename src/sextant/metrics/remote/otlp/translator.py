@@ -1,30 +1,35 @@
 """Metrics of OpenTelemetry as samples. Pure."""
 
-import math
-from bisect import bisect_right
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality
-
-from sextant.foundation.go.floats import format_float
 from sextant.metrics.config.sections import Otlp
 from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Sample
-from sextant.metrics.remote.otlp.exemplars import NANOSECONDS, exemplars_of, in_order
-from sextant.metrics.remote.otlp.histograms import NO_VALUE, custom, exponential
+from sextant.metrics.remote.otlp.exemplars import exemplars_of, in_order
+from sextant.metrics.remote.otlp.histograms import custom, exponential
 from sextant.metrics.remote.otlp.labels import LabelMaker, Resource
 from sextant.metrics.remote.write_handler import Received
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import NAME, Labels, labels_of
-from sextant.prometheus.otlptranslator.names import MetricKind, TranslationError, unit_name
+from sextant.prometheus.otlptranslator.names import TranslationError, unit_name
+from sextant.prometheus.otlptranslator.points import (
+    NANOSECONDS,
+    NO_VALUE,
+    ClassicSample,
+    histogram_samples,
+    is_cumulative,
+    kind_of,
+    summary_samples,
+    type_of,
+    value_of,
+)
 
 INFO_INTERVAL: Final = 150_000
 """``target_info`` has a sample every so many milliseconds, so that a query finds one beside each data point."""
 MOST_INFOS: Final = 1000
 """So many at most for one resource: a data point without a time would want one for each moment since 1970."""
-_CUMULATIVE: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE
 _INFO: Final = Metadata("gauge", "Target metadata")
 
 
@@ -75,28 +80,24 @@ class _Request:
 
     def _add_metric(self, metric: Any, kind: str, resource: Resource, scope: Mapping[str, str]) -> None:
         data = getattr(metric, kind)
-        if kind not in {"gauge", "summary"} and data.aggregation_temporality != _CUMULATIVE:
+        if not is_cumulative(data):
             raise ValueError("invalid temporality and type combination; only cumulative ones are taken")
-        is_counter = kind == "sum" and data.is_monotonic
-        name_kind = MetricKind.COUNTER if is_counter else MetricKind.GAUGE if kind == "gauge" else MetricKind.OTHER
-        name = self._labels.names.metric(metric.name, metric.unit, name_kind)
-        told = {"sum": "counter" if is_counter else "gauge", "exponential_histogram": "histogram"}.get(kind, kind)
-        self._received.metadata[name] = Metadata(told, metric.description, unit_name(metric.unit))
+        name = self._labels.names.metric(metric.name, metric.unit, kind_of(metric))
+        self._received.metadata[name] = Metadata(type_of(metric), metric.description, unit_name(metric.unit))
         for point in data.data_points:
             labels = self._labels.point(point.attributes, resource, scope)
             match kind:
                 case "summary":
-                    self._add_summary(name, labels, point)
+                    self._add_classic(name, labels, point, summary_samples(point))
                 case "histogram" if not self._settings.convert_histograms_to_nhcb:
-                    self._add_histogram(name, labels, point)
+                    self._add_classic(name, labels, point, histogram_samples(point))
                 case "histogram":
                     self._add(name, labels, point, custom(point), exemplars_of(point.exemplars))
                 case "exponential_histogram":
                     self._add(name, labels, point, exponential(point), exemplars_of(point.exemplars))
                 case _:
-                    value = point.as_int if point.WhichOneof("value") == "as_int" else point.as_double
                     found = exemplars_of(point.exemplars) if kind == "sum" else []
-                    self._add(name, labels, point, float(value), found)
+                    self._add(name, labels, point, value_of(point), found)
 
     def _add(
         self, name: str, labels: Mapping[str, str], point: Any, value: float | Histogram, exemplars: list[Exemplar]
@@ -113,27 +114,9 @@ class _Request:
             )
         )
 
-    def _add_summary(self, name: str, labels: Mapping[str, str], point: Any) -> None:
-        self._add(f"{name}_sum", labels, point, point.sum, [])
-        self._add(f"{name}_count", labels, point, float(point.count), [])
-        for quantile in point.quantile_values:
-            self._add(name, {**labels, "quantile": format_float(quantile.quantile)}, point, quantile.value, [])
-
-    def _add_histogram(self, name: str, labels: Mapping[str, str], point: Any) -> None:
-        """Add a histogram as one series for each bucket; exemplars go with the bucket that they are in."""
-        if point.HasField("sum"):
-            self._add(f"{name}_sum", labels, point, point.sum, [])
-        self._add(f"{name}_count", labels, point, float(point.count), [])
-        exemplars = sorted(exemplars_of(point.exemplars), key=lambda one: one.value)
-        total = told = 0
-        for bound, count in zip(point.explicit_bounds, point.bucket_counts, strict=False):
-            total += count
-            if bound == math.inf:
-                continue  # the last bucket is always made, from the count
-            end = bisect_right(exemplars, bound, lo=told, key=lambda one: one.value)
-            self._add(f"{name}_bucket", {**labels, "le": format_float(bound)}, point, float(total), exemplars[told:end])
-            told = end
-        self._add(f"{name}_bucket", {**labels, "le": "+Inf"}, point, float(point.count), exemplars[told:])
+    def _add_classic(self, name: str, labels: Mapping[str, str], point: Any, samples: Iterable[ClassicSample]) -> None:
+        for suffix, own_labels, value, exemplars in samples:
+            self._add(name + suffix, {**labels, **own_labels}, point, value, exemplars_of(exemplars))
 
     def _add_info(self, resource: Resource, first: int, last: int) -> None:
         labels = self._labels.target_info(resource)

@@ -6,7 +6,8 @@ from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, DataPointFlags, Metric
 
-from sextant.telemetry.exporters.prometheus.naming import ResourceLabels, identifying_labels, texts
+from sextant.prometheus.otlptranslator.resources import identifying_labels
+from sextant.telemetry.exporters.prometheus.naming import ResourceLabels, texts
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.processors.sums import add_point
 

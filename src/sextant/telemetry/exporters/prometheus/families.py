@@ -5,16 +5,11 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from sextant.prometheus.otlptranslator.names import TranslationError
+from sextant.prometheus.otlptranslator.resources import IDENTIFYING, identifying_labels
 from sextant.prometheus.textparse.protobuf import MESSAGES
 from sextant.telemetry.exporters.prometheus.accumulator import Series
 from sextant.telemetry.exporters.prometheus.config import PrometheusExporterConfig
-from sextant.telemetry.exporters.prometheus.naming import (
-    IDENTIFYING,
-    DuplicateLabelError,
-    Names,
-    identifying_labels,
-    texts,
-)
+from sextant.telemetry.exporters.prometheus.naming import DuplicateLabelError, Names, texts
 from sextant.telemetry.exporters.prometheus.points import COUNTER, GAUGE, HISTOGRAM, SUMMARY, UNTYPED, write_point
 
 _TYPES: Final = {"gauge": GAUGE, "histogram": HISTOGRAM, "exponential_histogram": HISTOGRAM, "summary": SUMMARY}

@@ -7,7 +7,11 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from sextant.prometheus.otlptranslator.names import MetricKind, Translation
+from sextant.prometheus.otlptranslator.names import Translation
+from sextant.prometheus.otlptranslator.points import kind_of
+from sextant.prometheus.otlptranslator.resources import (
+    IDENTIFYING,
+)
 from sextant.telemetry.component import Config
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 
@@ -18,11 +22,6 @@ Strategy = Literal[
     "NoUTF8EscapingWithSuffixes",
     "NoTranslation",
 ]
-SERVICE_NAME: Final = "service.name"
-SERVICE_NAMESPACE: Final = "service.namespace"
-SERVICE_INSTANCE: Final = "service.instance.id"
-IDENTIFYING: Final = frozenset((SERVICE_NAME, SERVICE_NAMESPACE, SERVICE_INSTANCE))
-"""What becomes the labels ``job`` and ``instance``."""
 _OWN_OF_SCOPE: Final = frozenset(("name", "version", "schema_url"))
 
 
@@ -135,25 +134,6 @@ class Names:
         }
 
 
-def kind_of(metric: Any) -> MetricKind:
-    """Return what matters of a metric's type for its name."""
-    data = metric.WhichOneof("data")
-    if data == "sum" and metric.sum.is_monotonic:
-        return MetricKind.COUNTER
-    return MetricKind.GAUGE if data == "gauge" else MetricKind.OTHER
-
-
 def texts(attributes: Any) -> dict[str, str]:
     """Return attributes as texts."""
     return {pair.key: to_text(get_value(pair.value)) for pair in Map(attributes)}
-
-
-def identifying_labels(resource: Mapping[str, str]) -> dict[str, str]:
-    """Return ``job`` and ``instance`` of a resource, as far as it has them."""
-    labels = {}
-    if SERVICE_NAME in resource:
-        namespace = resource.get(SERVICE_NAMESPACE)
-        labels["job"] = resource[SERVICE_NAME] if namespace is None else f"{namespace}/{resource[SERVICE_NAME]}"
-    if SERVICE_INSTANCE in resource:
-        labels["instance"] = resource[SERVICE_INSTANCE]
-    return labels

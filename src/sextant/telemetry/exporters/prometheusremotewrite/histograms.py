@@ -1,14 +1,12 @@
 """Histograms of OpenTelemetry as native histograms of Prometheus. Pure."""
 
-from typing import Any, Final
+from typing import Any
 
-from sextant.telemetry.exporters.prometheus.native import LEAST_SCALE, MOST_SCALE, spans
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS
+from sextant.prometheus.otlptranslator.points import ZERO_THRESHOLD, native_schema
+from sextant.telemetry.exporters.prometheus.native import spans
 from sextant.telemetry.exporters.prometheusremotewrite.series import STALE, STALE_BITS, NativeHistogram
 from sextant.telemetry.processors.buckets import Buckets
-
-CUSTOM_BUCKETS: Final = -53
-"""The schema of histograms that name their bounds."""
-_DEFAULT_ZERO_THRESHOLD: Final = 1e-128
 
 
 def exponential(point: Any, *, is_stale: bool) -> NativeHistogram:
@@ -18,19 +16,16 @@ def exponential(point: Any, *, is_stale: bool) -> NativeHistogram:
         ValueError: it is coarser than Prometheus allows.
 
     """
-    if point.scale < LEAST_SCALE:
-        raise ValueError(
-            f"cannot convert exponential to native histogram. Scale must be >= {LEAST_SCALE}, was {point.scale}"
-        )
-    steps = max(0, point.scale - MOST_SCALE)
+    schema = native_schema(point.scale)
+    steps = point.scale - schema
     sides = [spans(Buckets.of(side).coarser(steps)) for side in (point.positive, point.negative)]
     positive, negative = ((side.spans, side.deltas) for side in sides)
     return NativeHistogram(
-        min(point.scale, MOST_SCALE),
+        schema,
         STALE_BITS if is_stale else point.count,
         STALE if is_stale else point.sum,
         point.zero_count,
-        point.zero_threshold or _DEFAULT_ZERO_THRESHOLD,
+        point.zero_threshold or ZERO_THRESHOLD,
         positive,
         negative,
     )

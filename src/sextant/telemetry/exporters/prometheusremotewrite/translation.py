@@ -2,13 +2,22 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any
 
-from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, DataPointFlags
-
-from sextant.foundation.go.floats import format_float
 from sextant.prometheus.otlptranslator.names import TranslationError, unit_name
-from sextant.telemetry.exporters.prometheus.naming import IDENTIFYING, Names, identifying_labels, texts
+from sextant.prometheus.otlptranslator.points import (
+    NANOSECONDS,
+    NO_VALUE,
+    ClassicSample,
+    exemplar_labels,
+    histogram_samples,
+    is_cumulative,
+    summary_samples,
+    type_of,
+    value_of,
+)
+from sextant.prometheus.otlptranslator.resources import IDENTIFYING, identifying_labels
+from sextant.telemetry.exporters.prometheus.naming import Names, texts
 from sextant.telemetry.exporters.prometheusremotewrite.config import PrometheusRemoteWriteConfig
 from sextant.telemetry.exporters.prometheusremotewrite.histograms import custom, exponential
 from sextant.telemetry.exporters.prometheusremotewrite.series import (
@@ -20,11 +29,6 @@ from sextant.telemetry.exporters.prometheusremotewrite.series import (
     Labels,
     Series,
 )
-
-_CUMULATIVE: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE
-_NO_VALUE: Final = DataPointFlags.DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK
-_MILLISECOND: Final = 1_000_000
-_MOST_EXEMPLAR_CHARACTERS: Final = 128
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,15 +71,12 @@ class Translator:
         """Add the series of a metric and return the latest time among its data points."""
         kind = metric.WhichOneof("data")
         data = getattr(metric, kind) if kind else None
-        if data is None or getattr(data, "aggregation_temporality", _CUMULATIVE) != _CUMULATIVE:
+        if data is None or not is_cumulative(data):
             raise ValueError(f'invalid temporality and type combination for metric "{metric.name}"')
         if not data.data_points:
             raise ValueError(f"empty data points. {metric.name} is dropped")
         name = self._names.metric(metric)
-        type_ = "histogram" if kind == "exponential_histogram" else kind
-        if kind == "sum":
-            type_ = "counter" if metric.sum.is_monotonic else "gauge"
-        description = Description(name, TYPES[type_], metric.description, unit_name(metric.unit))
+        description = Description(name, TYPES[type_of(metric)], metric.description, unit_name(metric.unit))
         latest = 0
         for point in data.data_points:
             writer = _Point(found, description, self._labels(texts(point.attributes), origin), point)
@@ -86,9 +87,9 @@ class Translator:
                 if self._config.convert_explicit_histograms_to_nhcb:
                     writer.add_native(custom(point, is_stale=writer.is_stale))
                 if not self._config.convert_explicit_histograms_to_nhcb or self._config.keep_classic_histograms:
-                    writer.add_buckets()
+                    writer.add_classic(histogram_samples(point))
             elif kind == "summary":
-                writer.add_summary()
+                writer.add_classic(summary_samples(point))
             else:
                 writer.add_number()
         return latest
@@ -107,7 +108,7 @@ class Translator:
         name = self._names.target_info
         labels = self._labels(others, _Origin({}, names)) | {"__name__": name}
         series = found.setdefault(_sorted(labels), Series(Description(name, TYPES["gauge"], "Target metadata", "")))
-        series.samples.append((time // _MILLISECOND, 1.0, 0))
+        series.samples.append((time // NANOSECONDS, 1.0, 0))
 
 
 class _Point:
@@ -120,48 +121,29 @@ class _Point:
         self._description = description
         self._labels = labels
         self._point = point
-        self.is_stale = bool(point.flags & _NO_VALUE)
+        self.is_stale = bool(point.flags & NO_VALUE)
 
     def add_number(self) -> None:
         point = self._point
-        series = self._add("", float(getattr(point, point.WhichOneof("value") or "as_int")))
+        series = self._add("", value_of(point))
         if self._description.type == TYPES["counter"]:
-            series.exemplars.extend(_exemplars(point))
+            series.exemplars.extend(_exemplars(point.exemplars))
 
-    def add_summary(self) -> None:
-        self._add("_sum", self._point.sum)
-        self._add("_count", self._point.count)
-        for quantile_value in self._point.quantile_values:
-            self._add("", quantile_value.value, quantile=format_float(quantile_value.quantile))
-
-    def add_buckets(self) -> None:
-        point = self._point
-        if point.HasField("sum"):
-            self._add("_sum", point.sum)
-        self._add("_count", point.count)
-        total = 0
-        buckets: list[tuple[float, Series]] = []
-        for bound, count in zip(point.explicit_bounds, point.bucket_counts, strict=False):
-            total += count
-            buckets.append((bound, self._add("_bucket", total, le=format_float(bound))))
-        buckets.append((float("inf"), self._add("_bucket", point.count, le="+Inf")))
-        buckets.sort(key=lambda bucket: bucket[0])
-        for exemplar in _exemplars(point):
-            next((series for bound, series in buckets if exemplar.value <= bound), buckets[-1][1]).exemplars.append(
-                exemplar
-            )
+    def add_classic(self, samples: Iterable[ClassicSample]) -> None:
+        for suffix, labels, value, exemplars in samples:
+            self._add(suffix, value, **labels).exemplars.extend(_exemplars(exemplars))
 
     def add_native(self, histogram: Any) -> None:
         series = self._series("", {})
-        times = [time // _MILLISECOND for time in (self._point.time_unix_nano, self._point.start_time_unix_nano)]
+        times = [time // NANOSECONDS for time in (self._point.time_unix_nano, self._point.start_time_unix_nano)]
         series.histograms.append((times[0], histogram, times[1]))
-        series.exemplars.extend(_exemplars(self._point))
+        series.exemplars.extend(_exemplars(self._point.exemplars))
 
     def _add(self, suffix: str, value: float, **more: str) -> Series:
         series = self._series(suffix, more)
-        start = 0 if self._description.type == TYPES["gauge"] else self._point.start_time_unix_nano // _MILLISECOND
+        start = 0 if self._description.type == TYPES["gauge"] else self._point.start_time_unix_nano // NANOSECONDS
         shown = STALE if self.is_stale else float(value)
-        series.samples.append((self._point.time_unix_nano // _MILLISECOND, shown, start))
+        series.samples.append((self._point.time_unix_nano // NANOSECONDS, shown, start))
         return series
 
     def _series(self, suffix: str, more: Mapping[str, str]) -> Series:
@@ -173,13 +155,7 @@ def _sorted(labels: Mapping[str, str]) -> Labels:
     return tuple(sorted((name, value) for name, value in labels.items() if value))
 
 
-def _exemplars(point: Any) -> Iterator[Exemplar]:
-    for exemplar in point.exemplars:
-        ids = [
-            (name, getattr(exemplar, name).hex()) for name in ("trace_id", "span_id") if any(getattr(exemplar, name))
-        ]
-        more = list(texts(exemplar.filtered_attributes).items())
-        if sum(len(name) + len(value) for name, value in ids + more) <= _MOST_EXEMPLAR_CHARACTERS:
-            ids += more
-        value = float(getattr(exemplar, exemplar.WhichOneof("value") or "as_int"))
-        yield Exemplar(tuple(ids), value, exemplar.time_unix_nano // _MILLISECOND)
+def _exemplars(messages: Iterable[Any]) -> Iterator[Exemplar]:
+    for message in messages:
+        labels = exemplar_labels(message, texts(message.filtered_attributes))
+        yield Exemplar(tuple(labels.items()), value_of(message), message.time_unix_nano // NANOSECONDS)

@@ -1,0 +1,21 @@
+"""The resource attributes that identify a target, and the ``job`` and ``instance`` labels made of them."""
+
+from collections.abc import Mapping
+from typing import Final
+
+SERVICE_NAME: Final = "service.name"
+SERVICE_NAMESPACE: Final = "service.namespace"
+SERVICE_INSTANCE: Final = "service.instance.id"
+IDENTIFYING: Final = frozenset((SERVICE_NAME, SERVICE_NAMESPACE, SERVICE_INSTANCE))
+"""What becomes the labels ``job`` and ``instance``."""
+
+
+def identifying_labels(resource: Mapping[str, str]) -> dict[str, str]:
+    """Return ``job`` and ``instance`` of a resource, as far as it has them."""
+    labels = {}
+    if SERVICE_NAME in resource:
+        namespace = resource.get(SERVICE_NAMESPACE)
+        labels["job"] = resource[SERVICE_NAME] if namespace is None else f"{namespace}/{resource[SERVICE_NAME]}"
+    if SERVICE_INSTANCE in resource:
+        labels["instance"] = resource[SERVICE_INSTANCE]
+    return labels
