@@ -1,8 +1,8 @@
-"""The control plane of a service mesh whose data plane is Envoy or gRPC. Upstream counterpart: istiod.
+"""The service mesh control plane, for Envoy and proxyless gRPC. Upstream counterpart: istiod.
 
-``sources`` fill the ``model``; ``validation`` keeps bad objects out of it; ``generate`` turns it into what ``xds`` serves.
-``ca`` gives workloads their identities, ``inject`` their proxies; ``kubernetes`` writes back to the cluster; ``debug`` explains;
-``server`` runs it all.
+``sources`` load objects into the ``model``, and ``validation`` rejects invalid ones. ``generate`` builds the Envoy
+configuration that ``xds`` serves. ``ca`` issues workload certificates, ``inject`` adds sidecars, ``kubernetes`` writes
+to the cluster, ``debug`` has the diagnostic views, and ``server`` runs it all.
 """
 
 from sextant.mesh.model.patches import Patch

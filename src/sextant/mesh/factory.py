@@ -1,4 +1,4 @@
-"""How the mesh's control plane is made."""
+"""The factory of the mesh's control plane."""
 
 import runpy
 from typing import Final

@@ -18,15 +18,15 @@ from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.histogram import Histogram
 
 Time = datetime | float | str
-"""A datetime (without a zone it is UTC), seconds since 1970, or a text as ``2026-01-31T12:00:00Z``."""
+"""A datetime (UTC if naive), Unix seconds, or a string such as ``2026-01-31T12:00:00Z``."""
 Duration = timedelta | float | str
-"""A timedelta, seconds, or a text as ``1m30s``."""
+"""A timedelta, seconds, or a string such as ``1m30s``."""
 
 _EVER: Final = 1 << 62
 
 
 class Answer:
-    """What a query gave: a row for each series, a column for each time."""
+    """A query result, with a row per series and a column per timestamp."""
 
     def __init__(self, result: Result) -> None:
         self._result = result
@@ -57,7 +57,7 @@ class Answer:
 
     @property
     def text(self) -> str:
-        """What a query for a string gave."""
+        """The result of a string query."""
         return self._result.text
 
     def to_pandas(self) -> Any:
@@ -94,16 +94,16 @@ class Answer:
 
 
 class Database:
-    """The samples in a data directory at the moment it is opened, its server running or not. Nothing is written."""
+    """A read-only view of a data directory as of when it is opened, whether or not its server is running."""
 
     def __init__(self, path: str | PathLike[str], *, functions: Iterable[UserFunction] = ()) -> None:
         self.damages: list[Damage] = []
-        """What cannot be read; all else is there."""
+        """Corrupt regions that were skipped. All other data is readable."""
         self._view = View(Path(path), self.damages.append)
         self._engine = Engine(dialect=Dialect(functions=tuple(function.in_process() for function in functions)))
 
     def query(self, query: str, time: Time | None = None, *, max_samples: int = 50_000_000) -> Answer:
-        """Evaluate PromQL at one time; without one at that of the newest sample."""
+        """Run an instant query, by default at the time of the newest sample."""
         at = _milliseconds(time) if time is not None else self._view.last_time or 0
         return Answer(self._engine.instant(query, self._view, at, Limits(max_samples)))
 
@@ -115,7 +115,7 @@ class Database:
         return Answer(self._engine.range(query, self._view, first, last, _length(step), Limits(max_samples)))
 
     def series(self, *selectors: str) -> list[dict[str, str]]:
-        """Return the labels of all series, or of those that a selector as ``up{job="node"}`` finds."""
+        """Return the labels of all series, or of those that match a selector such as ``up{job="node"}``."""
         return [
             dict(labels) for labels in self._view.series([parse_selector(text) for text in selectors], -_EVER, _EVER)
         ]

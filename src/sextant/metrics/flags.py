@@ -1,4 +1,4 @@
-"""Prometheus' command line: its flags with their defaults, read as it reads them."""
+"""Prometheus' command-line flags, their defaults and their parser."""
 
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -13,19 +13,19 @@ _BOOLEANS: Final = {"true": True, "false": False, "1": True, "0": False, "t": Tr
 
 
 class FlagError(SextantError):
-    """The command line is not understood; the words are the original's."""
+    """The command line is invalid. The message is Prometheus'."""
 
 
 @dataclass(frozen=True, slots=True)
 class Flag:
-    """``kind`` is text, bool, duration, size, number, or list: a list may be given several times."""
+    """A command-line flag. ``kind`` is text, bool, duration, size, number, or list (repeatable)."""
 
     name: str
     kind: str
     default: str
     text: str
     has_effect: bool = True
-    """False for what only means something to the original's runtime or storage; it is accepted."""
+    """False for a flag that is accepted but only applies to Prometheus' own runtime or storage."""
 
 
 def _nothing(name: str, kind: str, default: str, text: str) -> Flag:
@@ -138,14 +138,14 @@ FEATURES: Final = frozenset(
         *("exemplar-storage", "metadata-wal-records", "promql-duration-expr", "promql-extended-range-selectors"),
     }
 )
-"""What ``--enable-feature`` takes without a warning; those of the last line are always on."""
+"""The ``--enable-feature`` values accepted without a warning. Those on the last line are always enabled."""
 BY_NAME: Final[Mapping[str, Flag]] = {flag.name: flag for flag in FLAGS}
 _CHOICES: Final = {"log.level": ("debug", "info", "warn", "error"), "log.format": ("logfmt", "json")}
 
 
 @dataclass(frozen=True, slots=True)
 class Flags:
-    """What was given, and the defaults of the rest. Durations are milliseconds, sizes bytes."""
+    """Parsed flag values, with defaults. Durations are in milliseconds, sizes in bytes."""
 
     given: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
@@ -170,7 +170,7 @@ class Flags:
         return name in self.texts("enable-feature")
 
     def shown(self) -> dict[str, str]:
-        """Return all flags as the API lists them."""
+        """Return all flags as ``/api/v1/status/flags`` lists them."""
         return {
             flag.name: ",".join(self.texts(flag.name)) if flag.kind == "list" else self.text(flag.name)
             for flag in FLAGS
@@ -192,10 +192,10 @@ _READERS: Final[Mapping[str, Callable[[str], Any]]] = {
 
 
 def parse(arguments: Sequence[str]) -> Flags:
-    """Read a command line: ``--name=value``, ``--name value``, ``--name`` and ``--no-name`` of what is on or off.
+    """Parse a command line: ``--name=value``, ``--name value``, and ``--name`` or ``--no-name`` for booleans.
 
     Raises:
-        FlagError: a flag is unknown, or its value is none.
+        FlagError: a flag is unknown, or its value is invalid.
 
     """
     given: dict[str, list[str]] = {}

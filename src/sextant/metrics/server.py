@@ -1,4 +1,4 @@
-"""The metrics system as one component: it scrapes, stores, evaluates rules, tells Alertmanagers, and answers over HTTP."""
+"""The metrics server as one component: scraping, storage, rules, notifications and the HTTP API."""
 
 import asyncio
 import os
@@ -46,7 +46,7 @@ _EVERYWHERE: Final = ("", "0.0.0.0", "::")  # noqa: S104 - it is warned of
 
 
 class MetricsServer:
-    """Upstream counterpart: the program prometheus. ``flags`` are its own."""
+    """The Prometheus-compatible server. ``flags`` are Prometheus' command-line flags."""
 
     def __init__(self, flags: Flags, registry: Registry) -> None:
         self.flags = flags
@@ -87,7 +87,7 @@ class MetricsServer:
 
     @property
     def addresses(self) -> list[tuple[str, int] | str]:
-        """Where the pages and the API are, once started."""
+        """The addresses that the web server listens on, once started."""
         return list(self._http.addresses) if self._http is not None else []
 
     def engine(self) -> Engine:
@@ -192,11 +192,11 @@ class MetricsServer:
     # its configuration
 
     async def reload(self) -> None:
-        """Read the configuration again; a faulty one changes nothing.
+        """Reload the configuration. If it is invalid, nothing changes.
 
         Raises:
-            SextantError: the files do not fit.
-            OSError: one cannot be read.
+            SextantError: a file is invalid.
+            OSError: a file cannot be read.
 
         """
         async with self._changing:

@@ -1,4 +1,5 @@
-"""WebAssembly: one engine with limits on time, memory and output.
+"""WebAssembly support: one shared engine with limits on time, memory and output.
 
-The interfaces live with their users: ``policies`` (Kubewarden), ``telemetry`` (otelwasm), ``scheduler`` and ``runtime``.
+The interfaces live with their users: ``policies`` (Kubewarden), ``telemetry`` (otelwasm), ``scheduler`` and
+``runtime``.
 """

@@ -1,4 +1,4 @@
-"""The process's one wasmtime engine, and the ticks by which it ends calls that take too long."""
+"""The process-wide wasmtime engine, and the epoch ticks that interrupt calls on timeout."""
 
 import logging
 import threading
@@ -14,7 +14,7 @@ _making = threading.Lock()
 
 
 class Engine:
-    """Ticks in real time, since it guards a thread, and only while a guest runs."""
+    """The wasmtime engine. Its epoch advances in real time, and only while a guest is running."""
 
     def __init__(self) -> None:
         self.library: Any = import_extra("wasmtime", "wasm")

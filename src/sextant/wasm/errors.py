@@ -1,4 +1,4 @@
-"""The one error of guests."""
+"""The WebAssembly error type."""
 
 from sextant.foundation.errors import SextantError
 

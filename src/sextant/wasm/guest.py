@@ -25,7 +25,7 @@ _linking = threading.Lock()
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """``seconds`` and ``output_bytes``, all that the host reads from the guest, count for one turn."""
+    """A guest's limits. ``seconds`` and ``output_bytes`` (all that the host reads from it) apply per ``turn``."""
 
     seconds: float = 2.0
     memory_bytes: int = 256 << 20
@@ -67,9 +67,9 @@ def _call_host(function: Callable[..., int | None], *arguments: int) -> int | No
 
 
 class Guest:
-    """One instance, used by one thread at a time. An interface is a subclass that holds what its host functions need.
+    """A module instance, used by one thread at a time. Each ABI is a subclass with its host functions' state.
 
-    After a ``WasmError`` its memory may be in any state: make a new one.
+    After a ``WasmError``, its memory is undefined: create a new instance.
     """
 
     memory: Memory
@@ -108,11 +108,11 @@ class Guest:
         return result
 
     def put_out(self, _file: int, data: bytes, /) -> None:
-        """It writes to standard output (1) or error (2)."""
+        """Handle a guest's write to standard output (1) or standard error (2)."""
         self.printed = (self.printed + data)[-wasi.PRINTED_BYTES :]
 
     def take_in(self, _size: int, /) -> bytes:
-        """It reads standard input, which is empty unless an interface fills it."""
+        """Handle a guest's read of standard input, which is empty unless a subclass provides it."""
         return b""
 
     def _timed(self) -> AbstractContextManager[None]:

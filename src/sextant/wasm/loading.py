@@ -1,4 +1,4 @@
-"""From where a user says that a module is to its compiled code."""
+"""Fetches and compiles WebAssembly modules."""
 
 import asyncio
 import hashlib

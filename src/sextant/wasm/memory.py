@@ -1,4 +1,4 @@
-"""A guest's memory. Every address comes from the guest and is checked; no view is kept, as the memory moves when it grows."""
+"""Bounds-checked access to a guest's memory. No view is kept, as the memory moves when it grows."""
 
 import ctypes
 from typing import Any

@@ -1,4 +1,4 @@
-"""The calls of WASI preview 1 that a plug-in does not get from wasmtime: it may neither sleep nor print without bound."""
+"""Overrides of WASI preview 1 calls, so that plug-ins can neither sleep nor print without limit."""
 
 import struct
 from collections.abc import Callable, Iterator
@@ -49,7 +49,7 @@ def _fd_read(guest: _Caller, file: int, pieces: int, count: int, read: int) -> i
 
 
 def _poll_oneoff(guest: _Caller, subscriptions: int, events: int, count: int, happened: int) -> int:
-    """All that is waited for has happened at once. A real sleep would hold the thread past the guest's deadline."""
+    """Report all subscribed events at once, as a real sleep would block the thread past the guest's deadline."""
     if not 0 < count <= MAX_ENTRIES:
         return _INVALID
     listed = guest.memory.read(subscriptions, count * _SUBSCRIPTION.size)

@@ -1,4 +1,4 @@
-"""What a policy may ask of its host: to log, and to read the kinds in its ``contextAwareResources``."""
+"""The host capabilities of policies: logging, and reading the kinds in ``contextAwareResources``."""
 
 import asyncio
 import logging
@@ -33,7 +33,7 @@ class _Read(msgspec.Struct):
 
 
 class Capabilities:
-    """Made in the event loop, called from a guest's thread."""
+    """One policy's host capabilities. Created on the event loop, and called from guest threads."""
 
     def __init__(self, client: RestClient, readable: Collection[Readable]) -> None:
         self._client = client

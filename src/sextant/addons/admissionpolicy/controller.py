@@ -30,7 +30,10 @@ _CONFIGURATIONS = {
 
 
 class Policies:
-    """A policy is active once its module has accepted its settings. A change that fails leaves the last good one in force."""
+    """The policy controller.
+
+    A policy is active once its settings validate; a failed update keeps the previous version.
+    """
 
     def __init__(self, client: RestClient, webhook: Webhook, image_policy: str) -> None:
         self._client = client

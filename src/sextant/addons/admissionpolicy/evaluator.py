@@ -1,4 +1,4 @@
-"""One policy's verdict on one request."""
+"""Evaluates one policy on admission requests."""
 
 import asyncio
 import base64
@@ -38,7 +38,7 @@ class _Verdict(msgspec.Struct):
 
 
 class Evaluator:
-    """Each request gets a new instance, so none sees another's data; each policy has its own threads, so none starves another."""
+    """Evaluates a policy. Requests are isolated by a fresh instance each, and policies by their own threads."""
 
     def __init__(self, name: str, spec: Spec, module: Module, host_call: HostCall, clock: Clock) -> None:
         self.spec = spec
@@ -55,7 +55,7 @@ class Evaluator:
             raise WasmError(f"Policy settings are invalid: {verdict.message or 'no reason given':.1000}")
 
     async def review(self, request: JSONObject) -> JSONObject:
-        """Return an AdmissionReview's response, without its uid.
+        """Evaluate a request and return the AdmissionReview response, without its uid.
 
         Raises:
             WasmError: the module gave no verdict that it may give; the failure policy decides.

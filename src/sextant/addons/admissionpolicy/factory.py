@@ -1,4 +1,4 @@
-"""How the policy server is made: it requires an API server on the same machine."""
+"""The factory of the policy server, which requires an API server on the same machine."""
 
 from typing import Annotated
 

@@ -14,7 +14,7 @@ _NOT_OUR_OWN = {
     "expression": f"request.kind.group != '{GROUP}' && !(request.kind.group == 'apiextensions.k8s.io'"
     f" && has(request.name) && request.name.endsWith('.{GROUP}'))",
 }
-"""A policy that refuses everything must not keep itself from being loaded, changed or deleted."""
+"""A match condition that exempts policy objects, so that a deny-all policy can still be changed or deleted."""
 
 
 class Readable(Struct, frozen=True, rename="camel"):
@@ -52,19 +52,19 @@ class Status(Struct, rename="camel"):
 
 @crd(group=GROUP, plural="admissionpolicies", short=["ap"], printer=_COLUMNS)
 class AdmissionPolicy(CustomResource[Spec, Status]):
-    """A module that judges writes to its own namespace."""
+    """A policy that applies to requests in its own namespace."""
 
 
 @crd(group=GROUP, plural="clusteradmissionpolicies", scope="Cluster", short=["cap"], printer=_COLUMNS)
 class ClusterAdmissionPolicy(CustomResource[ClusterSpec, Status]):
-    """A module that judges writes to the cluster."""
+    """A policy that applies to requests in the whole cluster."""
 
 
 Policy = AdmissionPolicy | ClusterAdmissionPolicy
 
 
 def unique_name(policy: Policy) -> str:
-    """A dot ends the namespace: with Kubewarden's dash, two namespaces could name the same webhook."""
+    """Return a policy's webhook name. It joins with a dot, as Kubewarden's dash would let two namespaces collide."""
     return f"namespaced-{policy.namespace}.{policy.name}" if policy.namespace else f"clusterwide-{policy.name}"
 
 

@@ -1,11 +1,11 @@
-"""Kubewarden's WASI policies: the operation is an argument, the question standard input, the verdict standard output."""
+"""Kubewarden's WASI policies: the operation is an argument, the request is on stdin, and the response on stdout."""
 
 from sextant.addons.admissionpolicy.wapc import HostCall, ask_host
 from sextant.wasm.guest import Guest, HostFunctions, Limits, Module
 
 
 class ProgramGuest(Guest):
-    """Making one runs the program to its end."""
+    """A WASI policy instance. Creating it runs the program to completion."""
 
     def __init__(self, module: Module, limits: Limits, host_call: HostCall, operation: str, payload: bytes) -> None:
         self._host_call = host_call
@@ -24,7 +24,7 @@ class ProgramGuest(Guest):
         return data
 
     def call_host(self, *places: int) -> int:
-        """The answer, or the error, takes the place of what is left of standard input."""
+        """Handle a host call. Its response or error replaces the rest of standard input."""
         response, error = ask_host(self._host_call, self.memory, places)
         self._input = bytearray(error or response)
         return int(bool(error))

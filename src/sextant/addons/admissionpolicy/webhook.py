@@ -1,4 +1,4 @@
-"""Where the API server asks: TLS on loopback, below a secret path, with a key that lasts as long as the process."""
+"""The policy webhook server: TLS on loopback, under a secret path, with a key generated per process."""
 
 import base64
 import logging

@@ -1,4 +1,4 @@
-"""Admission: one rule pins tags to digests, a second verifies what stands there after every mutation."""
+"""Image policy admission: a mutating step pins tags to digests, and a validating step verifies the final images."""
 
 import re
 from collections.abc import Iterator
@@ -50,7 +50,7 @@ def check_policy(review: Review[object]) -> None:
 
 @admission_rule(*_POD_SPECS, name="image-policy-digests", mutating=True, timeout_seconds=30)
 async def pin_digests(review: Review[object]) -> None:
-    """Append the digest to each tag whose verdict depends on it."""
+    """Pin each tag to its digest if a policy's decision depends on the digest."""
     policies = await _policies(review)
     for use, image in _new_images(review) if policies else ():
         asking = [policy for policy in policies if not image.digest and policy.needs_digest(image)]
@@ -65,7 +65,7 @@ async def pin_digests(review: Review[object]) -> None:
 
 @admission_rule(*_POD_SPECS, name="image-policy", timeout_seconds=30)
 async def verify_images(review: Review[object]) -> None:
-    """In a namespace with the include label, an image that no policy covers is refused too."""
+    """Verify new images. In a namespace with the include label, images that no policy matches are denied too."""
     policies = await _policies(review)
     namespace = await review.objects.find("", "namespaces", "", review.namespace)
     is_strict = namespace is not None and (namespace["metadata"].get("labels") or {}).get(INCLUDE_LABEL) == "true"
@@ -95,7 +95,7 @@ def _object_to(review: Review[object], use: _Use, problem: Exception, policies: 
 
 
 def _recently_passed(review: Review[object], policies: list[Policy]) -> set[tuple[str, Reference]]:
-    """The replicas of a workload ask the registry once. Any change of the policies forgets it all."""
+    """Return the cache of recently verified images, which spares replicas a lookup. Any policy change clears it."""
     epoch = (policies, review.clock.monotonic() // REMEMBERED_SECONDS)
     if review.state.get("epoch") != epoch:
         review.state.update(epoch=epoch, passed=set())
@@ -133,9 +133,9 @@ def _uses(spec: JSONObject) -> Iterator[_Use]:
 
 
 def _new_images(review: Review[object]) -> Iterator[tuple[_Use, Reference]]:
-    """Yield what this request brings in, so that objects from before a policy can still be scaled and deleted.
+    """Yield the images that this request introduces, so that older objects can still be scaled and deleted.
 
-    A workload that a controller owns must keep its owner's template; its pods are judged like all others.
+    A workload owned by a controller must keep its owner's template. Its pods are checked like all others.
     """
     owners = review.object["metadata"].get("ownerReferences") or ()
     if not review.resource.startswith("pods") and any(owner.get("controller") for owner in owners):
@@ -153,7 +153,7 @@ def _new_images(review: Review[object]) -> Iterator[tuple[_Use, Reference]]:
 
 
 async def _access(review: Review[object]) -> Access:
-    """Reach registries with the pull secrets that the pod will have."""
+    """Return registry access with the pod's pull secrets."""
     spec, find = _pod_spec(review.resource, review.object), review.objects.find
     account = await find("", "serviceaccounts", review.namespace, spec.get("serviceAccountName") or "default")
     names = spec.get("imagePullSecrets") or (account or {}).get("imagePullSecrets") or ()

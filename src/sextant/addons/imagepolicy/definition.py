@@ -1,4 +1,4 @@
-"""The custom resource, and the nodes' right to read it."""
+"""The ClusterImagePolicy CRD, and the RBAC rules that let nodes read it."""
 
 from sextant.client.resources import ResourceType
 from sextant.foundation.jsonio import JSONObject
@@ -9,7 +9,7 @@ _RBAC = "rbac.authorization.k8s.io"
 
 
 def manifests() -> list[JSONObject]:
-    """The schema keeps unknown fields so that admission can refuse them: pruning would weaken a policy unseen."""
+    """Return the manifests. The CRD keeps unknown fields for admission to reject, as pruning could weaken a policy."""
     schema = {
         "type": "object",
         "properties": {"spec": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}},

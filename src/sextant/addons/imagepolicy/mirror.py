@@ -1,6 +1,6 @@
-"""At pull: a node copies the cluster's policies to a file, and its runtime, which knows no cluster, obeys that file.
+"""Pull-time enforcement: each node mirrors the cluster's image policies to a file that its runtime reads.
 
-The copy stays in force while the API server is away.
+The copy stays in effect while the API server is unavailable.
 """
 
 import asyncio

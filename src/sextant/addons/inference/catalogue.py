@@ -1,4 +1,4 @@
-"""The models that are served, and which version answers a request."""
+"""The model catalogue: the loaded models, and the choice of version for each request."""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -26,14 +26,17 @@ class Prediction(NamedTuple):
 
 @dataclass(slots=True)
 class Rollout:
-    """A model's versions, oldest first. The newest gets ``percent`` of what names no version, the one before it the rest."""
+    """A model's versions, oldest first.
+
+    The newest gets ``percent`` of unversioned requests, its predecessor the rest.
+    """
 
     versions: list[Version]
     percent: int
     _credit: int = 0
 
     def next(self) -> Version:
-        """The share is exact in every hundred requests."""
+        """Return the version for the next request. The split is exact over every 100 requests."""
         is_due, self._credit = divmod(self._credit + self.percent, 100)
         return self.versions[-1 if is_due else -2]
 
@@ -43,7 +46,7 @@ class Rollout:
 
 
 class Catalogue:
-    """Changes are atomic and drain: a request that was accepted ends on the version that it was given."""
+    """The served models. Updates are atomic, and accepted requests finish on the version they were assigned."""
 
     def __init__(self, runners: Runners, clock: Clock) -> None:
         self.runners = runners
@@ -65,7 +68,7 @@ class Catalogue:
         self.problems.pop(name, None)
 
     def find(self, name: str, version: str = "") -> Version:
-        """Return that version, or the newest."""
+        """Return the named version, or by default the newest."""
         if name not in self.rollouts:
             cause = f"is unavailable: {self.problems[name]}" if name in self.problems else "is not found"
             raise UnknownModelError(f"Request for unknown model: '{name[:200]}' {cause}")
@@ -75,7 +78,7 @@ class Catalogue:
         raise UnknownModelError(f"Request for unknown model: '{name}' version {version[:40]} is not found")
 
     def choose(self, name: str, version: str = "") -> Version:
-        """Return that version, or the one whose turn it is."""
+        """Return the named version, or by default the next one according to the traffic split."""
         found = self.find(name, version)
         return found if version else self.rollouts[name].next()
 

@@ -1,4 +1,4 @@
-"""What ``sextant run inference`` may be told. Where Triton has the option, it has Triton's name."""
+"""The options of ``sextant run inference``, under Triton's names where Triton has them."""
 
 import os
 from typing import Annotated

@@ -1,4 +1,4 @@
-"""Why a request is not served, with the status of either protocol."""
+"""Inference errors, with their HTTP and gRPC status codes."""
 
 from sextant.foundation.errors import SextantError
 from sextant.wire.grpc.framing import Status
@@ -15,6 +15,6 @@ class UnknownModelError(InferenceError):
 
 
 class DroppedError(InferenceError):
-    """The request was not run: too many wait, or it has waited past its deadline."""
+    """The request was dropped because the queue was full or its deadline passed."""
 
     http_status, grpc_status = 503, Status.UNAVAILABLE

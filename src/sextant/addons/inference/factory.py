@@ -1,4 +1,4 @@
-"""How the inference server is made."""
+"""The factory of the inference server."""
 
 from sextant.addons.inference.config import InferenceConfig
 from sextant.addons.inference.server import InferenceServer

@@ -1,4 +1,4 @@
-"""Frames from a camera: when the model falls behind, the oldest go first, and none is begun after its deadline."""
+"""A queue of video frames. When the model falls behind, the oldest are dropped, as are those past their deadline."""
 
 import asyncio
 import contextlib
@@ -11,7 +11,7 @@ from sextant.addons.inference.errors import DroppedError
 from sextant.addons.inference.tensors import Tensor
 
 Deliver = Callable[[int, Prediction], None]
-"""Takes a frame's number and what the model made of it."""
+"""Callback that receives a frame's number and its prediction."""
 
 
 class _Frame(NamedTuple):
@@ -22,7 +22,7 @@ class _Frame(NamedTuple):
 
 
 class FrameQueue:
-    """Every frame offered is delivered, in order, or counted as dropped."""
+    """A frame queue. Every frame is either delivered, in order, or counted as dropped."""
 
     def __init__(
         self, catalogue: Catalogue, model: str, deliver: Deliver, *, size: int, deadline_seconds: float
@@ -36,7 +36,7 @@ class FrameQueue:
         self._last_ended: asyncio.Event | None = None
 
     def offer(self, inputs: dict[str, Tensor]) -> None:
-        """Never waits."""
+        """Queue a frame without blocking, dropping the oldest if the queue is full."""
         version = self._catalogue.choose(self._model)
         if self._waiting.full():
             self._waiting.get_nowait().version.figures.dropped += 1

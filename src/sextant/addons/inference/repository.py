@@ -18,7 +18,7 @@ logger = logging.getLogger("sextant.addons.inference")
 
 
 class Stamp(NamedTuple):
-    """What differs when a file has changed."""
+    """The file metadata used to detect changes."""
 
     path: Path
     size: int
@@ -26,7 +26,7 @@ class Stamp(NamedTuple):
 
 
 class Repository:
-    """Keeps the catalogue equal to the directory. A model that fails to load leaves its earlier versions in service."""
+    """Syncs the catalogue with a model directory. If a model fails to load, its earlier versions stay in service."""
 
     def __init__(self, directory: Path | None, catalogue: Catalogue, canary: Mapping[str, int]) -> None:
         self._directory = directory
@@ -131,7 +131,7 @@ def _is_model(path: Path) -> bool:
 
 
 def _read_config(file: Path) -> Any:
-    """Read Triton's configuration of a model; what would change results and is not obeyed is refused."""
+    """Read a model's Triton configuration, rejecting unsupported settings that would change results."""
     data = file.read_bytes() if file.exists() else b"version_policy { all {} }"
     try:
         config = text_format.Parse(data.decode(json.detect_encoding(data), "replace"), message("ModelConfig")())

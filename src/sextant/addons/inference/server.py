@@ -31,7 +31,10 @@ from sextant.wire.tls import ServerTLS
 
 
 class InferenceServer:
-    """Listens once its models are warm, and answers what it has accepted before it stops. Both ports speak both protocols."""
+    """The inference server.
+
+    It listens once its models are warm, and drains on stop. Both ports serve both protocols.
+    """
 
     catalogue: Catalogue
     url: str

@@ -11,7 +11,7 @@ DELAYS_KEPT = 1000
 
 
 class Figures:
-    """Totals since the version was loaded, and its last minute."""
+    """Statistics of one model version: totals since it was loaded, and the last minute."""
 
     def __init__(self, clock: Clock) -> None:
         self.served = self.failed = self.dropped = 0
@@ -30,7 +30,7 @@ class Figures:
             del self._by_second[next(iter(self._by_second))]
 
     def summary(self) -> JSONObject:
-        """Rates are of whole seconds, delays of the last thousand requests, in seconds."""
+        """Return request rates per full second, and latencies in seconds over the last 1,000 requests."""
         now = int(self._clock.monotonic())
         history = [self._by_second.get(second, 0) for second in range(now - HISTORY_SECONDS, now)]
         delays = sorted(self._delays)

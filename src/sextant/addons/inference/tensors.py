@@ -75,7 +75,7 @@ def _texts(declared: TensorType, data: bytes | memoryview, count: int) -> list[b
 
 
 def from_values(declared: TensorType, values: Sequence[Any]) -> Tensor:
-    """Read values in row-major order, flat or nested. None is rounded to an integer or wrapped around."""
+    """Build a tensor from flat or nested values in row-major order. Values are never truncated or wrapped to fit."""
     dtype, count = declared.layout()
     while (types := set(map(type, values))) == {list}:
         values = list(chain.from_iterable(values))

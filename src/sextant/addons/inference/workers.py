@@ -1,4 +1,4 @@
-"""The threads that compute, behind one bounded queue."""
+"""The worker threads that run models, fed by one bounded queue."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -13,7 +13,7 @@ MAX_PENDING_BYTES = 1 << 30
 
 
 class Runners:
-    """Requests run in the order of their arrival. One whose caller is cancelled leaves the queue."""
+    """The pool of model worker threads. Requests run in arrival order, and cancelled ones leave the queue."""
 
     def __init__(self, count: int, max_waiting: int, clock: Clock) -> None:
         self.count = count
@@ -26,7 +26,7 @@ class Runners:
     async def run(
         self, model: Model, inputs: Mapping[str, Tensor], outputs: Sequence[str], deadline: float
     ) -> dict[str, Tensor]:
-        """``deadline`` is the last monotonic time at which the model may begin."""
+        """Run a model. ``deadline`` is the latest monotonic time at which it may start."""
 
         def compute() -> dict[str, Tensor]:
             if self._clock.monotonic() > deadline:

@@ -1,6 +1,5 @@
-"""Tekton's tasks and pipelines as a controller, with signed provenance of the images that they build.
+"""A controller for Tekton tasks and pipelines, with signed provenance for the images that they build.
 
-Promises: all state is in the API's objects, so a restart loses nothing; a value cannot bring in another parameter.
-Does not: run custom tasks, or need an image of its own.
-Upstream counterpart: Tekton Pipelines and Tekton Chains.
+All state is in API objects, so a restart loses nothing. Substituted values are never expanded again. Custom tasks are
+not supported, and the controller needs no image of its own. Upstream counterparts: Tekton Pipelines and Tekton Chains.
 """

@@ -1,4 +1,4 @@
-"""Refusing what could never run, and changes to a run that its provenance would misreport."""
+"""Admission for Tekton objects: rejects invalid ones, and updates to a run that would falsify its provenance."""
 
 from sextant.addons.pipelines.model.kinds import MANAGED_BY, MANAGER, PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
 from sextant.addons.pipelines.model.runs import RunError, is_same_work
@@ -10,7 +10,7 @@ from sextant.apimachinery.admission import DeniedError, Review, admission_rule
     *(resource_type.group_resource for resource_type in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS)), name="pipelines"
 )
 async def validate(review: Review[object]) -> None:
-    """Where Tekton itself has defined the kinds, its own webhook judges them."""
+    """Validate a Tekton object, unless Tekton itself installed the CRD and validates it."""
     defined = await review.objects.find("apiextensions.k8s.io", "customresourcedefinitions", "", review.resource)
     if defined is None or (defined["metadata"].get("labels") or {}).get(MANAGED_BY) != MANAGER:
         return

@@ -1,4 +1,4 @@
-"""What the reconcilers do to the cluster. Each write is in the caches before it returns, so none is made twice."""
+"""The reconcilers' access to the cluster. Writes wait until they are in the caches, so none is repeated."""
 
 import copy
 import math
@@ -42,7 +42,7 @@ class Cluster:
         ]
 
     async def find(self, resource: ResourceType, name: str, namespace: str) -> JSONObject | None:
-        """Ask the server itself."""
+        """Get an object from the API server, bypassing the cache."""
         try:
             return await self.client.get(resource, name, namespace) if name else None
         except StatusError as problem:
@@ -51,7 +51,10 @@ class Cluster:
         return None
 
     async def create(self, resource: ResourceType, child: JSONObject, reason: str) -> JSONObject:
-        """Make something that a run owns, unless it is there. A lasting refusal is a ``RunError`` of ``reason``."""
+        """Create an object owned by a run, unless it exists.
+
+        A permanent rejection raises ``RunError`` with ``reason``.
+        """
         name, namespace = child["metadata"]["name"], child["metadata"]["namespace"]
         try:
             made = await self.client.create(
@@ -86,14 +89,14 @@ class Cluster:
         return [secret for name in names if (secret := await self.find(SECRETS, name, namespace))]
 
     async def access_of(self, run: JSONObject) -> Access:
-        """Reach registries as the run's steps do."""
+        """Return registry access with the same credentials as the run's steps."""
         files = credential_files(await self.secrets_of(run, "secrets", "imagePullSecrets"))
         return Access(parse_docker_config(files.get(DOCKER_CONFIG, "{}").encode(), "secrets"), clock=self.client.clock)
 
     async def advance(
         self, resource: ResourceType, key: str, step: Callable[[JSONObject], Awaitable[float]]
     ) -> Result | None:
-        """Let ``step`` change a copy of an unfinished run and store it; ``step`` returns when it wants to be called again."""
+        """Reconcile an unfinished run: ``step`` modifies a copy, which is stored, and returns when to requeue."""
         seen = self.caches[resource].store.get(key)
         if seen is None or is_done(seen) or seen["metadata"].get("deletionTimestamp"):
             return None
@@ -110,7 +113,7 @@ class Cluster:
         return None if is_done(run) or wake == math.inf else Result(max(wake - self.now(), 0.01))
 
     async def _attempt(self, run: JSONObject, step: Callable[[JSONObject], Awaitable[float]]) -> float:
-        """A passing hindrance is shown in the condition, and the run's time goes on."""
+        """Call ``step``, reporting a transient error in the run's condition while its timeout keeps running."""
         try:
             return await step(run)
         except (StatusError, CodedError) as problem:

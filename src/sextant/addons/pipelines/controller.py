@@ -1,4 +1,4 @@
-"""The pipelines as a system: its configuration, its caches and its work queues."""
+"""The pipelines controller component: its configuration, informers and work queues."""
 
 import asyncio
 from functools import partial

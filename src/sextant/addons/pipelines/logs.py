@@ -1,4 +1,4 @@
-"""The logs of a run while it runs: tasks side by side, the steps of each in their order."""
+"""Streams the logs of a run: tasks concurrently, and each task's steps in order."""
 
 import asyncio
 from collections.abc import Callable

@@ -1,1 +1,1 @@
-"""Identity: the mesh's certificate authority, and who gets which certificate. Upstream counterpart: Istio's Citadel."""
+"""Workload identity: the mesh's certificate authority and caller authentication. Upstream counterpart: Citadel."""

@@ -34,10 +34,10 @@ class KeyPair(NamedTuple):
 
 
 class Authority:
-    """A root or an intermediate, from files with Istio's names. ``roots`` is all that members trust.
+    """A root or intermediate CA, loaded from files with Istio's names. ``roots`` is the mesh's trust bundle.
 
     Raises:
-        AuthorityError: a file is missing or malformed, or they do not belong together.
+        AuthorityError: a file is missing or malformed, or the files do not match.
 
     """
 
@@ -83,7 +83,7 @@ class Authority:
         )
 
     def check_current(self, now: float) -> None:
-        """Raise ``AuthorityError`` if nobody would accept what it signs now."""
+        """Raise ``AuthorityError`` if the CA certificate is not currently valid."""
         if (end := self._certificate.not_valid_after_utc).timestamp() <= now:
             raise AuthorityError(f"ca-cert.pem has expired at {end:%Y-%m-%dT%H:%M:%SZ}")
 
@@ -93,10 +93,11 @@ class Authority:
         return KeyPair("".join(self._chain(key.public_key(), names, now, seconds)), _private(key))
 
     def sign(self, request: x509.CertificateSigningRequest, identity: str, now: float, seconds: float) -> list[str]:
-        """Return a chain that ends in the roots. Whose certificate it is the caller says, never the request.
+        """Sign a CSR for ``identity``, ignoring the names in the CSR. Return the chain, which ends in the roots.
 
         Raises:
-            AuthorityError: the request is not signed by its key, the key is weak, the time too long, or the authority has expired.
+            AuthorityError: the CSR's signature is invalid, the key is weak, the lifetime too long, or the CA has
+              expired.
 
         """
         self.check_current(now)

@@ -1,4 +1,4 @@
-"""Who a caller is: proved by a service account's token, or by a certificate of the mesh."""
+"""Authentication of callers, by service account token or mesh certificate."""
 
 import re
 from collections.abc import Container, Iterable
@@ -30,7 +30,7 @@ def is_local(peer: Peer) -> bool:
 
 
 class Authenticator:
-    """Asks the cluster, if there is one."""
+    """Authenticates and authorizes callers, through the Kubernetes API if there is a cluster."""
 
     def __init__(self, client: RestClient | None = None) -> None:
         self._client = client
@@ -38,12 +38,13 @@ class Authenticator:
     async def identify(
         self, peer: Peer, metadata: Iterable[tuple[str, str | bytes]], trust_domains: Container[str]
     ) -> Identity | None:
-        """Return None for a plain-text caller without proof. In plain text only this machine's tokens count.
+        """Authenticate a caller. Return None for a plaintext caller without credentials.
 
-        A certificate of another trust domain proves nothing here, though its root may be trusted.
+        Over plaintext, tokens are accepted only from this machine. A certificate of another trust domain is not
+        accepted, even if its root is trusted.
 
         Raises:
-            GrpcError: the proof is wrong, is missing over TLS, or cannot be checked now.
+            GrpcError: the credentials are invalid, are missing over TLS, or cannot be checked now.
 
         """
         token = str(dict(metadata).get("authorization", "")).removeprefix("Bearer ").strip()
@@ -69,7 +70,7 @@ class Authenticator:
         )
 
     async def may_read_secrets(self, identity: Identity) -> bool:
-        """Without a cluster, whoever holds a certificate for a namespace may."""
+        """Whether an identity may read its namespace's Secrets. Without a cluster, every identity may."""
         if self._client is None:
             return True
         user = f"system:serviceaccount:{identity.namespace}:{identity.account}"

@@ -1,4 +1,4 @@
-"""Certificates for workloads: as secrets over xDS, and through Istio's API for certificate requests."""
+"""Issues workload certificates, through SDS and through Istio's certificate signing API."""
 
 from hashlib import sha256
 from typing import Final
@@ -26,7 +26,7 @@ REMEMBERED_REQUESTS: Final = 100_000
 
 
 class Issuer:
-    """Certificates last ``lifetime`` seconds and are replaced after half of that."""
+    """Issues workload certificates that last ``lifetime`` seconds and are rotated after half of that."""
 
     def __init__(self, world: World, authority: Authority, authenticator: Authenticator, lifetime: float = DAY) -> None:
         self.authority = authority
@@ -37,7 +37,10 @@ class Issuer:
         self._requests: dict[bytes, None] = {}
 
     def secrets(self, workload: Workload, now: float) -> dict[str, Resource]:
-        """Return ``default`` and ``ROOTCA``. An anonymous proxy gets a certificate that nobody trusts, so that it starts."""
+        """Return the SDS secrets ``default`` and ``ROOTCA``.
+
+        An anonymous proxy gets an untrusted certificate, so it can start.
+        """
         name = (
             self._world.settings.spiffe_id(workload.namespace, workload.service_account)
             if workload.is_authenticated
@@ -52,7 +55,7 @@ class Issuer:
         return self._issued[name][2]
 
     def expire(self, now: float) -> None:
-        """Forget the certificates that are due or are of an earlier authority."""
+        """Drop cached certificates that are due for rotation or were signed by a previous CA."""
         due = [name for name, (end, signer, _) in self._issued.items() if end <= now or signer is not self.authority]
         for name in due:
             del self._issued[name]

@@ -1,4 +1,4 @@
-"""Where the authority is kept: in a directory, or as istiod keeps it, in a Secret that all replicas share."""
+"""Persistence of the CA: in a directory or, like istiod, in a Secret shared by all replicas."""
 
 import base64
 from pathlib import Path
@@ -23,7 +23,7 @@ _OF_TLS_SECRET: Final = {
 async def load_authority(
     fresh: Authority, directory: Path | None, client: RestClient | None, namespace: str
 ) -> Authority:
-    """Return the user's own authority, else the one kept before, else ``fresh``, which is kept if there is a place."""
+    """Return the plugged-in CA, else the previously stored one, else ``fresh``, which is then stored if possible."""
     secret = await find(client, SECRETS, PLUGGED_IN, namespace) if client else None
     if secret is None and fresh.is_plugged_in:
         # a Secret that is replaced is gone for a moment; its key is not to be copied, nor another root to take over
@@ -48,7 +48,10 @@ async def load_authority(
 
 
 def _keep_if_none(fresh: Authority, directory: Path) -> None:
-    """A key without its certificate is the user's, unless the pending file shows that this was interrupted."""
+    """Store ``fresh`` unless a CA exists.
+
+    A lone key is the user's, unless the pending file shows an interrupted write.
+    """
     certificate, pending = directory / "ca-cert.pem", directory / ".ca-cert.pending"
     if certificate.exists() or ((directory / "ca-key.pem").exists() and not pending.exists()):
         return

@@ -18,7 +18,7 @@ Rows = Iterator[Sequence[object]]
 
 
 def public_document(resource: Resource) -> JSONObject:
-    """Return a resource without what is secret in it."""
+    """Return a resource as a document, with private keys and other secrets removed."""
     document = document_of(resource)
     if resource.type_url != SECRET or "validation_context" in document:
         return document

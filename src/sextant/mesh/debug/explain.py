@@ -1,6 +1,6 @@
-"""Where a request goes, and which object and field send it there.
+"""Explains how a request is routed, and which object and field cause each step.
 
-The answer comes from the very resources that the proxies are served, patches included.
+The explanation uses the resources actually served to the proxies, including patches.
 """
 
 import base64
@@ -30,7 +30,7 @@ from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, Sna
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """``source`` is a pod, an application or a gateway, as ``NAME[.NAMESPACE]``; "" is any sidecar of the namespace."""
+    """A request to explain. ``source`` is a pod, app or gateway as ``NAME[.NAMESPACE]``, or "" for any sidecar."""
 
     url: str
     source: str = ""
@@ -49,7 +49,7 @@ class Step:
 
 @dataclass(slots=True)
 class Explanation:
-    """``clusters`` has each destination's percentage. ``status`` is what a proxy answers in the application's place, else 0."""
+    """The route of a request. ``clusters`` has each destination's percentage, ``status`` a proxy's local reply or 0."""
 
     steps: list[Step] = field(default_factory=list)
     clusters: dict[str, float] = field(default_factory=dict)
@@ -57,10 +57,10 @@ class Explanation:
 
 
 def find_source(world: World, text: str, namespace: str) -> tuple[Workload, str]:
-    """Return the workload that a name means, and its address if it has one.
+    """Resolve a name to a workload, and its address if it has one.
 
     Raises:
-        ExplainError: there are pods, and none is meant.
+        ExplainError: pods exist, but none matches.
 
     """
     name, _, given = text.rpartition("/")[2].partition(".")
@@ -120,7 +120,7 @@ def _probe(world: World, source: Workload, question: Question) -> Probe:
 
 
 def _claims(authorization: str) -> JSONObject:
-    """What is no JWT has no claims."""
+    """Return the unverified claims of a bearer token, or none if it is not a JWT."""
     try:
         claims = msgspec.json.decode(base64.urlsafe_b64decode(authorization.split(".")[1] + "=="), type=dict[str, Any])
     except (IndexError, ValueError, msgspec.DecodeError):

@@ -12,7 +12,7 @@ from sextant.mesh.model.hosts import covers, specificity
 
 
 class ExplainError(SextantError):
-    """A question cannot be answered."""
+    """A request cannot be explained."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,7 @@ def _is_within(subnet: JSONMapping, address: str) -> bool:
 
 
 def mismatch(match: JSONMapping, probe: Probe) -> str:
-    """Return which part of a request does not meet a route's match; "" if all do."""
+    """Return the part of a request that fails a route's match, or "" if it matches."""
     case = {"ignore_case": not match.get("case_sensitive", True)}
     if "path_separated_prefix" in match:
         is_path = _is_text({"prefix": match["path_separated_prefix"] + "/", **case}, probe.path + "/")
@@ -124,7 +124,7 @@ def virtual_host(table: JSONMapping, probe: Probe) -> JSONMapping | None:
 
 
 def filter_chain(listener: JSONMapping, probe: Probe) -> JSONMapping | None:
-    """Narrow the chains down criterion by criterion, and never go back."""
+    """Select a listener's filter chain as Envoy does: one criterion at a time, without backtracking."""
     chains: list[JSONMapping] = listener.get("filter_chains", [])
     for key in ("destination_port", "prefix_ranges", "server_names", "transport_protocol", "application_protocols"):
         ranks = [_fit(key, chain.get("filter_chain_match", {}).get(key), probe) for chain in chains]
@@ -133,7 +133,7 @@ def filter_chain(listener: JSONMapping, probe: Probe) -> JSONMapping | None:
 
 
 def _fit(key: str, wanted: Any, probe: Probe) -> int:
-    """0 for a chain that does not ask, less for one that does not fit, more the better it fits."""
+    """Score a filter chain criterion: 0 if unset, negative for a mismatch, and higher for a more specific match."""
     if not wanted:
         return 0
     match key:

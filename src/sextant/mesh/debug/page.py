@@ -1,4 +1,4 @@
-"""The mesh on one page: who calls whom, the services, the proxies, what is wrong, and a request explained."""
+"""The mesh's web page: the service graph, services, proxies, analysis findings and request explanations."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from html import escape
@@ -27,7 +27,7 @@ def _table(columns: Sequence[str], rows: Sequence[Iterable[object]], empty: str)
 
 
 def _places(edges: Sequence[JSONMapping]) -> dict[str, tuple[int, int]]:
-    """Callers stand left of what they call, and a circle is cut where it is used least."""
+    """Lay out the service graph with callers left of their callees, breaking cycles at their least used edge."""
     left = {name for edge in edges for name in (edge["source"], edge["destination"])}
     places: dict[str, tuple[int, int]] = {}
     column = 0
@@ -46,7 +46,7 @@ def _places(edges: Sequence[JSONMapping]) -> dict[str, tuple[int, int]]:
 
 
 def _arrow(x: int, y: int, to_x: int, to_y: int) -> str:
-    """One that does not lead to the next column runs between the rows."""
+    """Return the SVG path of an edge. One that does not go to the next column runs between the rows."""
     if to_x - x == _COLUMN:
         return f"M{x + _BOX} {y} C{x + _BOX + 60} {y} {to_x - 60} {to_y} {to_x} {to_y} m-8 -4 l8 4 l-8 4"
     lane = to_y + (36 if to_x > x else 29)

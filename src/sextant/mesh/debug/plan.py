@@ -1,4 +1,4 @@
-"""What a change of objects would do to which proxies, before it is made."""
+"""Dry runs: how a configuration change would affect each proxy."""
 
 import difflib
 from collections.abc import Iterator, Mapping, Sequence
@@ -22,7 +22,7 @@ from sextant.mesh.xds.resources import Resource
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """``action`` is ``add``, ``change`` or ``remove``."""
+    """A change to one xDS resource. ``action`` is ``add``, ``change`` or ``remove``."""
 
     action: str
     kind: str
@@ -33,7 +33,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """``findings`` are those that analysis does not have today."""
+    """The effect of a configuration change. ``findings`` are the new analysis findings that it causes."""
 
     changes: list[Change]
     findings: list[str]

@@ -23,7 +23,7 @@ _PARENT_KINDS: Final = {
 
 
 class Attachment(NamedTuple):
-    """What became of one of a route's ``parentRefs``."""
+    """The outcome of attaching a route to one of its ``parentRefs``."""
 
     route: Config
     ref: JSONMapping
@@ -39,7 +39,7 @@ def hostnames(route: Config, listener: Listener) -> list[str]:
 
 @derived
 def attachments(world: World, route: Config) -> Sequence[Attachment]:
-    """Return an attachment for each parent that is ours to judge."""
+    """Return an attachment for each parent that this controller manages."""
     found = []
     for ref in route.spec.get("parentRefs", ()):
         kind = _PARENT_KINDS.get((ref.get("group", GATEWAY_API), ref.get("kind", "Gateway")), "")

@@ -51,7 +51,7 @@ class Listener:
 
     @property
     def tls_mode(self) -> str:
-        """How the listener ends TLS, in the words of Istio's Gateway; "" if it does not."""
+        """The listener's TLS termination mode, in the terms of Istio's Gateway, or "" if it does not terminate TLS."""
         tls = self.spec.get("tls", {})
         terminates = self.protocol in ("HTTPS", "TLS") and tls.get("mode") != "Passthrough"
         return (tls.get("options", {}).get(_TLS_MODE) or "SIMPLE") if terminates else ""
@@ -115,7 +115,7 @@ def gateways_of(world: World, workload: Workload) -> Sequence[Config]:
 
 
 def admits(world: World, allowed: JSONMapping, home: str, namespace: str, default: str) -> bool:
-    """Whether ``allowedRoutes`` or ``allowedListeners`` of an object in ``home`` admit a namespace."""
+    """Whether the ``allowedRoutes`` or ``allowedListeners`` of an object in namespace ``home`` allow ``namespace``."""
     rule = allowed.get("namespaces", {})
     source: str = rule.get("from", default)
     if source != "Selector":
@@ -201,7 +201,7 @@ def _resolve_client_validation(world: World, gateway: Config, listener: Listener
 
 
 def _resolve_mutual(world: World, listener: Listener) -> None:
-    """Unless the gateway names them, the clients' authorities are in the certificate's Secret or in ``NAME-cacert``."""
+    """Resolve a listener's client CA: from the gateway, else the certificate's Secret or ``NAME-cacert``."""
     if listener.tls_mode not in _TLS_MODES:
         message = f"{_TLS_MODE} is {listener.tls_mode!r}, not one of {', '.join(_TLS_MODES)}"
         _fail(listener, "Accepted", Problem("UnsupportedValue", message))

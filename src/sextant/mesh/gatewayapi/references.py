@@ -1,4 +1,4 @@
-"""What Gateway API objects may refer to: backends, certificates and CA bundles, across namespaces only by grant."""
+"""Resolves Gateway API references to backends, certificates and CAs. Crossing namespaces needs a ReferenceGrant."""
 
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
@@ -12,7 +12,7 @@ from sextant.mesh.model.world import World
 
 
 class Problem(NamedTuple):
-    """Why a condition does not hold; ``reason`` is one of the Gateway API's."""
+    """The reason and message of a false status condition. ``reason`` is a Gateway API reason."""
 
     reason: str
     message: str

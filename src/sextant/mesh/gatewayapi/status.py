@@ -52,7 +52,7 @@ def condition(config: Config, name: str, problem: Problem | None = None) -> JSON
 
 @derived
 def status_of(world: World, config: Config, fault: str) -> JSONObject | None:
-    """Return our part of an object's status; None if it is another controller's. ``fault`` says why it is not in force."""
+    """Return this controller's part of an object's status, or None. ``fault`` says why the object was rejected."""
     if config.kind in ROUTE_KINDS:
         return {"parents": list(_parents(world, config, fault))}
     if config.kind == "BackendTLSPolicy":

@@ -16,17 +16,17 @@ from sextant.mesh.model.world import World
 DISCOVERY_PATH: Final = "/.well-known/openid-configuration"
 _POINT: Final = base64.urlsafe_b64encode(sha256(b"no key set").digest()).decode().rstrip("=")
 NOBODYS_KEY: Final = f'{{"keys":[{{"kty":"OKP","crv":"Ed25519","x":"{_POINT}"}}]}}'
-"""A public key made of a hash, so nobody has its private half: all tokens fail until the issuer's keys are known."""
+"""A public key derived from a hash, so that no private key exists. Tokens fail until the real JWKS is fetched."""
 
 
 def key_set_uri(rule: JSONMapping) -> str:
-    """Return where a rule's keys are fetched; "" if it has them itself."""
+    """Return the URI of a JWT rule's JWKS, or "" if the keys are inline."""
     discovered = rule.get("issuer", "").rstrip("/") + DISCOVERY_PATH
     return "" if rule.get("jwks") else rule.get("jwksUri") or rule.get("jwks_uri") or discovered
 
 
 def claim_path(text: str) -> list[str]:
-    """Read ``[a][b]`` or ``.a.b``."""
+    """Parse a claim path, written ``[a][b]`` or ``.a.b``."""
     return re.findall(r"\[([^]]+)\]", text) if text.startswith("[") else text[1:].split(".")
 
 

@@ -1,6 +1,6 @@
-"""AuthorizationPolicy as Envoy's RBAC filters: CUSTOM, then AUDIT, DENY and ALLOW.
+"""Translates AuthorizationPolicy to Envoy RBAC filters: CUSTOM, then AUDIT, DENY and ALLOW.
 
-On a connection that is not HTTP, a rule that needs HTTP allows nothing, and denies as if those conditions held.
+On non-HTTP connections, an ALLOW rule with HTTP conditions never matches, and a DENY rule ignores those conditions.
 """
 
 import re
@@ -60,7 +60,7 @@ def rbac_filters(world: World, workload: Workload, *, is_http: bool) -> list[JSO
 
 
 def custom_filters(world: World, workload: Workload, *, is_http: bool) -> Iterator[JSONObject]:
-    """Yield filters that ask an external authorizer where a policy matches. Without a usable provider that is a denial."""
+    """Yield the ``ext_authz`` filters of CUSTOM policies. Without a usable provider, matching requests are denied."""
     by_provider: dict[str, JSONObject] = {}
     for config in _with_action(world, workload, "CUSTOM"):
         if not _is_dry_run(config):
@@ -174,7 +174,7 @@ def _conditions(holder: JSONMapping) -> Iterator[_Condition]:
 
 
 def _all(world: World, config: Config, conditions: Sequence[_Condition], word: str) -> JSONObject:
-    """Envoy's operators end in ``id`` for principals and in ``rule`` for permissions."""
+    """AND conditions together. ``word`` is Envoy's operator suffix: ``id`` for principals, ``rule`` for permissions."""
     terms: list[JSONObject] = []
     for key, values, not_values in conditions:
         if key.startswith("request.auth.") and config.spec.get("action") == "CUSTOM":
@@ -190,7 +190,7 @@ def _all(world: World, config: Config, conditions: Sequence[_Condition], word: s
 
 
 def _aliases(world: World, key: str, value: str) -> list[str]:
-    """``cluster.local`` stands for the mesh's trust domain under all of its names."""
+    """Expand a principal for each trust domain alias. ``cluster.local`` stands for the mesh's trust domain."""
     domains = world.settings.trust_domains
     domain, slash, rest = value.partition("/")
     if key == "source.principal" and domain != "*" and domain.startswith("*") and value.count("/") == 4:
@@ -253,7 +253,7 @@ def _matcher(key: str, value: str, namespace: str) -> JSONObject:
 
 
 def _noted_value(value: str) -> JSONObject:
-    """Match what a filter has noted; in brackets, an item of a list."""
+    """Return a matcher for filter metadata. A value in brackets matches an item of a list."""
     if value.startswith("[") and value.endswith("]"):
         return {"list_match": {"one_of": {"string_match": _wildcard(value[1:-1])}}}
     return {"string_match": _wildcard(value)}
@@ -282,7 +282,7 @@ def _peer(key: str, value: str, namespace: str) -> JSONObject:
 
 
 def _request_principal(value: str) -> JSONObject:
-    """``ISSUER/SUBJECT``. Either may hold slashes, so every slash may be the one between them."""
+    """Return a matcher for ``ISSUER/SUBJECT``. Both may contain slashes, so every split is tried."""
     if value.count("/") > _MAX_SLASHES:
         raise ValueError(f"a request principal may have {_MAX_SLASHES} slashes, not {value.count('/')}")
     splits = [(value[: found.start()], value[found.end() :]) for found in re.finditer("/", value)]

@@ -58,7 +58,7 @@ def outbound_endpoints(world: World, scope: Workload) -> Sequence[Resource]:
 
 @derived
 def _views(world: World, scope: Workload) -> Sequence[tuple[Workload, Service, Config | None]]:
-    """Each service with its rule and with as little of the client as matters, so that namespaces share clusters."""
+    """Return each service with its DestinationRule and a minimal client, so that namespaces can share clusters."""
     anybody = _interned(world, Workload(scope.type, captures=scope.captures, has_agent=scope.has_agent))
     located = _interned(world, replace(anybody, locality=scope.locality, label_items=scope.label_items))
     plain = located if world.settings.locality_lb_setting else anybody
@@ -68,7 +68,7 @@ def _views(world: World, scope: Workload) -> Sequence[tuple[Workload, Service, C
 
 @derived
 def _interned(_world: World, workload: Workload) -> Workload:
-    """Keys that are identical need no comparison field by field."""
+    """Intern a workload, so that cache keys compare by identity."""
     return workload
 
 
@@ -132,7 +132,7 @@ def _clusters(
 
 
 def _resolving(service: Service, assignment: JSONMapping) -> JSONObject:
-    """Envoy refuses a logical cluster that has not exactly one endpoint, as a subset or a selector may leave it."""
+    """Return a DNS cluster's discovery settings. Envoy requires exactly one endpoint in a logical DNS cluster."""
     is_single = sum(len(group["lb_endpoints"]) for group in assignment["endpoints"]) == 1
     return {
         "type": _DNS_TYPES[service.resolution if is_single else "DNS"],
@@ -147,14 +147,14 @@ def _alpn(port: Port) -> list[str]:
 
 
 def _sni_of(cluster: str) -> str:
-    """Return the server name by which the mesh's TLS says where it is going."""
+    """Return the SNI that mesh mTLS uses for a cluster."""
     return cluster.replace("|", "_.")
 
 
 def _security(
     world: World, client: Workload, service: Service, port: Port, policy: JSONMapping, cluster: JSONMapping
 ) -> JSONObject:
-    """Without TLS settings, mutual TLS goes to exactly those endpoints that take it."""
+    """Return a cluster's TLS settings. Without explicit ones, auto mTLS applies to the endpoints that support it."""
     settings = policy.get("tls", {})
     mode = settings.get("mode", "DISABLE" if "tls" in policy else "")
     if mode in ("SIMPLE", "MUTUAL"):

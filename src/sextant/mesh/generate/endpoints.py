@@ -24,7 +24,7 @@ def takes_mtls(world: World, service: Service, endpoint: Endpoint, port: Port) -
 
 
 def locality_setting(world: World, service: Service, policy: JSONMapping) -> JSONMapping | None:
-    """Return how locality counts, if it does: failover needs outlier detection to tell when, unless the service asks for it."""
+    """Return the locality load balancing setting, if any. Failover needs outlier detection, unless the Service asks."""
     if service.prefers_zone and "localityLbSetting" not in policy.get("loadBalancer", {}):
         return {"failoverPriority": TOPOLOGY_LABELS[:2]}
     setting: JSONMapping = policy.get("loadBalancer", {}).get("localityLbSetting", world.settings.locality_lb_setting)
@@ -67,7 +67,7 @@ def load_assignment(
 
 
 def _rank(setting: JSONMapping, client: Workload, endpoint: Endpoint) -> tuple[int, int]:
-    """How far an endpoint is: by the labels of ``failoverPriority``, then by locality."""
+    """Return an endpoint's failover rank: by the ``failoverPriority`` labels, then by locality."""
     ours, theirs = (
         {**dict(zip(TOPOLOGY_LABELS, side.locality, strict=True)), **side.labels} for side in (client, endpoint)
     )

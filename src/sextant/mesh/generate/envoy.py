@@ -1,4 +1,4 @@
-"""Small pieces of Envoy's configuration that all generators use. A field that is None is absent."""
+"""Helpers for Envoy configuration documents, shared by all generators. Fields that are None are omitted."""
 
 import re
 from collections.abc import Iterable
@@ -17,7 +17,7 @@ BLACK_HOLE: Final = "BlackHoleCluster"
 OUTBOUND_PORT: Final = 15001
 INBOUND_PORT: Final = 15006
 INBOUND_SOURCE: Final = "127.0.0.6"
-"""Where a sidecar's connections to its own application come from."""
+"""The source address of a sidecar's connections to its own application."""
 PLAIN_HTTP: Final = ("http/1.0", "http/1.1", "h2c")
 
 

@@ -29,7 +29,7 @@ _FILTERS: Final = ("LISTENER_FILTER", "NETWORK_FILTER", "HTTP_FILTER")
 OwnPorts = tuple[tuple[str, int, int], ...]
 """The host, port and target port of the services that select a proxy."""
 _Place = tuple[list[JSONObject], Callable[[JSONObject], bool]]
-"""A list that a patch changes, and which of its items the patch means."""
+"""A list that a patch modifies, and a predicate for the items that it matches."""
 
 
 @derived
@@ -46,7 +46,10 @@ def additions(_world: World, config: Config, proxy_type: str, type_url: str) -> 
 def patched(
     _world: World, config: Config, proxy_type: str, original: Resource, own: OwnPorts
 ) -> tuple[Sequence[Resource], frozenset[int]]:
-    """Return what is left of a resource, and the indexes of the patches that have found something in it."""
+    """Apply an EnvoyFilter to a resource.
+
+    Return the resulting resources, and the indexes of the patches that matched.
+    """
     patches = [
         (index, one)
         for index, one in enumerate(config.spec.get("configPatches", ()))
@@ -67,7 +70,7 @@ def patched(
 
 
 def _localized(match: JSONMapping, name: str, own: OwnPorts) -> JSONMapping:
-    """A match may go by the service or its port where the resource's name has only the target port."""
+    """Rewrite a match by service or service port to the target port, which inbound resource names use."""
     for host, port, target in own:
         if name == f"inbound|{target}||" and match.get("cluster", {}).get("service") == host:
             return {"cluster": match["cluster"] | {"service": ""}}
@@ -77,7 +80,7 @@ def _localized(match: JSONMapping, name: str, own: OwnPorts) -> JSONMapping:
 
 
 def _operation(patch: JSONMapping) -> str:
-    """Where order means nothing, to insert is to add."""
+    """Return a patch's operation, treating inserts as ``ADD`` where order does not matter."""
     operation: str = patch["patch"]["operation"]
     return "ADD" if operation.startswith("INSERT") and patch["applyTo"] not in (*_FILTERS, "HTTP_ROUTE") else operation
 

@@ -1,4 +1,4 @@
-"""The filters of a chain: the HTTP connection manager or the TCP proxy, behind the policies that guard them."""
+"""The network filters of a filter chain: policy filters, then the HTTP connection manager or TCP proxy."""
 
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
@@ -26,11 +26,11 @@ _NOT_HTTP: Final = extension(
         }
     ],
 )
-"""The cluster of a port without a declared protocol announces HTTP to the next sidecar; this takes that back."""
+"""A filter that clears the HTTP ALPN, which the cluster of a port without a declared protocol would announce."""
 
 
 class Forwarding(NamedTuple):
-    """Connections for some server names and subnets, or all, go to weighted clusters."""
+    """A TCP or TLS route: connections that match the server names and subnets, if any, go to weighted clusters."""
 
     targets: tuple[tuple[str, int], ...]
     server_names: tuple[str, ...] = ()
@@ -133,7 +133,7 @@ def _destination(world: World, proxy: Workload, cluster: str) -> tuple[Protocol,
 
 
 def distinct(chains: Iterable[JSONObject]) -> Iterator[JSONObject]:
-    """Yield chains without the names and subnets that earlier ones have taken: Envoy refuses a listener with overlaps."""
+    """Deduplicate filter chain matches in favour of earlier chains, as Envoy rejects a listener with overlaps."""
     taken: set[tuple[str, str]] = set()
     for chain in chains:
         match = chain.get("filter_chain_match", {})

@@ -31,7 +31,7 @@ from sextant.mesh.xds.resources import Resource
 
 
 class _Layout:
-    """Collects chains by socket and virtual hosts by route configuration. Of rivals the first stays."""
+    """Collects filter chains by socket, and virtual hosts by route configuration. In a conflict, the first wins."""
 
     def __init__(self, world: World, proxy: Workload) -> None:
         self.world = world
@@ -42,7 +42,7 @@ class _Layout:
         self._hosts: dict[str, dict[str, JSONObject]] = {}
 
     def socket(self, port: int, bind: str = "") -> tuple[str, int]:
-        """A gateway's port is that of its Service; the proxy listens on the target port."""
+        """Return the address to listen on. A Gateway names its Service's port, and the proxy binds the target port."""
         return bind or self.proxy.bind, self._targets.get(port, port)
 
     def add_http(self, socket: tuple[str, int], routes: str, fields: JSONMapping, *, is_grpc_web: bool = False) -> None:
@@ -103,7 +103,7 @@ def gateway_resources(world: World, proxy: Workload) -> Sequence[Resource]:
 
 
 def admitted_hosts(gateway: Config, server: JSONMapping, namespace: str, hosts: Sequence[str]) -> list[str]:
-    """Return what a server lets a namespace's virtual service have of these hosts."""
+    """Return those of a VirtualService's hosts that a Gateway server allows for its namespace."""
     scoped = (split_scoped(text, gateway.namespace) for text in server["hosts"])
     found = (intersection(pattern, host) for where, pattern in scoped if where in ("*", namespace) for host in hosts)
     return list(dict.fromkeys(filter(None, found)))
@@ -150,7 +150,7 @@ def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, field: st
 
 
 def _merge_routes(layout: _Layout, name: str, port: int, hosts: Sequence[str], routes: Sequence[JSONObject]) -> None:
-    """Virtual services for one host are joined, with the routes that take everything at the end."""
+    """Merge the routes of VirtualServices for the same host, with catch-all routes last."""
     for domain in hosts if routes else ():
         host = layout.host(name, domain, port)
         joined = {repr(route): route for route in (*host["routes"], *routes)}
@@ -198,7 +198,7 @@ def _listener_transport(layout: _Layout, listener: Listener) -> JSONObject | Non
 
 
 def _add_listener(layout: _Layout, listener: Listener, neighbours: Sequence[str]) -> None:
-    """A host belongs to the most specific of the listeners on a port, whose hostnames are ``neighbours``."""
+    """Add a listener. Each host goes to the most specific listener on the port; ``neighbours`` are their hostnames."""
     world, owner = layout.world, listener.owner
     socket, transport, routes = (
         layout.socket(listener.port),
@@ -245,7 +245,7 @@ def _add_listener(layout: _Layout, listener: Listener, neighbours: Sequence[str]
 
 
 def _datagram_listener(socket: tuple[str, int], where: Forwarding) -> JSONObject:
-    """Envoy's UDP proxy has no weights, so each backend gets a range of the hashes of clients' ports."""
+    """Return a UDP listener. Envoy's UDP proxy has no weights, so each backend gets a range of client port hashes."""
     name, ranges = f"udp_{socket[0]}_{socket[1]}", []
     threshold = total = sum(weight for _, weight in where.targets)
     for cluster, weight in where.targets:

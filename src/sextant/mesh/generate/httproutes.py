@@ -15,7 +15,7 @@ from sextant.mesh.model.world import World
 
 HTTP_KINDS: Final = ("HTTPRoute", "GRPCRoute")
 UNKNOWN_SERVICE: Final = "UnknownService"
-"""No cluster has this name: an invalid backend's share of the requests fails."""
+"""A nonexistent cluster name, so that an invalid backend's share of the requests fails."""
 _PATH_RANKS: Final = {"Exact": 3, "PathPrefix": 2, "RegularExpression": 1}
 _ANY_PATH: Final = {"type": "PathPrefix", "value": "/"}
 
@@ -76,7 +76,10 @@ def localhost_routes(site: Site, ingresses: Sequence[Config]) -> dict[str, list[
 
 
 def _ingress_match(entry: JSONMapping) -> JSONMapping:
-    """As in Istio, an ``ImplementationSpecific`` path is exact unless it ends in ``/*`` or ``.*``."""
+    """Return an Ingress path's match.
+
+    As in Istio, ``ImplementationSpecific`` is exact unless it ends in ``/*`` or ``.*``.
+    """
     kind, path = entry.get("pathType"), entry.get("path") or "*"
     if kind == "Prefix":
         return _path({"type": "PathPrefix", "value": path})
@@ -147,7 +150,7 @@ def _filters(holder: JSONMapping, name: str) -> list[JSONMapping]:
 
 
 def _header_changes(holder: JSONMapping) -> JSONObject:
-    """Values are plain text here, so Envoy's ``%`` is escaped."""
+    """Return the header modifications. Values are literal, so Envoy's ``%`` is escaped."""
     fields: JSONObject = {}
     for side in ("request", "response"):
         for changes in _filters(holder, f"{side}HeaderModifier"):
@@ -200,7 +203,7 @@ def _redirect(site: Site, spec: JSONMapping, match: JSONMapping) -> JSONObject:
 
 
 def _retries(rule: JSONMapping) -> JSONObject | None:
-    """Return ``retry`` in a VirtualService's words."""
+    """Translate a rule's ``retry`` to a VirtualService retry policy."""
     if (spec := rule.get("retry")) is None:
         return None
     conditions = ["connect-failure", "refused-stream", "reset", *map(str, spec.get("codes", ()))]

@@ -1,4 +1,4 @@
-"""A sidecar's listeners and clusters for what its application receives. Policies hold on ports without a service too."""
+"""A sidecar's inbound listeners and clusters. Policies also apply to ports without a Service."""
 
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
@@ -40,7 +40,7 @@ _PASSTHROUGH: Final = "InboundPassthroughCluster"
 
 
 class _Inlet(NamedTuple):
-    """A port of the workload; 0 stands for all others. ``spec`` has the form of a Sidecar's ingress."""
+    """An inbound port of the workload, where 0 is the catch-all. ``spec`` has the form of a Sidecar's ingress."""
 
     port: int
     protocol: Protocol
@@ -133,7 +133,7 @@ def inbound_listeners(world: World, workload: Workload) -> Sequence[Resource]:
 
 
 def _listener(world: World, workload: Workload, host: str, port: int, inlets: Sequence[_Inlet]) -> JSONObject:
-    """Inspectors wait for the client's first bytes, so they are off where nothing depends on them."""
+    """Return an inbound listener. Inspectors wait for the client's first bytes, so they are off where not needed."""
     declared = [inlet.port for inlet in inlets if inlet.protocol is not Protocol.AUTO]
     plain = [number for number in declared if mtls_mode(world, workload, number) == "DISABLE"]
     return {

@@ -1,7 +1,7 @@
-"""A sidecar's listeners for what its application sends.
+"""A sidecar's outbound listeners.
 
-Captured connections arrive at ``virtualOutbound``, which hands each to the listener of its original destination. Without
-capture, listeners bind on loopback.
+Captured connections arrive at ``virtualOutbound``, which hands each to the listener of its original destination.
+Without capture, listeners bind on loopback.
 """
 
 from collections.abc import Iterator, Sequence
@@ -39,7 +39,7 @@ class _Socket(NamedTuple):
 
 
 _Claim = tuple[_Socket, str | Forwarding]
-"""What is to happen at a socket: HTTP by the routes of this name, or forwarding."""
+"""A socket and its handling: the name of an HTTP route configuration, or a TCP route."""
 
 
 @derived

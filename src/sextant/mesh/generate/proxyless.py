@@ -31,7 +31,7 @@ def proxyless_resources(world: World, workload: Workload) -> Sequence[Resource]:
 
 @derived
 def _targets(world: World, scope: Workload, service: Service) -> Sequence[Resource]:
-    """A channel to ``xds:///HOST:PORT`` asks for the listener of that name."""
+    """Return a service's API listeners. A channel to ``xds:///HOST:PORT`` requests the listener of that name."""
     found = []
     for port in service.ports:
         name, domains = cluster_name(service.hostname, port.number), service_domains(world, scope.namespace, service)
@@ -51,7 +51,7 @@ def _targets(world: World, scope: Workload, service: Service) -> Sequence[Resour
 
 
 def _for_grpc(route: JSONObject) -> JSONObject:
-    """Say the same in the fields that gRPC reads, and leave out the filter that it would refuse."""
+    """Rewrite a route to use only the fields and filters that gRPC supports."""
     match = dict(route["match"])
     if prefix := match.pop("path_separated_prefix", None):
         match |= regex(f"{glob(prefix)}(/.*)?")

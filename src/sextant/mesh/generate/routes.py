@@ -43,7 +43,7 @@ _HOST_HEADERS: Final = ("host", ":authority")
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """Where routes are used: in which proxy, for which port, and through which gateway."""
+    """The context in which routes are generated: the proxy, the port and the gateway."""
 
     world: World
     proxy: Workload
@@ -52,7 +52,7 @@ class Site:
     is_tls: bool = False
 
     def meets(self, match: JSONMapping, namespace: str) -> bool:
-        """Whether the conditions of a match that do not depend on the request hold here."""
+        """Whether a match's request-independent conditions, such as port and gateway, hold in this context."""
         if match.get("port", 0) not in (0, self.port):
             return False
         if match.get("gateways"):
@@ -61,14 +61,14 @@ class Site:
         return bool(is_source and match.get("sourceNamespace", "") in ("", self.proxy.namespace))
 
     def cluster(self, destination: JSONMapping, namespace: str) -> str:
-        """A destination without a port means the service's only one, else the port that the request came to."""
+        """Return a destination's cluster name. The port defaults to the service's only port, else the listener's."""
         host = canonical_host(self.world, self.world.hostname(destination["host"], namespace), self.proxy.namespace)
         ports = {port.number for service in services_for(self.world, self.proxy, host) for port in service.ports}
         port = destination.get("port", {}).get("number") or (ports.pop() if len(ports) == 1 else self.port)
         return cluster_name(host, port, destination.get("subset", ""))
 
     def redirect_port(self, scheme: str | None, port: int) -> int:
-        """A scheme's default port is left out."""
+        """Return the port for a redirect, or 0 if it is the scheme's default."""
         return 0 if (scheme or ("https" if self.is_tls else "http"), port) in (("http", 80), ("https", 443)) else port
 
 
@@ -123,7 +123,7 @@ def _retry_policy(spec: JSONMapping, *, is_sticky: bool) -> JSONObject | None:
 
 
 def forwardings(site: Site, config: Config, section: str) -> Iterator[Forwarding]:
-    """Yield what the ``tls`` or ``tcp`` rules say of connections here."""
+    """Yield the routes of a VirtualService's ``tls`` or ``tcp`` section that apply in this context."""
     for index, rule in enumerate(config.spec.get(section, ())):
         targets = tuple((target["name"], target["weight"]) for target in _targets(site, rule, config.namespace))
         for match in rule.get("match") or [{}]:
@@ -133,7 +133,7 @@ def forwardings(site: Site, config: Config, section: str) -> Iterator[Forwarding
 
 
 def http_routes(site: Site, config: Config) -> list[JSONObject]:
-    """Return a route for each match that can hold here, up to the first that takes every request."""
+    """Return a route for each match that applies in this context, up to the first catch-all."""
     routes = []
     for owner, index, rule in _rules(site.world, config):
         for match in rule.get("match") or [{}]:
@@ -167,7 +167,7 @@ def _rules(world: World, config: Config) -> Iterator[tuple[Config, int, JSONMapp
 
 
 def qualified(rule: JSONMapping, owner: Config) -> JSONObject:
-    """Return a rule whose gateways mean the same in every namespace."""
+    """Return a rule with its gateway names qualified by namespace."""
     matches = (
         request_match | {"gateways": gateway_names(request_match, owner.namespace)}
         for request_match in rule.get("match", ())
@@ -201,7 +201,7 @@ def _narrows(outer: object, inner: object) -> bool:
 
 
 def _string_match(match: JSONMapping) -> JSONObject | None:
-    """None means any value."""
+    """Translate a string match. None means that any value matches."""
     if match.get("regex", "*") != "*":
         return regex(match["regex"])
     return dict(match) if "exact" in match or match.get("prefix") else None
@@ -254,7 +254,7 @@ def _header_changes(holder: JSONMapping) -> JSONObject:
 
 
 def _host_change(holder: JSONMapping) -> JSONObject:
-    """Envoy changes the host by a field of its own."""
+    """Return the host rewrite for a header operation on the host, which Envoy needs in a separate field."""
     changes = holder.get("headers", {}).get("request", {})
     pairs = changes.get("add", {}) | changes.get("set", {})
     return next(({"host_rewrite_literal": pairs[name]} for name in pairs if name.lower() in _HOST_HEADERS), {})

@@ -1,4 +1,4 @@
-"""Users' certificates for the proxies that refer to them and have proved their right to them."""
+"""SDS secrets with users' certificates, for the proxies that refer to them and are authorized."""
 
 from collections.abc import Iterator, Sequence
 
@@ -33,9 +33,10 @@ def credential_names(config: Config) -> Iterator[str]:
 
 @derived
 def user_secrets(world: World, workload: Workload) -> Sequence[Resource]:
-    """A ``credentialName`` is a Secret in the proxy's namespace, which its account must be allowed to read.
+    """Return the user-provided TLS secrets that a workload may read.
 
-    The account of a Gateway API gateway gets what that gateway refers to.
+    A ``credentialName`` is a Secret in the proxy's namespace, which its service account must be allowed to read. The
+    service account of a Gateway API gateway gets the Secrets that this gateway refers to.
     """
     found: list[Resource] = []
     if workload.may_read_secrets:

@@ -1,4 +1,4 @@
-"""All that one workload is served: the generators' resources, after EnvoyFilters and Python patches."""
+"""A workload's xDS snapshot: the generated resources, after EnvoyFilters and Python patches."""
 
 from collections.abc import Sequence
 from typing import Final

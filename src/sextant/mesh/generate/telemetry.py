@@ -79,7 +79,7 @@ def _is_for(entry: JSONMapping, mode: str) -> bool:
 
 
 def _entries(world: World, workload: Workload, section: str, mode: str) -> Iterator[JSONMapping]:
-    """Yield what applies, the most specific last."""
+    """Yield the Telemetry entries that apply to a workload, the most specific last."""
     for config in hierarchy(world, "Telemetry", workload):
         yield from (setting for setting in config.spec.get(section, ()) if _is_for(setting, mode))
 
@@ -138,7 +138,7 @@ def _log(world: World, name: str) -> JSONObject | None:
 
 
 def _metrics(world: World, workload: Workload, mode: str, *, is_http: bool) -> Iterator[JSONObject]:
-    """Upstream Envoy lacks Istio's stats filter; its stats logger counts the same."""
+    """Yield the configuration for Istio's standard metrics. It uses the stats logger, as Envoy lacks Istio's filter."""
     overrides = [
         override
         for entry in _entries(world, workload, "metrics", mode)

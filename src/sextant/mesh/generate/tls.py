@@ -20,7 +20,7 @@ CA_SUFFIX: Final = "-cacert"
 SYSTEM_ROOTS: Final = "/etc/ssl/certs/ca-certificates.crt"
 MESH_HTTP: Final = ("istio-http/1.0", "istio-http/1.1", "istio-h2")
 MESH_TCP: Final = ("istio-peer-exchange", "istio")
-"""By these application protocols a sidecar tells the mesh's TLS from an application's own."""
+"""The ALPN values by which a sidecar tells mesh mTLS from an application's own TLS."""
 HTTP_ALPN: Final = ("h2", "http/1.1")
 _AGENT: Final = {
     "api_config_source": {
@@ -81,7 +81,7 @@ def _parameters(defaults: TLSSettings, own: JSONMapping) -> JSONObject:
 
 
 def mutual(world: World, proxy: Workload, peers: Sequence[str] = ()) -> JSONObject:
-    """Return the context of the mesh's TLS, for these identities or else for any of the trust domain."""
+    """Return the mesh mTLS context, which accepts these peer identities, or else any in the trust domain."""
     if proxy.type == PROXYLESS:
         provider, names = {"instance_name": "default"}, [{"exact": peer} for peer in peers]
         validation = {"ca_certificate_provider_instance": provider, "match_subject_alt_names": names}
@@ -121,10 +121,10 @@ def _validation(tls: JSONMapping, names: Iterable[str]) -> JSONObject:
 
 
 def originating(world: World, tls: JSONMapping, hostname: str, alpn: Sequence[str]) -> JSONObject:
-    """Return the socket for a DestinationRule's ``SIMPLE`` or ``MUTUAL``. The server must prove the name asked for.
+    """Return the transport socket for a DestinationRule's ``SIMPLE`` or ``MUTUAL`` mode, with server name verification.
 
-    Without ``sni`` that is the host of the request, which the cluster passes on, or else that of the service. With
-    ``sni`` and an authority of the user's own, only ``subjectAltNames`` are checked, as in Istio.
+    Without ``sni``, the verified name is the request's host, or else the service's. With ``sni`` and a user-provided
+    CA, only ``subjectAltNames`` are checked, as in Istio.
     """
     sni = tls.get("sni") or ("" if hostname.startswith("*") else hostname)
     parameters = _parameters(world.settings.tls_defaults, {"minProtocolVersion": "TLSV1_2"})

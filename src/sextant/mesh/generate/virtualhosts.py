@@ -35,7 +35,7 @@ VirtualHost = tuple[Sequence[str], Message]
 
 
 def unknown_destination(world: World, scope: Workload) -> str:
-    """Return the cluster for what the mesh does not know."""
+    """Return the cluster for destinations outside the service registry."""
     if not allows_any(world, scope):
         return BLACK_HOLE
     egress = sidecar_spec(world, scope).get("outboundTrafficPolicy", {}).get("egressProxy")
@@ -95,9 +95,10 @@ def _service_hosts(world: World, scope: Workload, service: Service, with_port: b
 
 @derived
 def _serviceless_hosts(world: World, scope: Workload, with_port: bool) -> Sequence[tuple[int, VirtualHost]]:
-    """The hosts of a virtual service that are no service are served on port 80, and on the ports of its other hosts.
+    """Return virtual hosts for VirtualService hosts that are not services.
 
-    As in Istio, a service without a port 80 is none there.
+    They are served on port 80 and on the ports of its other hosts. As in Istio, a service without port 80 counts as
+    unknown on that port.
     """
     found = []
     for config in virtual_services(world, scope, MESH_GATEWAY):
@@ -145,7 +146,7 @@ def _hosts(world: World, scope: Workload, name: str) -> Sequence[VirtualHost]:
 
 
 def _without_overlaps(hosts: Sequence[VirtualHost]) -> Iterator[Message | JSONObject]:
-    """Envoy refuses a domain that stands twice; the first host keeps it."""
+    """Deduplicate domains in favour of the first virtual host, as Envoy rejects duplicates."""
     taken = {"*"}
     for domains, host in hosts:
         if taken.isdisjoint(domains):

@@ -1,1 +1,1 @@
-"""Proxies for pods: the containers, Envoy's bootstrap, traffic capture, and the image."""
+"""Sidecar injection: the containers, Envoy's bootstrap, traffic capture and the proxy image."""

@@ -1,4 +1,4 @@
-"""Envoy's bootstrap. No agent runs beside it: Envoy presents the pod's token itself, and answers the kubelet."""
+"""Envoy's bootstrap. There is no pilot-agent: Envoy presents the pod's token and answers probes itself."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -46,7 +46,7 @@ end"""
 
 
 def trust_bundle(roots: str) -> dict[str, str]:
-    """Return the files of ``TRUST_BUNDLE``. Through the two descriptions Envoy follows the roots and its token as they change."""
+    """Return the files of ``TRUST_BUNDLE``, with two SDS files through which Envoy watches the roots and its token."""
     secrets = {
         "token": {"generic_secret": {"secret": {"filename": f"{TOKEN_DIRECTORY}/istio-token"}}},
         "roots": {"validation_context": {"trusted_ca": {"filename": f"{TRUST_DIRECTORY}/root-cert.pem"}}},
@@ -158,7 +158,7 @@ def _probe_cluster(path: str, probe: JSONMapping) -> JSONObject:
 
 
 def _probe_listener(probes: Mapping[str, JSONMapping]) -> JSONObject:
-    """HTTP probes are passed on. Envoy makes the others itself, and answers with what it has found."""
+    """Return the listener for rewritten probes. HTTP probes are proxied, and Envoy performs the others itself."""
     routes = [
         _route(path, path, "/" + one.get("path", "").removeprefix("/"))
         for path, one in probes.items()

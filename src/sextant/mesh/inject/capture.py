@@ -1,4 +1,4 @@
-"""The nftables rules that lead a pod's TCP connections through its proxy, by Istio's annotations."""
+"""Traffic capture: the nftables rules that redirect a pod's TCP connections to its proxy, per Istio's annotations."""
 
 from collections.abc import Callable, Mapping
 from ipaddress import IPv4Network

@@ -67,7 +67,7 @@ def classic_gateway(name: str, namespace: str, service_type: str) -> list[JSONOb
 
 @derived
 def managed_gateway(world: World, gateway: Config, installation: Installation) -> Sequence[JSONObject]:
-    """Return what a Gateway of the Gateway API owns. Without ``infrastructure``, its own labels and annotations pass on."""
+    """Return the objects that run a Gateway API gateway. Without ``infrastructure``, they inherit its metadata."""
     infrastructure, selector = gateway.spec.get("infrastructure", {}), {GATEWAY_NAME: gateway.name}
     meta = {
         "name": deployment_name(gateway),

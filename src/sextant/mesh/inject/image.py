@@ -1,4 +1,4 @@
-"""The image of proxies, made of this machine's Envoy and nft when a node first asks for it."""
+"""The proxy image, built from this machine's Envoy and nft on the first pull."""
 
 import asyncio
 import io
@@ -75,7 +75,7 @@ def write_proxy_layer(target: IO[bytes]) -> None:
 
 
 class ImageRegistry:
-    """The part of a registry that a pull of this one image needs. Every tag names it; ``layer`` is an empty file."""
+    """A minimal registry that serves only the proxy image, under any tag. ``layer`` is an empty file."""
 
     def __init__(self, layer: io.BufferedRandom) -> None:
         self._layer = layer

@@ -1,4 +1,4 @@
-"""A pod with its proxy, by Istio's labels and annotations."""
+"""Injects the sidecar into a pod, following Istio's labels and annotations."""
 
 import copy
 import re
@@ -65,7 +65,7 @@ _CONFINED: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Installation:
-    """The image of proxies, and where they reach the control plane over TLS."""
+    """The proxy image, and the control plane's TLS address."""
 
     image: str = DEFAULT_IMAGE
     discovery_address: str = "istiod.istio-system.svc:15012"
@@ -190,7 +190,10 @@ def _named_items(annotations: Mapping[str, str], option: str) -> list[JSONObject
 
 
 def _proxy_config(world: World, workload: Workload, annotations: Mapping[str, str]) -> _ProxyConfig:
-    """The annotation goes before the mesh's and the namespace's settings, and after the workload's. Variables add up."""
+    """Merge a workload's proxy settings: mesh, namespace, annotation, then workload.
+
+    Environment variables accumulate.
+    """
     found, fields, variables = hierarchy(world, "ProxyConfig", workload), dict[str, Any](), dict[str, str]()
     general, specific = (
         [policy.spec for policy in found if bool(policy.selector) == wanted] for wanted in (False, True)
@@ -224,7 +227,7 @@ def _node(world: World, workload: Workload, config: _ProxyConfig) -> JSONObject:
 
 
 def _take_probes(spec: JSONObject) -> dict[str, JSONObject]:
-    """Point the probes at the proxy, as the kubelet has no certificate of the mesh, and return what they were."""
+    """Rewrite the probes to go through the proxy, as the kubelet has no mesh certificate. Return the originals."""
     found = {}
     for container in (*spec["initContainers"], *spec["containers"]):
         ports = {port.get("name"): port["containerPort"] for port in container.get("ports") or ()}
@@ -293,7 +296,7 @@ def _proxy(
 
 
 def _customized(proxy: JSONObject, own: JSONMapping) -> JSONObject:
-    """A container ``istio-proxy`` of the pod's own overrides fields; its image may be ``auto``."""
+    """Apply the overrides of the pod's own ``istio-proxy`` container, whose image may be ``auto``."""
     for key, value in own.items():
         if key in ("env", "ports", "volumeMounts"):
             proxy[key] = list(
@@ -329,7 +332,7 @@ def _add_gateway(spec: JSONObject, proxy: JSONObject, config: _ProxyConfig) -> N
 
 
 def _add_sidecar(spec: JSONObject, proxy: JSONObject, rules: str) -> None:
-    """As a native sidecar the proxy is ready before the application starts, and ends after it."""
+    """Add the proxy as a native sidecar, so that it is ready before the application starts and stops after it."""
     ours = [proxy | {"restartPolicy": "Always"}]
     if rules:
         rights = _CONFINED | {

@@ -1,1 +1,1 @@
-"""What the mesh keeps in a cluster: definitions, webhooks, status, gateway deployments and the trust bundle."""
+"""The objects that the mesh maintains in a cluster: CRDs, webhooks, status, gateways and the trust bundle."""

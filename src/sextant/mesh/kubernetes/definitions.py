@@ -1,4 +1,4 @@
-"""The definitions of the mesh's kinds in a cluster. Those that it has already are left as they are."""
+"""Installs the mesh's CRDs. Existing ones are left unchanged."""
 
 import logging
 from dataclasses import replace
@@ -16,7 +16,7 @@ logger = logging.getLogger("sextant.mesh")
 
 
 async def define(client: RestClient) -> dict[str, ResourceType]:
-    """Install what is missing, and return each kind that is served in a version that is."""
+    """Install missing CRDs, and return the resource type of each kind in a served version."""
     present = {}
     for kind, definition in definitions().items():
         try:

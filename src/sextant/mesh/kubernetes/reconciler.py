@@ -1,6 +1,6 @@
-"""Writes to the cluster what follows from the world: trust bundles, gateways' deployments, and status.
+"""Reconciles trust bundles, gateway deployments and status in the cluster.
 
-Replicas compute the same and write only what differs, so they need no leader.
+All replicas compute the same result and write only differences, so they need no leader election.
 """
 
 import asyncio
@@ -37,11 +37,11 @@ logger = logging.getLogger("sextant.mesh")
 
 
 class DeploymentError(SextantError):
-    """The name of a gateway's Deployment, Service or ServiceAccount is somebody else's."""
+    """The name of a gateway's Deployment, Service or ServiceAccount is taken by an object that it does not own."""
 
 
 class _Loop:
-    """Repeats a pass after a change, after a failure, and now and then."""
+    """Runs a reconciliation pass after changes, after failures, and periodically."""
 
     def __init__(self, clock: Clock) -> None:
         self.pending = asyncio.Event()
@@ -62,7 +62,10 @@ class _Loop:
                     await self.pending.wait()
 
     async def attempt(self, config: Config, work: Awaitable[None]) -> str:
-        """Return why work for an object was refused. All failures are tried again, and none holds up other objects."""
+        """Run the work for one object and return the API's rejection, if any.
+
+        Failures are retried and block no others.
+        """
         try:
             await work
         except Exception as error:
@@ -77,7 +80,7 @@ class _Loop:
 
 
 class Reconciler:
-    """The trust bundle goes to every namespace, or only to those that use the mesh."""
+    """The mesh's reconciler. It publishes the trust bundle to all namespaces, or only to those that use the mesh."""
 
     def __init__(
         self,
@@ -106,7 +109,7 @@ class Reconciler:
             loop.pending.set()
 
     async def run(self) -> None:
-        """The three kinds of work do not wait for each other."""
+        """Run the trust bundle, deployment and status loops concurrently."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._trust.run(self._publish_all))
             tasks.create_task(self._deployments.run(self._deploy_all))
@@ -131,7 +134,7 @@ class Reconciler:
                 await self._trust.attempt(namespace, self._publish_roots(namespace.name))
 
     async def _deploy_all(self) -> None:
-        """While changes wait, only the gateway that was looked at longest ago is checked for damage."""
+        """Deploy all gateways. While changes are pending, only the least recently checked one is checked for drift."""
         self._deployed = {key: value for key, value in self._deployed.items() if key in self._stored}
         ordered = sorted(self._gateways(), key=lambda one: self._deployed.get(one.key, (None, math.inf))[1])
         faults = {}

@@ -1,4 +1,4 @@
-"""The status that a stored object should have. Other controllers' entries stay. Pure."""
+"""Computes the desired status of an object, preserving other controllers' entries."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -18,7 +18,7 @@ _OWN_CONDITIONS: Final = ("Accepted", "Analyzed", "Programmed", "InsecureFronten
 
 
 def wanted_status(world: World, config: Config, old: JSONMapping, refusal: str, now: str) -> JSONObject:
-    """``refusal`` is what a proxy has said against the object. One of Istio's kinds that is all right has no status."""
+    """Return an object's desired status. ``refusal`` is a proxy's NACK message. Valid Istio objects have no status."""
     if config.kind == "Ingress":
         return {**old, **ingress_status(world, config)}
     invalid = "; ".join(world.rejected[config.key][1]) if config.key in world.rejected else ""

@@ -66,7 +66,7 @@ def _injection(world: World, installation: Installation, asked: JSONMapping) -> 
 
 
 def _validation(asked: JSONMapping) -> JSONObject:
-    """An object that is invalid already may still lose its finalizers."""
+    """Validate an admission request. An object that is already invalid may still have its finalizers removed."""
     new, old = asked.get("object") or {}, asked.get("oldObject")
     found = (
         []
@@ -77,7 +77,7 @@ def _validation(asked: JSONMapping) -> JSONObject:
 
 
 async def register(client: RestClient, namespace: str, url: str, roots: str) -> None:
-    """Register the webhooks under Istio's names. Without a URL, give those that somebody else has made our roots."""
+    """Register the webhooks under Istio's names. Without a URL, only patch the CA bundle of existing ones."""
     bundle = base64.b64encode(roots.encode()).decode()
     for resource, name, path, hooks in (
         (_MUTATING, "istio-sidecar-injector", "inject", _injectors()),
@@ -99,7 +99,7 @@ async def register(client: RestClient, namespace: str, url: str, roots: str) -> 
 
 
 def _injectors() -> list[JSONObject]:
-    """The API server calls only for pods that have asked, so no other pod depends on the mesh."""
+    """Return the injection webhooks. They select only pods that opt in, so no other pod depends on the mesh."""
     unlabelled = {"key": NAMESPACE_LABEL, "operator": "DoesNotExist"}
     willing = {"matchExpressions": [{"key": INJECT, "operator": "NotIn", "values": ["false"]}]}
     selectors = {

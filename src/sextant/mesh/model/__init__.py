@@ -1,1 +1,1 @@
-"""What the mesh knows: objects, and the services, workloads and policies derived from them. Pure."""
+"""The mesh's model: configuration objects, and the services, workloads and policies derived from them."""

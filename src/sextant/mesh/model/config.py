@@ -1,4 +1,4 @@
-"""One object of the API, reduced to what the mesh reads of it."""
+"""Configuration objects, reduced to the fields that the mesh uses."""
 
 import base64
 import binascii
@@ -16,7 +16,7 @@ _CREDENTIAL_KEYS: Final = frozenset({"tls.crt", "tls.key", "ca.crt", "ca.crl", "
 
 @dataclass(frozen=True, slots=True)
 class Config:
-    """An object. ``created`` decides between rivals: the older one wins."""
+    """A Kubernetes or Istio object. In conflicts, the one with the older ``created`` wins."""
 
     kind: str
     namespace: str
@@ -53,7 +53,7 @@ class Config:
 
     @property
     def external_name(self) -> str:
-        """The host for which a Service is only another name, if it is."""
+        """The target host of an ExternalName Service, or "" for other objects."""
         is_alias = self.spec.get("type") == "ExternalName"
         return str(self.spec.get("externalName", "")).rstrip(".").lower() if is_alias else ""
 
@@ -66,7 +66,7 @@ def is_exported(export_to: Collection[str], home: str, namespace: str) -> bool:
 
 
 def config_of(kind: str, document: JSONMapping) -> Config:
-    """Read an object. What changes often and means nothing here, such as a pod's probes and restarts, is left out."""
+    """Convert a manifest, dropping irrelevant fields that change often, such as a pod's probes and restarts."""
     meta = document["metadata"]
     return Config(
         kind=kind,
@@ -120,7 +120,7 @@ def _content(kind: str, document: JSONMapping) -> JSONObject:
 
 
 def _text(encoded: str) -> str:
-    """What is not base64 of text is not PEM either, and is refused as such where it is used."""
+    """Decode base64 text. Invalid input is later rejected as invalid PEM where it is used."""
     try:
         return base64.b64decode(encoded).decode(errors="replace")
     except binascii.Error:

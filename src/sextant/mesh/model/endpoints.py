@@ -1,4 +1,4 @@
-"""Where a service runs."""
+"""The endpoints of services."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import ip_address
@@ -85,7 +85,7 @@ def identities_of(world: World, service: Service) -> Sequence[str]:
 
 
 def _is_usable(service: Service, address: str) -> bool:
-    """Only a cluster that resolves names takes one as an endpoint."""
+    """Whether an address is valid for the service. Host names are valid only with DNS resolution."""
     try:
         ip_address(address)
     except ValueError:

@@ -1,7 +1,8 @@
-"""Incremental computation: a derived value records what it read, and is computed again only if that has changed.
+"""Incremental computation: a derived value records its dependencies, and is recomputed only if they change.
 
-A change marks everything downstream as suspect. When a suspect value is asked for, its inputs are refreshed in the order
-in which it read them. A new result that equals the old one keeps the old object, and the change spreads no further.
+A change marks everything downstream as suspect. When a suspect value is requested, its dependencies are refreshed in
+the order in which it read them. If the new result equals the old one, the old object is kept and the change propagates
+no further.
 """
 
 from collections.abc import Callable, Hashable
@@ -28,13 +29,16 @@ class _Node:
 
 
 class Graph:
-    """The derived values of one set of inputs. Values are shared: nobody may change one in place."""
+    """A dependency graph of memoized values. The values are shared and must not be mutated."""
 
     def __init__(self) -> None:
         self.revision = 0
         self._nodes: dict[Key, _Node] = {}
         self._reading: dict[_Node, None] = {}
-        """The inputs of the value being computed; between computations, what was asked for since ``collect``."""
+        """The dependencies of the value being computed.
+
+        Between computations, the values requested since ``collect``.
+        """
 
     def read(self, *key: Hashable) -> None:
         """Note that the value being computed depends on an input."""
@@ -57,7 +61,7 @@ class Graph:
                 pending += reader.readers
 
     def value(self, key: Key) -> Any:
-        """Return ``key[0](self, *key[1:])``. A ``SextantError`` is remembered like a result."""
+        """Return the memoized ``key[0](self, *key[1:])``. A ``SextantError`` is cached like a result."""
         node = self._nodes.get(key)
         if node is None:
             node = self._nodes[key] = _Node(key, is_suspect=True)
@@ -111,7 +115,7 @@ class Graph:
 
 
 def derived(function: F) -> F:
-    """Make a pure function of a graph and of hashable positional arguments a derived value of that graph."""
+    """Decorator that memoizes a pure function of a graph and hashable positional arguments in that graph."""
 
     @wraps(function)
     def remembered(graph: Graph, *arguments: Hashable) -> Any:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 
 def covers(pattern: str, host: str) -> bool:
-    """Whether every name that ``host`` means is meant by ``pattern`` too."""
+    """Whether ``pattern`` matches every name that ``host`` matches."""
     return host.endswith(pattern[1:]) if pattern.startswith("*") else pattern == host
 
 

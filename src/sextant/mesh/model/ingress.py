@@ -1,4 +1,4 @@
-"""How requests come in: Kubernetes' Ingresses, a gateway's addresses, and the balancers in front of it."""
+"""Ingress: Kubernetes Ingress objects, gateway addresses, and the load balancers in front of gateways."""
 
 from collections.abc import Sequence
 from typing import Annotated, Any, Final, Literal
@@ -32,7 +32,7 @@ class Topology(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_field
 
 @derived
 def topology(world: World, gateway: Workload) -> Topology:
-    """Return what the pod's annotation says, else what the mesh's settings do.
+    """Return the gateway topology from the pod's annotation, or else from the mesh configuration.
 
     Raises:
         SettingsError: it is malformed.

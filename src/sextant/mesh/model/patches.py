@@ -1,4 +1,4 @@
-"""Python's way into generation: patches of what each proxy gets."""
+"""Python patches: a plug-in interface for modifying each proxy's generated configuration."""
 
 from collections.abc import Iterable
 
@@ -7,9 +7,10 @@ from sextant.mesh.model.workloads import Workload
 
 
 class Patch:
-    """Override what you need. Documents have the form of Envoy's manual and are changed in place.
+    """Base class of Python patches. Its methods modify documents, in Envoy's JSON form, in place.
 
-    Results are cached, so they must depend on the arguments alone. If a method raises, its proxies keep what they have.
+    Results are cached, so they must depend only on the arguments. If a method raises, the affected proxies keep their
+    current configuration.
     """
 
     def cluster(self, proxy: Workload, cluster: JSONObject) -> None:

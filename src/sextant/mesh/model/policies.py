@@ -68,7 +68,7 @@ def allows_any(world: World, workload: Workload) -> bool:
 
 
 def mtls_mode(world: World, workload: Workload, port: int) -> str:
-    """Return ``STRICT``, ``PERMISSIVE`` or ``DISABLE``: the most specific policy that says something decides."""
+    """Return the effective PeerAuthentication mode: ``STRICT``, ``PERMISSIVE`` or ``DISABLE``."""
     mode = "PERMISSIVE"
     for config in hierarchy(world, "PeerAuthentication", workload):
         for setting in (config.spec.get("mtls", {}), config.spec.get("portLevelMtls", {}).get(str(port), {})):
@@ -103,7 +103,7 @@ def _source_label_keys(_world: World, config: Config) -> set[str]:
 
 @derived
 def scope_of(world: World, workload: Workload) -> Workload:
-    """Return a workload without what cannot affect its clusters and routes, so that many workloads share those."""
+    """Strip a workload to what affects its clusters and routes, so that many workloads can share them."""
     keys = _outbound_label_keys(world, workload.namespace) | {GATEWAY_NAME}
     labels = frozenset(item for item in workload.label_items if item[0] in keys)
     return replace(
@@ -160,7 +160,10 @@ def imports(
 
 
 def services_for(world: World, scope: Workload, hostname: str) -> Sequence[Service]:
-    """Return what a host name means to a proxy: of ServiceEntries in several namespaces its Sidecar may choose."""
+    """Resolve a host name to services for a proxy.
+
+    Its Sidecar may choose among ServiceEntries of several namespaces.
+    """
     usual = services_named(world, hostname, scope.namespace)
     if not usual or usual[0].source.kind == "Service":
         return usual
@@ -259,7 +262,10 @@ def expanded_bytes(_world: World, config: Config) -> int:
 
 
 def delegate_of(world: World, config: Config, rule: JSONMapping) -> Config | None:
-    """A delegate has no hosts and may not delegate in turn, so there are no circles. One that grows too large is left out."""
+    """Return the VirtualService that a rule delegates to, unless its expansion would be too large.
+
+    A delegate has no hosts and may not delegate further, so there are no cycles.
+    """
     key = _delegate_key(config, rule)
     found = world.get("VirtualService", *key)
     if found is None or found.spec.get("hosts") or not world.is_visible(found, config.namespace):
@@ -273,7 +279,7 @@ def _delegate_key(config: Config, rule: JSONMapping) -> tuple[str, str]:
 
 @derived
 def _copies(_world: World, config: Config) -> Mapping[tuple[str, str], int]:
-    """How often the rules of each delegate are written out."""
+    """Count how many times each delegate's rules are expanded."""
     copies = Counter[tuple[str, str]]()
     for rule in config.spec["http"]:
         if "delegate" in rule:

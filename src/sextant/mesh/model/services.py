@@ -17,7 +17,7 @@ SERVER_FIRST_PORTS: Final = frozenset({25, 53, 3306, 27017})
 
 
 class Protocol(StrEnum):
-    """What a port speaks, as far as routing cares. For ``AUTO`` a connection's first bytes decide."""
+    """A port's protocol, as far as routing is concerned. ``AUTO`` means protocol sniffing."""
 
     HTTP = "HTTP"
     HTTP2 = "HTTP2"
@@ -56,7 +56,7 @@ class Port(NamedTuple):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Service:
-    """A name that requests can be sent to. There is one instance for each version of ``source``."""
+    """A service in the registry. There is one instance per version of ``source``."""
 
     hostname: str
     source: Config
@@ -160,7 +160,7 @@ def services_in(world: World, index: str) -> Sequence[Service]:
 
 @derived
 def services_named(world: World, hostname: str, namespace: str) -> Sequence[Service]:
-    """Return what a host name means to a namespace. Several ServiceEntries of one namespace may each add ports."""
+    """Resolve a host name to services for a namespace. Several ServiceEntries of one namespace may each add ports."""
     found = claimants(world, hostname, namespace)
     return [service for service in found if service.namespace == found[0].namespace]
 

@@ -1,4 +1,4 @@
-"""What holds for the whole mesh: the fields of Istio's MeshConfig."""
+"""Mesh-wide settings: the fields of Istio's MeshConfig."""
 
 import re
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ from sextant.mesh.model.config import walk
 CIPHER_SUITE: Final = re.compile(
     r"ALL|\W.+|(ECDHE-(ECDSA|RSA)-)?AES(128(-GCM-SHA256|-SHA)|256(-GCM-SHA384|-SHA))|ECDHE-(ECDSA|RSA)-CHACHA20-POLY1305"
 )
-"""The suites that Envoy has, and expressions. For any other name it would refuse the whole listener."""
+"""Matches the cipher suites that Envoy supports, and expressions. Others would make it reject the listener."""
 _BUILT_IN_PROVIDERS: Final[tuple[JSONObject, ...]] = (
     {"name": "envoy", "envoyFileAccessLog": {"path": "/dev/stdout"}},
     {"name": "prometheus", "prometheus": {}},
@@ -36,7 +36,7 @@ _OF_DEFAULT_CONFIG: Final = (
 )
 _DURATIONS: Final = ("backoff", "connectTimeout", "interval", "perTryTimeout", "time", "timeout")
 _FREE_FORM: Final = re.compile(r"\.(defaultConfig|labels|includeAdditionalHeadersInCheck|to)\.")
-"""Below these, names are the user's own or are checked with their parent."""
+"""The fields whose keys are user-defined, or are validated together with their parent."""
 _Normalization = Literal["DEFAULT", "NONE", "BASE", "MERGE_SLASHES", "DECODE_AND_MERGE_SLASHES"]
 _Count = Annotated[int, msgspec.Meta(ge=0, le=65535)]
 
@@ -149,7 +149,7 @@ def log_labels(text: str) -> JSONObject:
 
 
 def _check(name: str, value: Any) -> None:
-    """A value that generation cannot use would stop the configuration of every proxy."""
+    """Validate one MeshConfig field, as an unusable value would block the configuration of every proxy."""
     if name == "defaultConfig":
         msgspec.convert(value, _ProxyConfig)
     elif name in _REMOTE_PROVIDERS:

@@ -1,4 +1,4 @@
-"""Workloads: classes of proxies that get the same configuration, however many replicas there are."""
+"""Workloads: groups of proxies that get identical configuration, regardless of the number of replicas."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -24,12 +24,15 @@ ANY_ADDRESS: Final = "0.0.0.0"  # noqa: S104 - inside a pod's own network
 
 
 class NodeError(SextantError):
-    """A node's ID or metadata does not say whose proxy it is."""
+    """A proxy's node ID or metadata is malformed."""
 
 
 @dataclass(frozen=True)
 class Workload:
-    """All that generation may know of a proxy. ``type`` is ``sidecar``, ``router`` (a gateway) or ``grpc``."""
+    """The properties of a proxy that generation depends on.
+
+    ``type`` is ``sidecar``, ``router`` (gateway) or ``grpc``.
+    """
 
     type: str = SIDECAR
     namespace: str = "default"
@@ -86,7 +89,7 @@ def proxy_name(node: Node) -> str:
 
 
 def workload_of(world: World, node: Node) -> Workload:
-    """Return a node's workload. Where its pod is known, the pod counts and not what the node claims.
+    """Return a node's workload. If its pod is known, the pod overrides the node's metadata.
 
     Raises:
         NodeError: the node is malformed.

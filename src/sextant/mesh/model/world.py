@@ -1,4 +1,4 @@
-"""All objects that the mesh knows: the inputs of everything derived."""
+"""The store of all configuration objects, which are the inputs of every derived value."""
 
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
@@ -13,7 +13,7 @@ Key = tuple[str, str, str]
 
 
 class World(Graph):
-    """Objects by kind, namespace and name. Every look-up is recorded as an input of the value being derived."""
+    """The mesh's configuration store, by kind, namespace and name. Lookups are recorded as dependencies."""
 
     def __init__(self, settings: MeshSettings | None = None, domain: str = "cluster.local") -> None:
         super().__init__()
@@ -22,7 +22,7 @@ class World(Graph):
         self.rejected: dict[Key, tuple[Config, Sequence[str]]] = {}
         """Objects whose newest version is invalid, with the reasons. Their last valid version stays in force."""
         self.stand_ins: set[Key] = set()
-        """Those of them that have no valid version, and something strict in its place."""
+        """The rejected objects that have no valid version, and are replaced by a fail-closed default."""
         self._objects: dict[Key, Config] = {}
         self._shelves: dict[tuple[str, str], dict[Key, Config]] = {}
 
@@ -41,7 +41,7 @@ class World(Graph):
         return self._objects.get((kind, namespace, name))
 
     def peek(self, kind: str, namespace: str, name: str) -> Config | None:
-        """Like ``get``, for callers that derive nothing."""
+        """Like ``get``, but without recording a dependency."""
         return self._objects.get((kind, namespace, name))
 
     def all(self, kind: str, index: str = "") -> Sequence[Config]:
@@ -79,7 +79,7 @@ class World(Graph):
             self.touch(config.kind, index)
 
     def copy(self) -> "World":
-        """Return a world with the same objects that has derived nothing yet."""
+        """Return a copy with the same objects and no cached derived values."""
         other = World(self.base_settings, self.domain)
         other.configure(self._settings)
         other.rejected.update(self.rejected)
@@ -89,7 +89,7 @@ class World(Graph):
         return other
 
     def hostname(self, host: str, namespace: str) -> str:
-        """Return what a short name means in the namespace where it is written."""
+        """Expand a short host name to a fully qualified one, relative to ``namespace``."""
         return (host if "." in host or host == "*" else f"{host}.{namespace}.svc.{self.domain}").lower()
 
     def export_to(self, config: Config) -> Sequence[str]:

@@ -1,1 +1,1 @@
-"""The running control plane: admission and updates of proxies, and the ports through which everything is reached."""
+"""The running control plane: authentication of proxies, configuration pushes, and the servers."""

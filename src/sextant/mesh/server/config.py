@@ -1,4 +1,4 @@
-"""How the control plane is run."""
+"""The control plane's own configuration."""
 
 from pathlib import Path
 from typing import Annotated
@@ -7,7 +7,7 @@ from msgspec import Meta, Struct
 
 
 class MeshConfig(Struct, frozen=True):
-    """Addresses are ``HOST:PORT``; an empty one is not served."""
+    """Settings of the control plane. Addresses are ``HOST:PORT``, and an empty one disables that server."""
 
     kubeconfig: Annotated[
         Path | None, Meta(description="The cluster; by default $KUBECONFIG, ~/.kube/config or the pod's own.")

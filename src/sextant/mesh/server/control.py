@@ -1,7 +1,7 @@
-"""Keeps every proxy's configuration equal to what the world asks for.
+"""Regenerates and pushes proxy configuration whenever the model changes.
 
-Proxies of one workload form a group and share what they are served. A group whose configuration cannot be computed keeps
-the last one.
+The proxies of one workload form a group that shares a snapshot. If generation fails for a group, it keeps its last
+snapshot.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from sextant.wire.grpc.framing import GrpcError, Status
 
 GATHER_SECONDS: Final = 0.02
 QUIET_SECONDS: Final = 0.1
-"""Changes of configuration are collected until none has come for this long; those of endpoints do not wait."""
+"""The debounce period for configuration changes. Endpoint changes are pushed at once."""
 LONGEST_SECONDS: Final = 1.0
 RIGHTS_SECONDS: Final = 10.0
 UPKEEP_SECONDS: Final = 30.0
@@ -39,7 +39,7 @@ logger = logging.getLogger("sextant.mesh")
 
 
 class Control:
-    """Turns proxies away until ``is_synced`` is set, so that nobody is served half a world."""
+    """Connects the model to the xDS server. Proxies are rejected until ``is_synced``, so none gets partial state."""
 
     def __init__(self, world: World, issuer: Issuer, patches: Sequence[Patch] = ()) -> None:
         self.world = world
@@ -49,9 +49,9 @@ class Control:
         self.is_synced = False
         self.workloads: dict[str, Workload] = {}
         self.failures: dict[str, str] = {}
-        """Why a group's configuration is not current."""
+        """The generation error of each group whose configuration is out of date."""
         self.observers: list[Callable[[], None]] = []
-        """Called after each round of changes, and after each refusal."""
+        """Callbacks that run after each push round and after each NACK."""
         self.meter = Meter()
         self._rejects = self.meter.counter("pilot_total_xds_rejects", "Responses that a proxy refused.", "type")
         self._rounds = self.meter.histogram(
@@ -67,7 +67,7 @@ class Control:
 
     @property
     def is_settled(self) -> bool:
-        """Whether every proxy has answered to all that has changed."""
+        """Whether every proxy has responded to all changes."""
         return not (self._pending.is_set() or self._is_busy) and self.discovery.is_settled
 
     async def start(self, host: Host) -> None:
@@ -85,7 +85,7 @@ class Control:
         self._pending.set()
 
     def refusals(self) -> Iterator[tuple[str, str]]:
-        """Yield the objects behind what is in quarantine, each with the proxy's reason."""
+        """Yield the objects that produced NACKed resources, each with the proxy's error message."""
         for group, state in self.discovery.groups.items():
             for bad, reason in state.reasons.items():
                 origins = origins_of_change(state.served[bad.type_url].resources.get(bad.name), bad)
@@ -96,10 +96,10 @@ class Control:
                 )
 
     async def identify(self, caller: Caller) -> tuple[Workload, Identity | None]:
-        """Return a caller's workload, and its proof if it has one.
+        """Return a caller's workload, and its authenticated identity if it has one.
 
         Raises:
-            GrpcError: it is malformed, or claims to be somebody else.
+            GrpcError: the node is malformed, or does not match the identity.
 
         """
         identity = await self.issuer.authenticator.identify(
@@ -133,7 +133,7 @@ class Control:
         return self._group(self._current(workload, caller.node))
 
     def _current(self, workload: Workload, node: Node) -> Workload:
-        """A proxy follows its pod's labels. What it has proved stays: a new pod of that name may be somebody else."""
+        """Update a workload from its pod's labels. Its identity is kept, as a new pod of that name may have another."""
         pod = self.world.peek("Pod", workload.namespace, proxy_name(node).rpartition(".")[0])
         if pod is None or (workload.is_authenticated and pod.spec["serviceAccountName"] != workload.service_account):
             return workload
@@ -200,7 +200,7 @@ class Control:
                     self.discovery.move(client, self._group(workload))
 
     async def review_rights(self) -> None:
-        """Ask again whether accounts may read Secrets, where their proxies refer to any."""
+        """Recheck whether service accounts may read Secrets, for the proxies that refer to any."""
         for group, workload in list(self.workloads.items()):
             if workload.is_authenticated and user_secrets(self.world, replace(workload, may_read_secrets=True)):
                 may = await self.issuer.authenticator.may_read_secrets(

@@ -1,4 +1,4 @@
-"""Who calls whom, from the load reports that Envoy sends."""
+"""The service call graph, built from Envoy's load reports (LRS)."""
 
 from collections import Counter
 from collections.abc import AsyncIterator

@@ -43,7 +43,7 @@ class _Manifests(msgspec.Struct):
 
 
 class Monitoring:
-    """Nothing here changes the mesh, and no private key is shown."""
+    """The handler of the monitoring port. It is read-only and never shows private keys."""
 
     def __init__(self, control: Control, traffic: Traffic, installation: Installation, registry: Handler) -> None:
         self._control = control
@@ -155,7 +155,7 @@ class Monitoring:
         ]
 
     def _served(self, workload: Workload) -> Snapshot:
-        """What the connected proxies of a workload have, quarantine included; else what one would get."""
+        """Return the snapshot that a workload's connected proxies have, or else the one that a new proxy would get."""
         for group in self._control.discovery.members:
             live = self._control.workloads[group]
             if (

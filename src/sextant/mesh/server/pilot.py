@@ -1,7 +1,7 @@
 """The control plane as one component.
 
-Like istiod it listens once it has read all objects. As a part of a cluster on this machine it listens first, so that the
-cluster's start does not wait; ``/ready`` says when it serves.
+Like istiod, it listens once it has loaded all objects. As part of a local cluster it listens first, so that it does not
+delay the cluster's start, and ``/ready`` reports when it is serving.
 """
 
 import asyncio
@@ -59,7 +59,10 @@ logger = logging.getLogger("sextant.mesh")
 
 
 class Pilot:
-    """``client`` is None where objects come from files alone; it is closed with this."""
+    """The control plane, like istiod's Pilot.
+
+    ``client``, which it closes on exit, is None if objects come from files.
+    """
 
     control: Control
 
@@ -119,7 +122,7 @@ class Pilot:
         review = partial(webhooks.review, self._world, self._installation)
 
         async def plain(request: Request) -> Reply:
-            """As in istiod, the webhooks move to the plain port if they have none of their own."""
+            """Handle the plain HTTP port. As in istiod, it also serves the webhooks if there is no HTTPS port."""
             is_hook = not config.https_address and request.path.startswith(("/inject", "/validate"))
             return await (review(request) if is_hook else monitoring(request))
 
@@ -134,7 +137,7 @@ class Pilot:
         return self.control.issuer.authority.roots + (own.read_text() if own else "")
 
     def _write_certificate(self) -> ServerTLS:
-        """Servers read their certificate from files, and follow them."""
+        """Issue the servers' certificate and write it to the files that they watch."""
         config, authority = self._config, self.control.issuer.authority
         service, pair, roots = (
             f"istiod.{config.namespace}.svc",
@@ -157,7 +160,7 @@ class Pilot:
             await webhooks.register(self._client, self._config.namespace, self._webhook_url, self._roots())
 
     async def _persistently(self, work: Callable[[], Awaitable[T]]) -> T:
-        """Wait out an API server that is away or busy. What it refuses is an error."""
+        """Retry ``work`` while the API server is unavailable or overloaded. Rejections are raised."""
         backoff = Backoff(initial=0.2, maximum=10)
         while True:
             try:
@@ -196,7 +199,7 @@ class Pilot:
         self.control.changed(kind)
 
     def _read_settings(self) -> bool:
-        """Take over the file of settings; return whether it has changed."""
+        """Load the mesh configuration file, and return whether it changed."""
         file = self._config.mesh_config
         if file is None or not file.exists() or (text := file.read_bytes()) == self._settings_text:
             return False
@@ -208,7 +211,7 @@ class Pilot:
         return True
 
     async def _reload(self) -> None:
-        """Follow the file of settings and the authority, so that a root is replaced without a restart."""
+        """Watch the mesh configuration file and the CA, so that a root can be rotated without a restart."""
         issuer = self.control.issuer
         while True:
             await self._host.clock.sleep(RELOAD_SECONDS)
@@ -226,7 +229,7 @@ class Pilot:
 
 
 async def _closing(client: RestClient) -> None:
-    """Close a client when the tasks are cancelled. In ``stop`` its watches would still run, and complain."""
+    """Close a client when the tasks are cancelled. Closing it in ``stop`` would make its running watches log errors."""
     try:
         await asyncio.Event().wait()
     finally:

@@ -1,1 +1,1 @@
-"""Where the model's objects come from: a cluster, files, and the key sets of token issuers."""
+"""Configuration sources: a cluster, files, and the JWKS of token issuers."""

@@ -26,7 +26,7 @@ logger = logging.getLogger("sextant.mesh")
 
 
 class Stored(NamedTuple):
-    """An object whose status we write, as the cluster has it, valid or not."""
+    """The cluster's copy of an object whose status the mesh writes, whether or not it is valid."""
 
     config: Config
     resource: ResourceType
@@ -48,7 +48,7 @@ def follow_settings(world: World) -> None:
 
 
 async def read_cluster(client: RestClient, world: World) -> None:
-    """Fill a world once. A kind that the cluster does not define has no objects."""
+    """Load a cluster's objects into the model once. Kinds without a CRD are skipped."""
     for kind, resource in KINDS.items():
         try:
             async for page in client.list_pages(resource):
@@ -61,7 +61,7 @@ async def read_cluster(client: RestClient, world: World) -> None:
 
 
 class ClusterSource:
-    """Keeps a world equal to the cluster, and tells ``changed`` the kind of what has changed."""
+    """Syncs the model with a cluster, and calls ``changed`` with the kind of each changed object."""
 
     def __init__(self, client: RestClient, world: World, changed: Callable[[str], None]) -> None:
         self.stored: dict[Key, Stored] = {}
@@ -70,7 +70,7 @@ class ClusterSource:
         self._changed = changed
 
     async def watch(self, host: Host, kinds: Mapping[str, ResourceType]) -> None:
-        """Return when the world has all objects of these kinds."""
+        """Start watching these kinds, and wait for the initial sync."""
         registrations = []
         for kind, resource in kinds.items():
             informer = self._informers.informer(resource, transform=partial(_reduced, kind, resource))
@@ -106,7 +106,7 @@ class ClusterSource:
 
 
 def _reduced(kind: str, resource: ResourceType, document: JSONObject) -> JSONObject:
-    """The informers' caches hold nothing that the world does not."""
+    """Strip an object for the informer's cache to the fields that the model uses."""
     if "stored" in document:
         return document
     meta = {

@@ -62,7 +62,7 @@ def _config(kind: str, document: Any, namespace: str) -> Config:
 
 
 def apply(world: World, configs: Iterable[Config]) -> list[str]:
-    """Do as ``kubectl apply``: an object keeps its age and a Service its addresses. Return what is refused."""
+    """Apply objects like ``kubectl apply``, keeping creation times and Service addresses. Return the rejections."""
     refusals = []
     for config in configs:
         old = world.peek(*config.key)
@@ -78,7 +78,10 @@ def withdraw(world: World, key: Key) -> None:
 
 
 class DirectorySource:
-    """A file that cannot be read keeps the objects that it had. At the first reading it is an error: it may hold policies."""
+    """Watches a directory of manifests. An unreadable file keeps its previous objects.
+
+    On the first read it is an error instead, because the file may contain security policies.
+    """
 
     def __init__(self, directory: Path, world: World, changed: Callable[[str], None]) -> None:
         self._directory = directory

@@ -32,7 +32,7 @@ class _Issuer(msgspec.Struct):
 
 
 class KeySets:
-    """Keeps the key set of each URI in use in the world. The last good one outlives its issuer's outages."""
+    """Fetches and caches the JWKS of each URI in use. The last good key set survives an issuer's outage."""
 
     def __init__(self, world: World, changed: Callable[[str], None], host: Host) -> None:
         self._world = world
@@ -86,7 +86,10 @@ class KeySets:
         return response.body
 
     async def _resolve(self, name: str) -> str:
-        """The cluster's names work outside the cluster too. Link-local addresses, where clouds keep credentials, do not."""
+        """Resolve an issuer's host, including cluster service names.
+
+        Link-local (cloud metadata) addresses are rejected.
+        """
         hosts = (name, f"{name}.{self._world.domain}", f"{name}.svc.{self._world.domain}")
         configs = (config for host in hosts for config in self._world.all("Service", f"host:{host}"))
         services = (service for config in configs for service in declared_by(self._world, config))

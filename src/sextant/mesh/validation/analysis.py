@@ -1,4 +1,4 @@
-"""How valid objects fit together: what is missing, shadowed or without effect, under the codes of ``istioctl analyze``."""
+"""Configuration analysis across objects: missing, shadowed and ineffective ones, with ``istioctl analyze`` codes."""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
@@ -69,7 +69,7 @@ _WITHOUT_EFFECT: Final = {
 
 
 class Finding(NamedTuple):
-    """``name`` is a key of ``CODES``."""
+    """An analysis message. ``name`` is a key of ``CODES``."""
 
     name: str
     message: str
@@ -329,7 +329,7 @@ def _gateway(world: World, config: Config) -> Iterator[Finding]:
 
 
 def _server_conflicts(world: World, config: Config) -> Iterator[Finding]:
-    """Servers share a socket if all speak HTTP, or all TLS for different hosts."""
+    """Yield conflicts between Gateway servers. They can share a port if all are HTTP, or all TLS for distinct hosts."""
     firsts: dict[tuple[int, str], tuple[Config, Protocol]] = {}
     names: dict[tuple[tuple[int, str], str], Config] = {}
     older = (

@@ -1,4 +1,4 @@
-"""What is wrong with a single object: against its schema, and by the rules that no schema states."""
+"""Validation of a single object, against its schema and against further rules."""
 
 import re
 from collections import Counter
@@ -82,12 +82,12 @@ def problems(config: Config) -> list[str]:
 
 
 def file_problems(config: Config) -> list[str]:
-    """Like ``problems``, for an object that no API server has looked at."""
+    """Like ``problems``, but also with the checks that an API server would have made."""
     return unknown_fields(config) or problems(config) or list(broken_rules(config))
 
 
 def admit(world: World, config: Config, *, is_strict: bool = False) -> Sequence[str]:
-    """Put a valid object in force; of an invalid one note the problems, and keep its last valid version."""
+    """Add a valid object to the model. For an invalid one, record the errors and keep its last valid version."""
     found = file_problems(config) if is_strict else problems(config)
     world.rejected.pop(config.key, None)
     if not found:
@@ -181,7 +181,7 @@ def _check_istio_value(name: str, value: Any) -> None:
 
 
 def _check_server_name(name: str) -> None:
-    """Envoy would refuse the whole listener, with everybody else's hosts."""
+    """Reject partial wildcards in a server name, which would make Envoy reject the whole shared listener."""
     _require(not re.match(r"\*[^.]", name), f"the partial wildcard {name!r} is not allowed with TLS")
 
 
@@ -233,7 +233,7 @@ def _virtual_service(config: Config) -> Iterator[str]:
 
 
 def _overlaps(config: Config) -> Iterator[str]:
-    """Hosts must not cover one another, and must cover the server names that the rules take."""
+    """Yield errors for hosts that overlap, and for SNI hosts in rules that the hosts do not cover."""
     hosts = dict.fromkeys(host.lower() for host in config.spec.get("hosts", ()))
     for host in hosts:
         wider = (pattern for pattern in generalizations(host) if pattern != host and pattern in hosts)
@@ -407,7 +407,7 @@ def _authorization(config: Config) -> Iterator[str]:
 
 
 def check_key_set(text: str | bytes) -> None:
-    """Raise ``ValueError`` unless a text is a JSON Web Key Set with a key: Envoy would refuse the listener, policies and all."""
+    """Raise ``ValueError`` unless the text is a JWKS with a key, as Envoy would otherwise reject the listener."""
     match orjson.loads(text):
         case {"keys": list(keys)} if any(map(_is_key, keys)):
             return

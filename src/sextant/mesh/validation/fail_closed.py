@@ -1,4 +1,4 @@
-"""What is in force in place of an invalid security policy that has no valid version: a mistake must not open anything."""
+"""Fail-closed defaults, which replace an invalid security policy that has no earlier valid version."""
 
 from collections.abc import Callable
 from typing import Any, Final
@@ -13,7 +13,7 @@ IsValid = Callable[[JSONMapping], bool]
 
 
 def stand_in(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | None:
-    """Return a strict spec for the workloads meant, or for the whole namespace if it is unclear which those are."""
+    """Return a restrictive spec for the selected workloads, or for the whole namespace if the selector is invalid."""
     if kind not in _STRICT or spec.get("action") == "AUDIT":
         return None
     scope = {key: spec[key] for key in _SCOPE if key in spec}
@@ -21,13 +21,13 @@ def stand_in(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | No
 
 
 def _rules(spec: JSONMapping, key: str) -> list[Any]:
-    """What is no list of a usable length counts as one invalid rule."""
+    """Return a policy's rules. Anything but a list of acceptable length counts as one invalid rule."""
     rules = spec.get(key, [])
     return rules if isinstance(rules, list) and len(rules) <= _MAX_RULES else [None]
 
 
 def _authorization(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
-    """An invalid rule allows nothing. A policy that may be meant to deny something denies everything."""
+    """Return a fail-closed AuthorizationPolicy: invalid ALLOW rules are dropped, and a possible DENY denies all."""
     if spec.get("action") == "ALLOW" or spec.keys() <= {*_SCOPE, "rules"}:
         valid = [rule for rule in _rules(spec, "rules") if is_valid({**spec, "rules": [rule]})]
         return {"rules": valid if is_valid({"rules": valid}) else []}
@@ -36,7 +36,7 @@ def _authorization(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
 
 
 def _request_authentication(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
-    """An invalid rule accepts no token."""
+    """Return a fail-closed RequestAuthentication, in which an invalid rule accepts no token."""
     rules, nobody = [], {"jwks": NOBODYS_KEY}
     for rule in _rules(spec, "jwtRules") or [None]:
         keyless = {key: rule[key] for key in rule if key not in _KEY_SOURCES} if isinstance(rule, dict) else {}

@@ -1,4 +1,4 @@
-"""An object against its definition, as an API server would judge it."""
+"""Validates an object against its CRD's schema, as an API server would."""
 
 import copy
 from collections.abc import Iterator
@@ -38,7 +38,7 @@ def schema_of(kind: str) -> Schema:
 
 
 def fields_of(config: Config) -> Iterator[Field]:
-    """Yield the fields that the schema knows, of a list each item. Keys of maps, which users choose, never pass for names."""
+    """Yield the fields that the schema defines, with lists item by item. User-defined map keys are not field names."""
     return (field for field, _ in _places(config) if not isinstance(field[2], list))
 
 
@@ -58,7 +58,10 @@ def _below(path: str, name: str, value: Any, schema: JSONMapping) -> Iterator[tu
 
 
 def unknown_fields(config: Config) -> list[str]:
-    """Return what an API server would prune. Only files are refused for it: a cluster may have newer definitions."""
+    """Return the fields that an API server would prune.
+
+    They are errors only in files, as a cluster's CRDs may be newer.
+    """
     paths = schema_of(config.kind).unknown_fields({"spec": config.spec}) if config.kind in CUSTOM_KINDS else ()
     return [f'unknown field "{path}"' for path in paths]
 

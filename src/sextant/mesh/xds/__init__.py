@@ -1,7 +1,7 @@
-"""Serve configuration to Envoy and to gRPC's own xDS clients: any program can be their control plane.
+"""An xDS server library for Envoy and proxyless gRPC, with which any program can be a control plane.
 
-``Discovery`` holds what is served; whoever connects is kept current, over delta and state-of-the-world streams alike.
-Upstream counterpart: go-control-plane, and the discovery server of Istio.
+``Discovery`` holds the snapshots and keeps clients up to date, over both delta and state-of-the-world streams. Upstream
+counterparts: go-control-plane, and Istio's discovery server.
 """
 
 from sextant.mesh.xds.discovery import Caller, Discovery, Refusal

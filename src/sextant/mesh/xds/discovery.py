@@ -59,12 +59,12 @@ SERVICES: Final = {
     "/envoy.service.extension.v3.ExtensionConfigDiscoveryService/{}ExtensionConfigs": EXTENSION,
 }
 STALL_SECONDS: Final = 30.0
-"""A client that reads nothing of what waits for it for this long loses its stream."""
+"""A client that reads none of its pending responses for this long is disconnected."""
 MAX_EARLY_REQUESTS: Final = 16
 """How many requests a client may send before it is admitted."""
 MAX_AGE_SECONDS: Final = 1800.0
 CLIENTS_A_TURN: Final = 200
-"""After so many responses others get their turn: answers and pings of clients that wait."""
+"""Responses sent between yields to the event loop, so that ACKs and pings are still handled during a push."""
 TICK_SECONDS: Final = 1.0
 
 logger = logging.getLogger("sextant.mesh.xds")
@@ -72,7 +72,7 @@ logger = logging.getLogger("sextant.mesh.xds")
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A response that a client did not accept. It goes on with what it had of the refused resources."""
+    """A NACK: a response that a client rejected. The client keeps its previous versions of those resources."""
 
     node: Node
     type_url: str
@@ -82,7 +82,7 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """A client that opens a stream: who it says it is, and what the connection proves."""
+    """A connecting client: its claimed node, and its connection's credentials."""
 
     node: Node
     peer: Peer
@@ -90,7 +90,7 @@ class Caller:
 
 
 def server_limits(max_age_seconds: float = MAX_AGE_SECONDS) -> Limits:
-    """Return the limits of a discovery server. Connections age so that replicas stay balanced and proofs fresh."""
+    """Return a discovery server's limits. A maximum connection age rebalances replicas and forces reauthentication."""
     return Limits(h2=H2Limits(concurrent_streams=1000, max_age_seconds=max_age_seconds), idle_seconds=float("inf"))
 
 
@@ -99,11 +99,11 @@ def everybody(_: Caller) -> str:
 
 
 class Discovery:
-    """What is served to whom.
+    """The xDS server: holds a snapshot per client group and pushes changes to the clients.
 
-    ``group_of`` names the group of a caller, at once or as a coroutine, or raises ``GrpcError`` to turn it away. A group
-    that has not been given anything yet turns clients away too, so that they keep what they have. ``refused`` is told of
-    every refusal. As a component this only looks after the clients; any gRPC server serves its ``services``.
+    ``group_of``, a function or coroutine, returns a caller's group or raises ``GrpcError`` to reject it. Clients of a
+    group without a snapshot are rejected too, so that they keep their configuration. ``refused`` is called for every
+    NACK. This component only manages the clients; any gRPC server can serve its ``services``.
     """
 
     def __init__(
@@ -126,7 +126,7 @@ class Discovery:
 
     @property
     def is_settled(self) -> bool:
-        """Whether every client has answered to what is served to its group now."""
+        """Whether every client has responded to its group's current snapshot."""
         return not self._pushing and all(client.exchange.is_settled for client in self.clients)
 
     def set(self, resources: Iterable[Resource | ProtobufMessage | Mapping[str, Any]], group: str = "") -> None:
@@ -201,7 +201,7 @@ class Discovery:
                     client.tick(now, has_ttl=has_ttl)
 
     def admit(self, client: "Client", caller: Caller) -> None:
-        """Have a client join its group, or end its stream with the reason why it may not."""
+        """Add a client to its group, or end its stream with the reason for rejecting it."""
         if self._host is None:
             client.end(GrpcError(Status.UNAVAILABLE, "the server is not running"))
         else:
@@ -234,7 +234,7 @@ class Discovery:
             client.group = None
 
     def quarantine(self, client: "Client", type_url: str, resources: Sequence[Resource], reason: str) -> None:
-        """Take what a client refused out of its own group; other groups are not at its mercy."""
+        """Withdraw the resources that a client NACKed from its own group. Other groups are not affected."""
         if client.group is not None and resources:
             self.groups[client.group].refuse(resources, reason)
             self._schedule_push(client.group)
@@ -242,7 +242,7 @@ class Discovery:
 
 
 class Client:
-    """One stream, as callbacks of its gRPC call."""
+    """One xDS stream, implemented as the callbacks of its gRPC call."""
 
     __slots__ = ("_call", "_discovery", "_early", "_stall", "_type_url", "exchange", "group", "node")
 
@@ -299,7 +299,7 @@ class Client:
             self._send(self.exchange.changed(self._discovery.groups[self.group].served, self._call.clock.monotonic()))
 
     def tick(self, now: float, *, has_ttl: bool) -> None:
-        """Do what time asks for: stop waiting for endpoints, send heartbeats, drop a client that does not read."""
+        """Handle timers: stop waiting for endpoints, send heartbeats, and drop a stalled client."""
         if self.exchange.due is not None and self.exchange.due <= now:
             self.catch_up()
         pending = self._call.pending
@@ -332,7 +332,7 @@ class Client:
         self._call.finish()
 
     def on_writable(self) -> None:
-        """Never asked for: at most one response of each type is under way."""
+        """Do nothing: at most one response per type is in flight, so no flow control is needed."""
 
     def on_end(self, error: GrpcError | None) -> None:
         del error

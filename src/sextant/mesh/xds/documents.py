@@ -1,4 +1,4 @@
-"""Resources from documents and back: Envoy's configuration in its JSON form, as its manual shows it in YAML.
+"""Conversion between xDS resources and documents, which are Envoy's configuration in its JSON form.
 
 Protobuf's JSON parser is written in Python and does not order the maps inside an ``Any``. Documents therefore go to the
 native message constructors, which is several times faster and gives equal bytes for equal documents.
@@ -46,12 +46,12 @@ def resource(kind: str, document: JSONMapping) -> Resource:
 
 
 def resource_from(document: JSONMapping, *, ttl_seconds: int = 0) -> Resource:
-    """Return a document that says by ``@type`` what it is.
+    """Convert a document with an ``@type`` to a resource.
 
-    With ``ttl_seconds`` a delta client drops the resource that long after it has lost the server.
+    With ``ttl_seconds``, a delta client drops the resource that long after losing the server.
 
     Raises:
-        DocumentError: the type is missing or is not served.
+        DocumentError: the type is missing or not supported.
 
     """
     kind = _KIND_OF.get(document.get("@type", ""))

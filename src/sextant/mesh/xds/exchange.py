@@ -1,8 +1,8 @@
-"""One stream's conversation with its client, as a state machine: requests and changes in, responses out. Pure.
+"""The state machine of one xDS stream: it takes requests and snapshots, and returns responses.
 
-Promises: one response of a type waits for its answer at a time, and later changes are merged meanwhile; a refused response
-is narrowed down to the resources at fault, which are not sent again; new clusters have their endpoints before listeners
-and routes may name them, and clusters go after the routes that named them; a client that comes back gets only what changed.
+At most one response per type is unacknowledged, and later changes are merged meanwhile. A NACK is narrowed down to the
+offending resources, which are not sent again. New clusters get their endpoints before listeners and routes refer to
+them, and clusters are removed only after those routes. A reconnecting client gets only what changed.
 """
 
 import re
@@ -35,7 +35,7 @@ MAX_TYPES: Final = 32
 MAX_NAMES: Final = 200_000
 
 Refused = Callable[[str, Sequence[Resource], str], None]
-"""Told of the type, the resources at fault (none if the client's reason does not tell) and that reason."""
+"""A NACK callback. It gets the type, the offending resources (none if unknown) and the client's error message."""
 
 
 class SubscriptionError(SextantError):
@@ -43,33 +43,34 @@ class SubscriptionError(SextantError):
 
 
 class Subscription:
-    """One type on one stream."""
+    """A stream's subscription to one resource type."""
 
     __slots__ = ("again", "held", "interest", "is_legacy", "known", "last", "suspects", "synced", "waiting")
 
     def __init__(self, interest: Interest, known: Versions, *, is_legacy: bool) -> None:
         self.interest = interest
         self.is_legacy = is_legacy
-        """Whether no names mean all: only until the client has named anything, be it ``*``."""
+        """Whether an empty name list is a wildcard. That holds only until the client names anything, even ``*``."""
         self.known = known
         self.again = NO_NAMES
-        """Names to be sent though their version is the same: the client has dropped them, or warms them anew."""
+        """Names to resend although unchanged, because the client dropped them or is warming them again."""
         self.waiting: Plan | None = None
-        """Sent and not yet answered."""
+        """The response that is awaiting an ACK or NACK."""
         self.last = 0
         """The number of the latest response; 0 before the first."""
         self.held: Sequence[Resource] = ()
-        """Of a state-of-the-world stream: all that its client has."""
+        """On a state-of-the-world stream, all resources that the client has."""
         self.suspects: tuple[Sequence[Resource], ...] = ()
-        """Parts of a refused response, to be tried one after another."""
+        """Subsets of a NACKed response, to be retried one at a time."""
         self.synced: Collection | None = None
-        """The collection about which nothing is left to say."""
+        """The collection that the client is fully in sync with."""
 
 
 class Exchange:
-    """The server's side of a stream. ``now`` is any clock that does not go back.
+    """The server side of an xDS stream. ``now`` may come from any monotonic clock.
 
-    ``has_legacy_wildcard``: a first request for clusters or listeners without names means all, as it does for Envoy but not for gRPC.
+    With ``has_legacy_wildcard``, an initial cluster or listener request without names is a wildcard, as for Envoy but
+    not for gRPC.
     """
 
     __slots__ = (
@@ -92,15 +93,15 @@ class Exchange:
         self.is_delta = is_delta
         self.subscriptions: dict[str, Subscription] = {}
         self.due: float | None = None
-        """When ``changed`` is to be called though nothing has changed."""
+        """The time at which ``changed`` must be called even if nothing has changed."""
 
     @property
     def is_settled(self) -> bool:
-        """Whether nothing is on its way, and nothing is held back."""
+        """Whether no response is in flight or being held back."""
         return self.due is None and all(subscription.waiting is None for subscription in self.subscriptions.values())
 
     def changed(self, snapshot: Snapshot, now: float) -> list[bytes]:
-        """Take over what is to be served from now on and return the responses that can be sent."""
+        """Switch to a new snapshot, and return the responses that can be sent."""
         self._snapshot = snapshot
         return self._respond(now)
 
@@ -164,9 +165,10 @@ class Exchange:
             self._narrow_down(subscription, plan, request.error)
 
     def _narrow_down(self, subscription: Subscription, plan: Plan, reason: str) -> None:
-        """Try alone what the reason names, as a name like ``80`` may stand there by chance; else bisect.
+        """Isolate the cause of a NACK: retry alone the resources that the message names, or else bisect.
 
-        The client may have dropped the innocent and the removals too, so they go again. A state of the world has no parts to try.
+        A name such as ``80`` may occur in the message by chance. The valid resources and removals are resent, as the
+        client may have dropped them too. A state-of-the-world response cannot be split.
         """
         sent = plan.resources
         words = {word.rstrip(":") for word in re.split(r"[\s,'\"]+", reason)}
@@ -186,7 +188,7 @@ class Exchange:
         subscription.synced = None
 
     def _renew(self, subscription: Subscription, request: Request) -> None:
-        """Apply what a delta request adds and takes away, whatever else it is."""
+        """Apply the subscription changes of a delta request, even if it is also an ACK or NACK."""
         if not request.subscribe and not request.unsubscribe:
             return
         is_wildcard, names = subscription.interest
@@ -202,7 +204,7 @@ class Exchange:
             self._forget_others(subscription, request.type_url)
 
     def _replace(self, subscription: Subscription, request: Request) -> None:
-        """Take over the names of a state-of-the-world request: it always has all of them."""
+        """Replace the subscribed names by those of a state-of-the-world request, which always lists all of them."""
         names = frozenset(request.subscribe)
         was = subscription.interest
         subscription.is_legacy &= not names

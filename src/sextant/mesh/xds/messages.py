@@ -28,7 +28,7 @@ DeltaDiscoveryTail: 4 type_url string, 5 nonce string, 6 removed_resources *stri
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """Who a client says it is. Nothing here is proof: that is in the connection's certificate or token."""
+    """A client's self-reported node. It is unauthenticated; identity comes from the certificate or token."""
 
     id: str = ""
     cluster: str = ""
@@ -48,10 +48,10 @@ class Request:
     subscribe: Sequence[str] = ()
     unsubscribe: Sequence[str] = ()
     versions: Mapping[str, str] = field(default_factory=dict)
-    """What the client still has from a connection before."""
+    """The resource versions that the client has from an earlier connection."""
     nonce: str = ""
     error: str | None = None
-    """Why the client refused the response with this nonce; None: it did not."""
+    """The NACK's error message, or None if this is not a NACK."""
 
 
 def decode_request(data: bytes) -> Request:
@@ -83,7 +83,7 @@ def decode_delta_request(data: bytes) -> Request:
 
 @lru_cache(maxsize=64)
 def _short_request(data: bytes) -> Request:
-    """All clients acknowledge a shared response with the same bytes."""
+    """Decode a short request with caching, as all clients ACK a shared response with the same bytes."""
     return _delta_request(data)
 
 
@@ -116,7 +116,7 @@ def encode_delta_response(type_url: str, nonce: str, entries: Iterable[bytes], r
 
 
 def _names(found: Mapping[str, Any], suffix: str) -> list[str]:
-    """A locator counts as its name: no resource here varies by dynamic parameters."""
+    """Return the requested names. Locators count as their names, as no resource here has dynamic parameters."""
     located = [entry.get("name", "") for entry in found.get(f"resource_locators{suffix}", ())]
     return [canonical_name(name) for name in (*found.get(f"resource_names{suffix}", ()), *located)]
 

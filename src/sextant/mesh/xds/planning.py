@@ -1,7 +1,7 @@
-"""What one response contains: the difference between what a client has and what it is to have. Pure.
+"""Computes xDS responses as the difference between a client's resources and its snapshot.
 
-Clients in the same state get the same bytes: a response is made once and sent to all of them, and what they have afterwards is one
-shared mapping.
+Clients in the same state get the same bytes: a response is encoded once for all of them, and their resulting state is
+one shared mapping.
 """
 
 import itertools
@@ -15,10 +15,10 @@ from sextant.mesh.xds.resources import CLUSTER, EXTENSION, LISTENER, Collection,
 from sextant.wire.grpc.framing import frame
 
 ABSENT: Final = ""
-"""The version that a client knows of a resource that it asked for and that does not exist."""
+"""The version recorded for a subscribed resource that does not exist."""
 NOTHING: Final[Mapping[str, str]] = {}
 RESPONSE_BYTES: Final = 1 << 20
-"""Of a delta response; the rest follows in the next one. gRPC clients take 4 MiB."""
+"""Maximum size of a delta response; the rest follows in the next. gRPC clients accept 4 MiB."""
 MEMORY: Final = 512
 NO_NAMES: Final[frozenset[str]] = frozenset()
 
@@ -27,19 +27,19 @@ Versions = Mapping[str, str]
 
 @lru_cache(maxsize=256)
 def shared_names(names: frozenset[str]) -> frozenset[str]:
-    """Return one object for equal sets, so that a thousand names cost each further stream one pointer."""
+    """Intern a set of names, so that streams with equal subscriptions share it."""
     return names
 
 
 class Interest(NamedTuple):
-    """What a client wants of one type: everything, or some names, or both."""
+    """A client's subscription to one type: a wildcard, specific names, or both."""
 
     is_wildcard: bool
     names: frozenset[str]
 
 
 class Plan:
-    """One response, and what its client has after it."""
+    """One xDS response, and the client's resource versions after it."""
 
     def __init__(
         self, type_url: str, number: int, resources: Sequence[Resource], removed: Sequence[str], known: Versions
@@ -51,7 +51,7 @@ class Plan:
         self.known = known
         self.nonce = str(number)
         self.is_complete = False
-        """Whether it is known that nothing is left to say after it."""
+        """Whether the client is known to be fully in sync after this response."""
 
     @cached_property
     def names(self) -> frozenset[str]:
@@ -83,13 +83,13 @@ class StatePlan(Plan):
 
     @property
     def _version(self) -> str:
-        """Say the same for the same resources, whichever server is asked."""
+        """Return a version computed from the content, so that all servers agree on it."""
         text = "\n".join(sorted(f"{resource.name} {resource.version}" for resource in self.resources))
         return blake2b(text.encode(), digest_size=8).hexdigest()
 
 
 class Planner:
-    """Makes responses for all streams of a server and remembers the latest ones."""
+    """Computes the responses for all streams of a server, and caches recent ones."""
 
     def __init__(self) -> None:
         self._numbers = itertools.count(1)
@@ -122,7 +122,7 @@ class Planner:
         return self._plans[key][0]
 
     def with_old(self, wanted: Collection, held: Sequence[Resource]) -> Collection:
-        """Return ``wanted`` with what a client still has and is to lose later."""
+        """Return ``wanted`` plus the resources that the client still holds and that will be removed later."""
         if all(resource.name in wanted.resources for resource in held):
             return wanted
         key = (id(wanted), id(held))
@@ -134,11 +134,11 @@ class Planner:
         return self._unions[key][0]
 
     def again(self, plan: Plan) -> Plan:
-        """Return the same response under a new number: none may come twice on one stream."""
+        """Return the same response with a new nonce, as a nonce must not repeat on a stream."""
         return type(plan)(plan.type_url, next(self._numbers), plan.resources, plan.removed, plan.known)
 
     def exactly(self, type_url: str, resources: Sequence[Resource], known: Versions, *, is_delta: bool) -> Plan:
-        """Return a response that has these resources, perhaps none, and changes nothing of what is known."""
+        """Return a response with exactly these resources, possibly none, that leaves the known versions unchanged."""
         return (Plan if is_delta else StatePlan)(type_url, next(self._numbers), resources, (), known)
 
     def heartbeat(self, type_url: str, resources: Sequence[Resource]) -> bytes:
@@ -147,7 +147,7 @@ class Planner:
         )
 
     def _remember(self, key: object, plan: Plan | None, known: Versions, wanted: Collection) -> None:
-        """Keep a plan with what its key means by identity, so that no other object takes that identity."""
+        """Cache a plan together with the objects whose ``id`` is in its key, so that those IDs cannot be reused."""
         if len(self._plans) >= MEMORY:
             self._plans.clear()
         self._plans[key] = (plan, known, wanted)

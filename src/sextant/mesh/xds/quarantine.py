@@ -1,4 +1,4 @@
-"""What a group of clients is served: what is wanted, with an earlier version in place of each refused resource. Pure."""
+"""Quarantine of NACKed resources: a group is served its snapshot with each replaced by its previous version."""
 
 from collections import deque
 from collections.abc import Iterable
@@ -11,7 +11,7 @@ HISTORY: Final = 4
 
 
 class Quarantine:
-    """A refused resource stays out until its content changes, so that clients that connect later start on what works."""
+    """Withholds a NACKed resource until its content changes, so that new clients start with a working configuration."""
 
     def __init__(self) -> None:
         self.served: Snapshot = {}

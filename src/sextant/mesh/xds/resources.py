@@ -1,4 +1,4 @@
-"""What is served: resources with versions made from their content, so that equal content has the same version everywhere."""
+"""xDS resources and snapshots. Versions are content hashes, so equal content has the same version everywhere."""
 
 from collections.abc import Iterable, Mapping
 from functools import cached_property
@@ -24,11 +24,11 @@ _CONNECTION_MANAGER: Final = "envoy.extensions.filters.network.http_connection_m
 
 
 class ResourceError(SextantError, ValueError):
-    """Something cannot be served: it has no name, or one that stands twice."""
+    """A resource has no name, or a duplicate name."""
 
 
 class Need(NamedTuple):
-    """Another resource that a client asks for before it uses this one."""
+    """A dependency: another resource that a client requests before it uses this one."""
 
     type_url: str
     name: str
@@ -43,7 +43,7 @@ class ProtobufMessage(Protocol):
 
 
 class Resource:
-    """One named configuration, encoded once for all who get it. ``body`` is the message without its type."""
+    """One named xDS resource, encoded once for all clients. ``body`` is the message without its type."""
 
     def __init__(
         self, type_url: str, name: str, body: bytes, needs: frozenset[Need] = frozenset(), ttl_seconds: int = 0
@@ -137,12 +137,12 @@ def _routes_of(config: Any, pool: Any) -> Iterable[Need]:
 
 
 class Collection:
-    """All resources of one type, never changed in place."""
+    """An immutable set of all resources of one type."""
 
     def __init__(self, resources: Mapping[str, Resource], withheld: frozenset[str] = frozenset()) -> None:
         self.resources = resources
         self.withheld = withheld
-        """Names that exist but have no version fit to be sent. A delta client keeps what it has of them."""
+        """Names that exist but have no version that can be sent. Delta clients keep their current version."""
         self.versions: Mapping[str, str] = {name: resource.version for name, resource in resources.items()}
 
     def __eq__(self, other: object) -> bool:
@@ -159,7 +159,7 @@ class Collection:
 
 EMPTY: Final = Collection({})
 Snapshot = Mapping[str, Collection]
-"""What one kind of client is served: a collection for each type."""
+"""The resources served to one group of clients: a collection per type."""
 
 
 def snapshot_of(resources: Iterable[Resource], before: Snapshot | None = None) -> Snapshot:

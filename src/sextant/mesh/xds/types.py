@@ -1,6 +1,6 @@
-"""The message types of Envoy's configuration, in a pool of their own.
+"""Envoy's protobuf message types, in a private descriptor pool.
 
-No generated code is needed, and programs that bring some may have any version of it beside this.
+No generated code is needed, and programs may load any version of their own alongside.
 """
 
 import zlib

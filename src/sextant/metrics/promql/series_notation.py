@@ -20,7 +20,7 @@ from sextant.prometheus.model.histogram import Histogram, ResetHint
 from sextant.prometheus.model.labels import NAME, Labels, labels_of
 
 MAX_VALUES: Final = 1_000_000
-"""How many values one line may mean."""
+"""Maximum number of values that one line may expand to."""
 _NUMBER: Final = r"(?:(?:\d[\d_]*(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?|(?i:inf|nan))"
 _METRIC: Final = re.compile(
     r"""(?:[^\W\d]|:)?+[\w:.]*+(?:\{(?!\{)(?:[^"'`{}]|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`[^`]*`)*\})?(?!\{(?!\{))"""
@@ -43,30 +43,30 @@ _HINTS: Final = {
 
 
 class NotationError(ValueError):
-    """The line describes no series; ``at`` is where it goes wrong."""
+    """The series notation is invalid. ``at`` is the position of the error."""
 
     def __init__(self, reason: str, at: int = 0) -> None:
         super().__init__(reason)
         self.at = at
 
     def placed(self, line: int = 1) -> str:
-        """Return the fault as Prometheus shows it, for a text that begins in ``line``."""
+        """Format the error as Prometheus does, for input that begins on ``line``."""
         return f"{line}:{self.at + 1}: parse error: {self}"
 
 
 @dataclass(frozen=True, slots=True)
 class Value:
-    """One value of a series; None is a gap. ``has_hint`` tells whether a histogram says something of resets itself."""
+    """One value of a series, or None for a gap. ``has_hint`` is true if a histogram sets its counter reset hint."""
 
     sample: float | Histogram | None
     has_hint: bool = False
 
 
 def parse_series(line: str) -> tuple[Labels, list[Value]]:
-    """Return the labels and the values of a line.
+    """Parse a line into labels and values.
 
     Raises:
-        NotationError: it describes no series.
+        NotationError: the line is invalid.
 
     """
     labels, end = parse_metric(line)
@@ -74,10 +74,10 @@ def parse_series(line: str) -> tuple[Labels, list[Value]]:
 
 
 def parse_metric(line: str) -> tuple[Labels, int]:
-    """Return the labels at the beginning of a line, and where they end.
+    """Parse the labels at the start of a line, and return them with their end position.
 
     Raises:
-        NotationError: there are none.
+        NotationError: they are invalid.
 
     """
     found = _METRIC.match(line)
@@ -126,10 +126,10 @@ def _skip(line: str, at: int) -> int:
 
 
 def parse_values(text: str, start: int = 0) -> list[Value]:
-    """Return the values that a sequence means, from ``start`` on.
+    """Parse and expand a sequence of values, beginning at ``start``.
 
     Raises:
-        NotationError: a part of it means none, or there are too many.
+        NotationError: an item is invalid, or there are too many values.
 
     """
     values: list[Value] = []
@@ -146,7 +146,7 @@ def parse_values(text: str, start: int = 0) -> list[Value]:
 
 
 def _repeated(item: re.Match[str]) -> Iterator[Value]:
-    """Yield the values of one item: ``ax3`` means four, as the first one is that of time zero."""
+    """Expand one item. ``ax3`` gives four values, as the first is the one at time zero."""
     times = int(item["times"] or 0)
     if item["gap"]:
         yield from [Value(None)] * (times if item["times"] else 1)
@@ -188,10 +188,10 @@ def _float(text: str) -> float:
 
 
 def parse_histogram(text: str) -> tuple[Histogram, bool]:
-    """Return the histogram of ``{{key:value ...}}``, and whether it says something of resets.
+    """Parse ``{{key:value ...}}`` into a histogram, and report whether it sets a counter reset hint.
 
     Raises:
-        NotationError: a key or a value is none.
+        NotationError: a key or value is invalid.
 
     """
     fields: dict[str, str] = {}
@@ -245,10 +245,10 @@ _START: Final = re.compile(
 
 
 def parse_start_times(text: str) -> list[int | None]:
-    """Return the distances, in milliseconds, from samples to the starts of their counters: ``-1m _x2 0s-1mx3``.
+    """Parse start timestamp offsets such as ``-1m _x2 0s-1mx3`` into milliseconds.
 
     Raises:
-        NotationError: a part means none.
+        NotationError: an item is invalid.
 
     """
     found: list[int | None] = []

@@ -1,4 +1,4 @@
-"""The program promtool: its commands, flags, words and exit codes."""
+"""The ``promtool`` program: its commands, flags, messages and exit codes."""
 
 import sys
 from collections.abc import Sequence
@@ -36,7 +36,7 @@ _DUMP: Final[dict[str, str | bool]] = {"sandbox-dir-root": "", "min-time": "", "
 
 
 class Promtool:
-    """Checks configurations, rules and metrics, tests rules, asks servers, and works on stored samples."""
+    """Checks configurations, rules and metrics, tests rules, queries servers, and inspects stored samples."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
@@ -70,7 +70,7 @@ class Promtool:
         return 1
 
     def usage(self, arguments: Sequence[str] = ()) -> str:
-        """List all commands, or those that the arguments begin to name with their flags."""
+        """List all commands, or the commands that match the arguments along with their flags."""
         path = " ".join(word for word in arguments if word != "help" and not word.startswith("-"))
         named = [command for command in self._commands if path and command.words.startswith(path)]
         lines = [

@@ -1,4 +1,4 @@
-"""``promtool query`` and ``promtool check healthy``: what a running server is asked."""
+"""The HTTP API client behind ``promtool query`` and ``promtool check healthy``."""
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
@@ -21,11 +21,11 @@ Headers = Sequence[tuple[str, str]]
 
 
 class ServerError(SextantError):
-    """The server answered with an error; ``str()`` is its kind and text."""
+    """The server returned an API error. The message has its type and text."""
 
 
 class Server:
-    """A Prometheus at ``url``, or ours."""
+    """A client for the Prometheus HTTP API at ``url``."""
 
     def __init__(
         self, url: str, headers: Headers = (), settings: HttpClient | None = None, seconds: float = 120.0
@@ -38,10 +38,10 @@ class Server:
         self._headers = headers
 
     def fetch(self, path: str, method: str = "GET", body: bytes = b"", headers: Headers = ()) -> tuple[int, bytes]:
-        """Return the status and the body of a reply.
+        """Send a request and return the response's status and body.
 
         Raises:
-            RequestError: there is none.
+            RequestError: the request failed.
 
         """
         return asyncio.run(self._fetch(path, method, body, headers))
@@ -58,10 +58,10 @@ class Server:
         return reply.status, reply.body
 
     def ask(self, path: str, parameters: Mapping[str, Any]) -> Any:
-        """Return the data of an answer of API v1.
+        """Call API v1 and return the ``data`` of the response.
 
         Raises:
-            ServerError: the server refuses the question.
+            ServerError: the server returned an error.
 
         """
         kind = [("content-type", "application/x-www-form-urlencoded")]
@@ -80,7 +80,7 @@ class Server:
     def range(
         self, query: str, start: float, end: float, step: float
     ) -> Iterable[tuple[Labels, Iterable[tuple[float, float]]]]:
-        """Ask for an expression over time, as backfilling of rules does."""
+        """Run a range query, for rule backfilling."""
         data = self.ask("query_range", {"query": query, "start": start, "end": end, "step": step})
         for timeseries in data["result"]:
             yield (
@@ -101,7 +101,7 @@ def shown(metric: Mapping[str, str]) -> str:
 
 
 def result_text(data: Any) -> str:
-    """Return what a query gave, as promtool prints it."""
+    """Format a query result as promtool prints it."""
     kind, result = data["resultType"], data["result"]
     if kind in ("scalar", "string"):
         return f"scalar: {_sample(*result)}" if kind == "scalar" else str(result[1])

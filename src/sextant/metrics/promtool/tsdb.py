@@ -1,4 +1,4 @@
-"""``promtool tsdb list``, ``dump`` and ``dump-openmetrics``: what a data directory holds, ours or a Prometheus'."""
+"""``promtool tsdb list``, ``dump`` and ``dump-openmetrics``, for Sextant and Prometheus data directories."""
 
 import struct
 import sys
@@ -33,7 +33,7 @@ Series = Iterator[tuple[Labels, list[tuple[int, float | Histogram]]]]
 
 
 def open_view(path: str) -> View:
-    """Open a data directory; what is damaged is told on standard error."""
+    """Open a data directory read-only, reporting corruption on standard error."""
 
     def report(damage: Damage) -> None:
         print(damage, file=sys.stderr)  # noqa: T201 - a command
@@ -42,7 +42,7 @@ def open_view(path: str) -> View:
 
 
 def exit_code(work: Callable[[], None]) -> int:
-    """Do the work of a command: 0, or 1 after the reason why it failed."""
+    """Run a command and return 0, or print its error and return 1."""
     try:
         work()
     except (SextantError, OSError, ValueError) as exc:
@@ -121,7 +121,7 @@ def _write_json(series: Series, out: TextIO) -> None:
 
 
 def _write_openmetrics(series: Series, out: TextIO) -> None:
-    """Write what OpenMetrics can say: neither native histograms nor the end of series."""
+    """Write series as OpenMetrics, omitting native histograms and stale markers."""
     for labels, samples in series:
         pairs = ",".join(f"{name}={quote(value)}" for name, value in labels if name != NAME)
         head = f"{dict(labels).get(NAME, '')}{{{pairs}}}"

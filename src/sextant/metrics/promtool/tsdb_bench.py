@@ -1,4 +1,4 @@
-"""``promtool tsdb bench write``: how many samples a second a storage takes in."""
+"""``promtool tsdb bench write``: a benchmark of ingestion throughput."""
 
 import asyncio
 import shutil

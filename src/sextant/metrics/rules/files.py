@@ -1,4 +1,4 @@
-"""Rule files, read and checked as Prometheus does, in its words."""
+"""Parsing and validation of rule files, with Prometheus' error messages."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -17,16 +17,16 @@ from sextant.prometheus.model.labels import NAME
 from sextant.prometheus.model.names import NameScheme, is_text
 
 MAX_RULES: Final = 100_000
-"""Rules of one file; more are refused."""
+"""Maximum number of rules in one file."""
 _NONE: Final = Duration(0)
 _NOWHERE: Final = (0, 0)
 Place = tuple[int, int]
-"""Line and column, from 1; both 0 for what is not there."""
+"""Line and column, counted from 1. Both are 0 for a missing node."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Rule(Settings):
-    """A rule as it stands in its file: it records, or it alerts."""
+    """A recording or alerting rule as written in a rule file."""
 
     go_type: ClassVar[str] = "rulefmt.Rule"
 
@@ -45,7 +45,7 @@ class Rule(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Group(Settings):
-    """Rules that are evaluated one after the other."""
+    """A rule group as written in a rule file."""
 
     go_type: ClassVar[str] = "rulefmt.RuleGroup"
 
@@ -59,7 +59,7 @@ class Group(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class RuleFile(Settings):
-    """What a rule file says."""
+    """The content of a rule file."""
 
     go_type: ClassVar[str] = "rulefmt.RuleGroups"
 
@@ -68,7 +68,7 @@ class RuleFile(Settings):
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """A file's rules, and everything that is wrong with them; with ``problems`` the rules are not to be used."""
+    """A parsed rule file and its errors. If there are ``problems``, the rules must not be used."""
 
     file: RuleFile
     problems: tuple[str, ...]
@@ -81,7 +81,7 @@ def read_rules(
     *,
     is_strict: bool = True,
 ) -> Reading:
-    """Read and check a file; its name stands before every problem."""
+    """Read and validate a rule file. Each error is prefixed with the file name."""
     try:
         content = path.read_bytes()
     except OSError as error:
@@ -109,14 +109,14 @@ def parse_rules(
 
 
 class _Places:
-    """Where groups and rules stand in the text."""
+    """The source positions of groups and rules."""
 
     def __init__(self, text: str | bytes) -> None:
         root = next(yaml.compose_all(text, Loader=yaml.CSafeLoader), None)
         self._groups = _items(_entries(root).get("groups"))
 
     def rule(self, group: int, rule: int) -> dict[str, Place]:
-        """Return where the values of a rule stand, by key."""
+        """Return the source positions of a rule's values, by key."""
         rules = _items(_entries(self._groups[group]).get("rules")) if group < len(self._groups) else []
         node = rules[rule] if rule < len(rules) else None  # what is merged in by ``<<`` has no place
         return {key: _place(value) for key, value in _entries(node).items()}
@@ -155,7 +155,7 @@ def _shown(place: Place) -> str:
 
 
 def _rule_problems(rule: Rule, names: NameScheme, dialect: Dialect) -> Iterator[tuple[str, str]]:
-    """Yield what is wrong with a rule, after the keys whose places are told with it."""
+    """Yield a rule's errors, each with the keys whose positions the message should include."""
     if rule.record and rule.alert:
         yield "record alert", "only one of 'record' and 'alert' must be set"
     if not rule.record and not rule.alert:

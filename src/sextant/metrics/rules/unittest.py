@@ -1,4 +1,4 @@
-"""One group of tests of rules: time goes on step by step, rules are evaluated, and what they say is compared."""
+"""Runs one group of rule unit tests against a simulated clock."""
 
 import json
 import math
@@ -32,13 +32,13 @@ from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, labels_of
 
 MAX_STEPS: Final = 1_000_000
-"""How often the rules of one test may be evaluated."""
+"""Maximum number of evaluation steps in one test."""
 _INDENT: Final = " " * 12
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What all groups of a file have in common."""
+    """Settings shared by all test groups of a file."""
 
     interval: float
     order: Mapping[str, int]
@@ -52,7 +52,7 @@ class Settings:
 
 
 class _Told(NamedTuple):
-    """An alert as it is compared."""
+    """An alert in comparable form."""
 
     labels: Labels
     annotations: Labels
@@ -62,7 +62,7 @@ class _Told(NamedTuple):
 
 
 class _Found(NamedTuple):
-    """A sample as it is compared: a histogram by its text."""
+    """A sample in comparable form. Histograms are compared as text."""
 
     labels: Labels
     value: float
@@ -81,7 +81,7 @@ def _exponent(value: float) -> str:
 
 
 def ignore(expr: str, alerts: Sequence[Alert]) -> None:
-    """Tell nobody of alerts."""
+    """Discard alerts."""
     del expr, alerts
 
 
@@ -98,7 +98,7 @@ class Trial:
         self.query = querying(Engine(options, settings.dialect), self.storage, Limits())
 
     def run(self) -> list[str]:
-        """Return everything that is not as expected."""
+        """Run the tests and return the failures."""
         try:
             waiting = self._input()
             groups = self._groups()
@@ -160,7 +160,7 @@ class Trial:
         return sorted(groups, key=lambda group: self._settings.order.get(group.name, 0))
 
     def _evaluate(self, groups: list[Group], waiting: list[Sample]) -> tuple[list[str], bool]:
-        """Evaluate the rules at every interval; return what was wrong, and whether all could be evaluated."""
+        """Evaluate the rules at every interval. Return the failures, and whether every evaluation succeeded."""
         problems: list[str] = []
         outlet = Outlet(self.storage, ignore)
         tests = sorted(self._group.alert_rule_test, key=lambda test: float(test.eval_time))
@@ -235,7 +235,7 @@ class Trial:
 
 
 def is_near(left: float, right: float) -> bool:
-    """Whether two floats are next to each other."""
+    """Whether two floats differ by one unit in the last place."""
     return right in (math.nextafter(left, -math.inf), math.nextafter(left, math.inf))
 
 
@@ -269,10 +269,10 @@ def _found(labels: Labels, value: float | Histogram) -> _Found:
 
 
 def _expected(labels: str, value: float, histogram: str) -> _Found:
-    """Return what a test expects.
+    """Parse an expected sample.
 
     Raises:
-        NotationError: the labels or the histogram are none.
+        NotationError: the labels or the histogram are invalid.
 
     """
     found, end = parse_metric(labels) if labels else ((), 0)

@@ -1,4 +1,4 @@
-"""Fills a template with values."""
+"""Template execution."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -30,24 +30,24 @@ from sextant.metrics.templates.syntax import (
 from sextant.metrics.templates.syntax import Function as FunctionName
 
 MAX_STEPS: Final = 1_000_000
-"""How many parts of a template may be filled."""
+"""Maximum number of nodes executed in one expansion."""
 MAX_OUTPUT: Final = 1 << 22
-"""How many characters may come out."""
+"""Maximum output length, in characters."""
 MAX_DEPTH: Final = 60
 """How deep templates may include each other."""
 _NOTHING: Final = object()
 
 
 class _BreakError(Exception):
-    """Ends a loop."""
+    """Signals ``break`` in a ``range`` loop."""
 
 
 class _ContinueError(Exception):
-    """Goes on with the next value of a loop."""
+    """Signals ``continue`` in a ``range`` loop."""
 
 
 class Execution:
-    """One filling of a template."""
+    """The state of one template execution."""
 
     def __init__(self, template: Template, data: Any, functions: Mapping[str, Function]) -> None:
         self._template = template
@@ -60,10 +60,10 @@ class Execution:
         self._depth = 0
 
     def run(self) -> str:
-        """Return the text.
+        """Execute the template and return its output.
 
         Raises:
-            TemplateError: a value does not fit, or the text grows beyond all measure.
+            TemplateError: execution failed or exceeded a limit.
 
         """
         self._walk(self._template.body, self._data)
@@ -239,7 +239,7 @@ class Execution:
                 return self._call(operand, (), dot, _NOTHING, operand)
 
     def _fields(self, node: Operand, value: Any, names: Sequence[str]) -> Any:
-        """Return a field of a field; one that a map does not have is nothing."""
+        """Evaluate a chain of field accesses. A missing map key gives the zero value."""
         for name in names:
             if isinstance(value, Mapping):
                 value = value.get(name, "" if all(isinstance(item, str) for item in value.values()) else None)

@@ -38,7 +38,7 @@ class Sample:
 
 
 def is_true(value: Any) -> bool:
-    """Whether a value counts as true: anything but zero and nothing."""
+    """Whether a value is true in a template: anything but nil, zero and empty values."""
     return value is not None and (bool(value) if isinstance(value, str | int | float | Mapping | Sequence) else True)
 
 
@@ -201,11 +201,11 @@ PROMETHEUS: Final[dict[str, Function]] = {
     "urlQueryEscape": quote_plus,
     "value": lambda sample: sample.Value,
 }
-"""By name; those that depend on when and where a template is filled are in ``surroundings``."""
+"""Prometheus' template functions by name, except for the context-dependent ones."""
 
 
 def surroundings(query: Callable[[str], Sequence[Sample]], time: float, external_url: str) -> dict[str, Function]:
-    """Return the functions that know the time, the server's address and its samples."""
+    """Return the template functions that depend on the time, the external URL or the storage."""
     return {
         "externalURL": lambda: external_url,
         "now": lambda: time,

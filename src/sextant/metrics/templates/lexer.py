@@ -1,4 +1,4 @@
-"""Cuts a template into text and the tokens of its actions."""
+"""The template lexer."""
 
 import re
 from collections.abc import Generator, Iterator
@@ -45,7 +45,7 @@ def scan(name: str, text: str) -> Iterator[Token]:
     """Yield the tokens of a template.
 
     Raises:
-        TemplateError: an action does not end, or has a character that none may have.
+        TemplateError: an action is unclosed or contains an invalid character.
 
     """
     at = 0

@@ -28,17 +28,17 @@ from sextant.metrics.templates.syntax import (
 )
 
 MAX_SIZE: Final = 1 << 20
-"""Characters of a template; longer ones are refused."""
+"""Maximum template length, in characters."""
 MAX_DEPTH: Final = 50
 """How deep blocks and parentheses may nest."""
 _OPERANDS: Final = (".", "field", "variable", "word", "string", "char", "number", "(", "nil", "true", "false")
 
 
 def parse(name: str, text: str, functions: Collection[str]) -> Template:
-    """Return the template of a text.
+    """Parse a template.
 
     Raises:
-        TemplateError: the text is none, or calls a function that there is not.
+        TemplateError: the syntax is invalid, or a function is undefined.
 
     """
     if len(text) > MAX_SIZE:

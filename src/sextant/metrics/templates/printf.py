@@ -49,7 +49,7 @@ def _time(value: datetime) -> str:
 
 
 def sprintf(pattern: str, values: Sequence[Any]) -> str:
-    """Return what Go's ``fmt.Sprintf`` does, with its remarks on values that do not fit."""
+    """Format like Go's ``fmt.Sprintf``, including its ``%!`` markers for mismatched arguments."""
     used, is_reordered = 0, False
 
     def fill(match: re.Match[str]) -> str:

@@ -1,4 +1,4 @@
-"""The parts of a template. ``str()`` of an operand is its text in messages."""
+"""The template syntax tree. ``str()`` of an operand is its text in error messages."""
 
 from dataclasses import dataclass, field
 from typing import TypeAlias
@@ -86,7 +86,7 @@ class Command:
 
 @dataclass(frozen=True, slots=True)
 class Pipeline:
-    """Commands, each of which gets the value before it as its last argument, and the variables that get the last value."""
+    """A pipeline: commands that each get the previous result as last argument, and the variables it assigns."""
 
     commands: tuple[Command, ...]
     variables: tuple[str, ...]

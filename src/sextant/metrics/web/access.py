@@ -19,7 +19,10 @@ logger = logging.getLogger(__name__)
 
 
 class Access:
-    """Users and headers follow the file as it changes; while it is invalid, nobody is served."""
+    """Applies the web configuration's users and headers, reloading on change.
+
+    While it is invalid, all requests fail.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path

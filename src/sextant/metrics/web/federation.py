@@ -33,7 +33,7 @@ _Sample = tuple[str, Labels, int, float | Histogram]
 
 
 class Federation:
-    """``external_labels`` are added where a series has no such label itself; ``lookback`` is in milliseconds."""
+    """The ``/federate`` handler. ``external_labels`` are added where missing; ``lookback`` is in milliseconds."""
 
     def __init__(
         self, source: Queryable, external_labels: Callable[[], Mapping[str, str]], lookback: int, clock: Clock
@@ -79,7 +79,7 @@ class Federation:
         return found
 
     def _labelled(self, samples: list[_Sample]) -> Iterator[_Sample]:
-        """Give the samples the labels that are shown; an empty ``instance`` keeps that of the scraper out."""
+        """Add the external labels, and an empty ``instance`` that stops the scraping server from adding its own."""
         external = sorted({"instance": "", **self._external_labels()}.items())
         for name, labels, time, value in samples:
             own = {key: text for key, text in labels if key != NAME and text}
@@ -106,7 +106,7 @@ def _cumulative(histogram: Histogram) -> Iterator[tuple[float, float]]:
 
 
 def _text(samples: Iterable[_Sample], *, takes_all: bool) -> Iterator[bytes]:
-    """Yield lines; the format has no place for exponential buckets."""
+    """Yield text format lines, omitting exponential histograms, which the format cannot represent."""
     told = (sample for sample in samples if not isinstance(sample[3], Histogram) or is_custom(sample[3]))
     for (name, kind), members in groupby(told, _family_of):
         yield f"# TYPE {_name(name, takes_all=takes_all)} {'untyped' if kind == _UNTYPED else 'histogram'}\n".encode()

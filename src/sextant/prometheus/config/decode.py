@@ -1,4 +1,4 @@
-"""From YAML to settings: every key must be known, every value must fit, and whatever does not is told with its line."""
+"""Strict YAML decoding of configuration. Unknown keys and mistyped values are reported with their line numbers."""
 
 import base64
 import binascii
@@ -19,7 +19,7 @@ S = TypeVar("S", bound=Settings)
 
 MAX_DEPTH: Final = 100
 MOST_NODES: Final = 5_000_000
-"""What aliases may expand to."""
+"""Maximum number of YAML nodes after alias expansion."""
 
 _UNKNOWN_FIELD: Final = "not found in type"
 _PREFIX: Final = "tag:yaml.org,2002:"
@@ -29,11 +29,11 @@ _UNSET: Final = object()
 
 Node = Any
 Kinds = Mapping[str, type[Settings]]
-"""Sections that are known by their keys only when a file is read: kinds of discovery."""
+"""Section types by YAML key that are supplied at load time: the service discovery mechanisms."""
 
 
 class Unmarshaler:
-    """Reads one document; mismatches are gathered, so that all are told at once."""
+    """Decodes one YAML document, collecting all type errors so that they are reported together."""
 
     def __init__(self, kinds: Kinds) -> None:
         self.kinds = kinds
@@ -42,7 +42,7 @@ class Unmarshaler:
         self._depth = 0
 
     def section(self, node: Node, kind: type[S]) -> S:
-        """Read a mapping as a section, and check it unless something in it did not fit."""
+        """Decode a mapping into a section, and validate it if it had no type errors."""
         known = len(self.problems)
         found = kind(line=_line(node))
         if not isinstance(node, yaml.MappingNode):
@@ -165,7 +165,10 @@ class Unmarshaler:
         return value
 
     def _items(self, node: Node) -> Iterator[tuple[Node, Node, bool]]:
-        """Yield keys and values, and whether they come from a merged mapping; own keys come first."""
+        """Yield keys and values, and whether each comes from a YAML merge (``<<``).
+
+        The mapping's own keys come first.
+        """
         merged: list[Node] = []
         for key, value in node.value:
             if key.tag == f"{_PREFIX}merge":
@@ -191,7 +194,7 @@ class Unmarshaler:
 
 @dataclass(slots=True, kw_only=True)
 class FoundKinds(Settings):
-    """Sections of the kinds given to ``load``, by the keys under which they stood."""
+    """The decoded ``*_configs`` sections whose types were passed to ``load``, by YAML key."""
 
     by_key: dict[str, list[Any]] = field(default_factory=dict, metadata=HIDDEN)
 
@@ -201,10 +204,10 @@ class FoundKinds(Settings):
 
 
 def load(text: str | bytes, kind: type[S], kinds: Kinds | None = None, *, is_strict: bool = True) -> S:
-    """Read a document as a section; an empty one has the defaults. Unknown fields are refused if ``is_strict``.
+    """Decode a YAML document into a section; an empty one gives the defaults. ``is_strict`` rejects unknown fields.
 
     Raises:
-        SettingsError: it is no YAML, or not what Prometheus takes.
+        SettingsError: the text is not YAML, or Prometheus would reject it.
 
     """
     try:
@@ -226,7 +229,7 @@ def load(text: str | bytes, kind: type[S], kinds: Kinds | None = None, *, is_str
 
 
 def _targets(section: Settings) -> dict[str, tuple[Settings, Declared]]:
-    """Return whose and which setting stands under each key."""
+    """Map each YAML key to the field that it sets and the (possibly inlined) section that owns the field."""
     targets: dict[str, tuple[Settings, Declared]] = {}
     for item in declared(type(section)):
         if item.inline:
@@ -250,7 +253,7 @@ def _is_null(node: Node) -> bool:
 
 
 def _nothing(kind: Any) -> Any:
-    """Return what a setting has whose value is null: Go's zero value, if it is a single one."""
+    """Return the value of a field set to null: Go's zero value for scalar types."""
     if kind in (str, bool, int, float, Secret, FileName):
         return kind()
     if kind in (Unsigned, Unsigned64):

@@ -1,4 +1,4 @@
-"""Lists of target groups as files and servers give them: ``[{"targets": ["host:port"], "labels": {"name": "value"}}]``."""
+"""Parser for the target lists of file and HTTP discovery: ``[{"targets": [...], "labels": {...}}]``."""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -13,16 +13,16 @@ from sextant.prometheus.discovery.target_group import ADDRESS, TargetGroup
 
 
 class ListError(ValueError):
-    """The text is no list of target groups."""
+    """The text is not a valid list of target groups."""
 
 
 def read_groups(
     text: bytes, *, is_yaml: bool, source: Callable[[int], str], labels: dict[str, str]
 ) -> list[TargetGroup]:
-    """Read a list; every group gets ``labels`` too, and ``source`` names it by its place.
+    """Parse a list of target groups, adding ``labels`` to each. ``source`` names a group by its index.
 
     Raises:
-        ListError: something else stands there.
+        ListError: the text is not such a list.
 
     """
     try:
@@ -45,7 +45,7 @@ class _Written(Settings):
 
 
 def _from_yaml(text: bytes) -> list[dict[str, object]] | None:
-    """Read values as they are written: ``port: 9100`` and ``version: 1.10`` are texts."""
+    """Parse YAML, keeping scalars as written: ``port: 9100`` and ``version: 1.10`` are strings."""
     node = next(yaml.compose_all(text, Loader=yaml.CSafeLoader), None)
     reader = Unmarshaler({})
     groups = None if node is None else reader.value(node, list[_Written], "nil target group item found")
@@ -70,6 +70,6 @@ def _group(item: Any, place: int, source: str, labels: dict[str, str]) -> Target
 
 
 def gone(known: Sequence[str], groups: Sequence[TargetGroup]) -> Iterator[TargetGroup]:
-    """Yield an empty group for each source that is known and has none any more."""
+    """Yield an empty group for each known source that is no longer present."""
     present = {group.source for group in groups}
     return (TargetGroup(source) for source in known if source not in present)

@@ -20,7 +20,7 @@ Compression = Literal["gzip", "zlib", "deflate", "snappy", "x-snappy-framed", "z
 
 
 class TLSConfig(Config, frozen=True):
-    """A certificate and whom to trust, as files or as text."""
+    """TLS settings: the certificate, key and CA, as files or inline."""
 
     ca_file: str = ""
     ca_pem: Secret = Secret("")
@@ -60,10 +60,10 @@ class ServerTLSConfig(TLSConfig, frozen=True):
     client_ca_file_reload: bool = False
 
     def made(self) -> ServerTLS:
-        """Return what the transport wants.
+        """Return the TLS settings for ``sextant.wire``.
 
         Raises:
-            ValueError: the certificate is not in files.
+            ValueError: the certificate and key are not given as files.
 
         """
         if not self.cert_file or not self.key_file:
@@ -80,7 +80,7 @@ class ServerTLSConfig(TLSConfig, frozen=True):
 
 
 class ClientTLSConfig(TLSConfig, frozen=True):
-    """How a client checks the server; ``insecure`` goes without TLS where the endpoint does not say."""
+    """Client TLS settings. ``insecure`` disables TLS unless the endpoint's scheme decides."""
 
     insecure: bool = False
     insecure_skip_verify: bool = False
@@ -121,19 +121,19 @@ def _refuse_middlewares(middlewares: list[Any]) -> None:
 
 
 class AuthConfig(Config, frozen=True):
-    """The extension that checks or signs requests."""
+    """The authenticator extension to use."""
 
     authenticator: str = ""
 
 
 class ServerAuthConfig(AuthConfig, frozen=True):
-    """The same for HTTP, where credentials may be among the query's parameters."""
+    """The authenticator of an HTTP server, which may also read credentials from query parameters."""
 
     request_params: list[str] = msgspec.field(default_factory=list)
 
 
 class CORSConfig(Config, frozen=True):
-    """Which pages of other origins may send."""
+    """CORS settings."""
 
     allowed_origins: list[str] = msgspec.field(default_factory=list)
     allowed_headers: list[str] = msgspec.field(default_factory=list)
@@ -142,7 +142,7 @@ class CORSConfig(Config, frozen=True):
 
 
 class ServerConfig(Config, frozen=True):
-    """Where a server listens, whom it trusts, and what it keeps of requests."""
+    """Settings common to all servers: the endpoint, TLS, authentication and request metadata."""
 
     endpoint: str = ""
     transport: Literal["tcp", "tcp4", "tcp6", "unix"] = "tcp"
@@ -166,7 +166,7 @@ class HTTPServerKeepalive(Config, frozen=True):
 
 
 class HTTPServerConfig(ServerConfig, frozen=True):
-    """A server of HTTP requests; 0 for ``max_request_body_size`` means 20 MiB, of the body when it is unpacked."""
+    """HTTP server settings. ``max_request_body_size`` applies after decompression; 0 means 20 MiB."""
 
     auth: ServerAuthConfig | None = None
     cors: CORSConfig | None = None
@@ -185,7 +185,7 @@ class HTTPServerConfig(ServerConfig, frozen=True):
         return _with_header_map(raw, "response_headers")
 
     def limits(self) -> Limits:
-        """Return the transport's bounds with the times that are given; 0 leaves the usual ones."""
+        """Return the transport limits with the configured timeouts. 0 keeps the default."""
         usual = Limits()
         return replace(
             usual,
@@ -198,7 +198,7 @@ class HTTPServerConfig(ServerConfig, frozen=True):
 
 
 class KeepaliveParameters(Config, frozen=True):
-    """When a server ends or probes connections."""
+    """gRPC server keepalive parameters: when to ping or close connections."""
 
     max_connection_idle: Duration = Duration(0)
     max_connection_age: Duration = Duration(0)
@@ -208,21 +208,21 @@ class KeepaliveParameters(Config, frozen=True):
 
 
 class KeepalivePolicy(Config, frozen=True):
-    """How often clients may ask for a sign of life."""
+    """The gRPC keepalive enforcement policy: how often clients may ping."""
 
     min_time: Duration = Duration(0)
     permit_without_stream: bool = False
 
 
 class ServerKeepalive(Config, frozen=True):
-    """Both of them."""
+    """gRPC server keepalive settings."""
 
     server_parameters: KeepaliveParameters | None = KeepaliveParameters()
     enforcement_policy: KeepalivePolicy | None = KeepalivePolicy()
 
 
 class GRPCServerConfig(ServerConfig, frozen=True):
-    """A server of gRPC calls; 0 for ``max_recv_msg_size_mib`` means 4 MiB."""
+    """gRPC server settings. 0 for ``max_recv_msg_size_mib`` means 4 MiB."""
 
     auth: AuthConfig | None = None
     max_recv_msg_size_mib: int = 0
@@ -232,7 +232,7 @@ class GRPCServerConfig(ServerConfig, frozen=True):
     keepalive: ServerKeepalive | None = ServerKeepalive()
 
     def limits(self) -> Limits:
-        """Return the transport's bounds with what is given."""
+        """Return the transport limits with the configured values applied."""
         given = self.keepalive.server_parameters if self.keepalive is not None else None
         age = given.max_connection_age if given is not None else 0
         h2 = replace(
@@ -244,13 +244,13 @@ class GRPCServerConfig(ServerConfig, frozen=True):
 
 
 class CompressionParams(Config, frozen=True):
-    """How hard to pack."""
+    """The compression level."""
 
     level: int = 0
 
 
 class ClientConfig(Config, frozen=True):
-    """Where a client sends, and how it packs and signs."""
+    """Settings common to all clients: the endpoint, compression and authentication."""
 
     endpoint: str = ""
     compression: Compression = "gzip"
@@ -276,7 +276,7 @@ class HTTPClientKeepalive(Config, frozen=True):
 
 
 class HTTPClientConfig(ClientConfig, frozen=True):
-    """A client of an HTTP server."""
+    """HTTP client settings."""
 
     proxy_url: str = ""
     compression_params: CompressionParams = CompressionParams()
@@ -297,7 +297,7 @@ class HTTPClientConfig(ClientConfig, frozen=True):
 
 
 class ClientKeepalive(Config, frozen=True):
-    """When a client asks a silent server for a sign of life."""
+    """gRPC client keepalive settings: when to ping an idle server."""
 
     time: Duration = Duration(10)
     timeout: Duration = Duration(10)
@@ -305,7 +305,7 @@ class ClientKeepalive(Config, frozen=True):
 
 
 class GRPCClientConfig(ClientConfig, frozen=True):
-    """A client of a gRPC server."""
+    """gRPC client settings."""
 
     keepalive: Section[ClientKeepalive] = None
     wait_for_ready: bool = False
@@ -315,7 +315,7 @@ class GRPCClientConfig(ClientConfig, frozen=True):
 
     @property
     def target(self) -> str:
-        """The endpoint as a URL whose scheme says whether TLS is spoken: an authority to trust outweighs ``insecure``."""
+        """The endpoint as a URL whose scheme selects TLS. A configured CA overrides ``insecure``."""
         scheme, _, place = self.endpoint.rpartition("://")
         if scheme not in ("", "http", "dns", "passthrough"):
             return self.endpoint

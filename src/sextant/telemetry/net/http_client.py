@@ -1,4 +1,4 @@
-"""Requests to one URL, made as the keys of an HTTP client say."""
+"""An HTTP client that posts to one URL with the configured client settings."""
 
 from collections.abc import Sequence
 from email.message import Message
@@ -26,7 +26,10 @@ _MOST_REDIRECTS: Final = 10
 
 
 class Poster:
-    """Configured headers replace a request's own, and an authenticator's replace both. ``url`` has no password."""
+    """Posts to one URL. Configured headers override a request's, and the authenticator's override both.
+
+    ``url`` contains no password.
+    """
 
     def __init__(self, url: str, config: HTTPClientConfig, settings: Settings, host: Host) -> None:
         parts = urlsplit(url)

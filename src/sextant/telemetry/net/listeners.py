@@ -1,4 +1,4 @@
-"""Listening sockets that stay open while their component is exchanged: nobody is refused meanwhile."""
+"""Listening sockets that stay open across a configuration reload, so that no connection is refused."""
 
 import socket
 from collections.abc import Hashable
@@ -23,9 +23,9 @@ def host_and_port(endpoint: str) -> tuple[str, int]:
 
 
 class KeptListener:
-    """A listener for ``owner``, one server of a component; ``close`` when it has stopped serving.
+    """A listening socket for the server ``owner`` that survives reloads. Call ``close`` when the server has stopped.
 
-    A port that was chosen freely stays the owner's.
+    An automatically assigned port stays the same for that owner.
     """
 
     def __init__(self, kept: Kept, endpoint: str, owner: str = "") -> None:
@@ -35,7 +35,7 @@ class KeptListener:
         self._socket: socket.socket | None = None
 
     async def open(self, tls: ServerTLS | None = None, *, free_bind: bool = False) -> TCPListener:
-        """Return where to serve; the socket may be another component's that is about to end.
+        """Return the listener, reusing the socket of a component that is being replaced if there is one.
 
         Raises:
             OSError: the address cannot be bound.
@@ -61,7 +61,7 @@ def _given(bound: socket.socket | None) -> socket.socket:
 
 
 def is_everywhere(host: str) -> bool:
-    """Whether a server at ``host`` can be reached from other machines through every interface."""
+    """Whether ``host`` is a wildcard address, which listens on all interfaces."""
     try:
         return not host or ip_address(host).is_unspecified
     except ValueError:

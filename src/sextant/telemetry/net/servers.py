@@ -1,4 +1,4 @@
-"""Servers by a component's configuration: who may send is checked, bodies are unpacked within limits, and the socket outlives a reload."""
+"""HTTP and gRPC servers for components, with authentication, bounded decompression and sockets that survive reloads."""
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
@@ -23,13 +23,13 @@ from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
 MOST_BODY_BYTES: Final = 20 << 20
 MOST_UNFINISHED_BYTES: Final = 128 << 20
 _PIECE_BYTES: Final = 64
-"""What a piece of a body costs besides its content."""
+"""The memory overhead counted for each chunk of a body."""
 _MIB: Final = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
 class Incoming:
-    """A request that may be served: its body is read and unpacked."""
+    """An authenticated request, with its body read and decompressed."""
 
     request: Request
     body: bytes
@@ -46,7 +46,7 @@ def refuse_plainly(_: Request, status: int, text: str) -> Response:
 
 
 class _Endpoint:
-    """What both kinds of servers do around their start."""
+    """The lifecycle shared by the HTTP and gRPC servers."""
 
     def __init__(self, config: ServerConfig, settings: Settings, authenticator: str) -> None:
         self._endpoint = config
@@ -85,7 +85,7 @@ class _Endpoint:
         self._server = server
 
     async def stop(self) -> None:
-        """End requests in order. Safe twice, and unstarted."""
+        """Shut down gracefully. Safe to call twice, or before the start."""
         if self._server is not None:
             await self._server.stop()
         self._close()
@@ -95,10 +95,10 @@ class _Endpoint:
             self._listener.close()
 
     async def _client(self, headers: Headers, address: str) -> Client:
-        """Return who sends.
+        """Authenticate the client and return its details.
 
         Raises:
-            UnauthenticatedError: it must not.
+            UnauthenticatedError: authentication failed.
 
         """
         auth: Mapping[str, Any] = {}
@@ -112,7 +112,7 @@ class _Endpoint:
 
 
 class HTTPEndpoint(_Endpoint):
-    """An HTTP server that calls ``handler`` with what may be served; ``refuse`` makes the answers to everything else."""
+    """An HTTP server that passes accepted requests to ``handler``. ``refuse`` builds the error responses."""
 
     def __init__(
         self, config: HTTPServerConfig, settings: Settings, handler: Handler, refuse: Refuse = refuse_plainly
@@ -164,7 +164,7 @@ class HTTPEndpoint(_Endpoint):
         return await self._handler(Incoming(request, body, client))
 
     async def _body(self, request: Request) -> bytes | None:
-        """Return the whole body, or None if it had to give way to younger ones.
+        """Read the whole body. Return None if the upload was evicted to make room for newer ones.
 
         Raises:
             BodyTooLargeError: it is beyond the limit.
@@ -204,14 +204,14 @@ class GRPCEndpoint(_Endpoint):
 
     @property
     def is_anonymous(self) -> bool:
-        """Whether nothing but the address is asked of callers."""
+        """Whether only the client's address is needed, without authentication or metadata."""
         return self._is_anonymous
 
     async def client(self, call: ServerCall) -> Client:
-        """Return who calls.
+        """Authenticate the caller and return its details.
 
         Raises:
-            GrpcError: it must not.
+            GrpcError: authentication failed.
 
         """
         headers = Headers((name, value) for name, value in call.metadata if isinstance(value, str))
@@ -224,7 +224,7 @@ class GRPCEndpoint(_Endpoint):
 
 
 class CrossOrigin:
-    """What browsers are told of requests from pages of other origins; a ``*`` in an origin stands for anything."""
+    """CORS handling. ``*`` in an allowed origin is a wildcard."""
 
     def __init__(self, config: CORSConfig) -> None:
         self._origins = [
@@ -244,7 +244,7 @@ class CrossOrigin:
         return request.method == "OPTIONS" and "access-control-request-method" in request.headers
 
     def headers(self, request: Request) -> list[tuple[str, str]]:
-        """Return what allows the request; nothing for origins that may not send."""
+        """Return the CORS response headers, which grant nothing to origins that are not allowed."""
         origin = request.headers.get("origin")
         found = [("vary", "Origin")]
         if not origin or not self.allows(origin):

@@ -1,4 +1,4 @@
-"""Serves what each InferenceService asks for. Revisions are kept in its status, so a canary outlives a restart."""
+"""The InferenceService controller. Revisions are stored in the status, so a canary survives a restart."""
 
 from sextant.addons.inference.catalogue import Catalogue
 from sextant.addons.inference.errors import InferenceError
@@ -11,13 +11,13 @@ from sextant.foundation.errors import SextantError
 
 
 def model_name(service: InferenceService) -> str:
-    """``NAME.NAMESPACE``; in the default namespace just ``NAME``, where that cannot be mistaken for the other."""
+    """Return the model's name: ``NAME.NAMESPACE``, or just ``NAME`` in the default namespace if that is unambiguous."""
     is_plain = service.namespace == "default" and "." not in service.name
     return service.name if is_plain else f"{service.name}.{service.namespace}"
 
 
 class InferenceServices:
-    """A revision takes traffic only when it is loaded and warm; until then the earlier ones go on."""
+    """Reconciles InferenceServices. A revision gets traffic only once it is loaded and warmed up."""
 
     def __init__(self, client: RestClient, catalogue: Catalogue, url: str, image_policy: str) -> None:
         self._client = client

@@ -1,4 +1,4 @@
-"""What people and Prometheus see of the models."""
+"""The inference server's web page and Prometheus metrics."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +13,7 @@ _FILES = {"/": ("index.html", "html"), "/page.js": ("page.js", "javascript"), "/
 
 
 class Page:
-    """The handler of all that is not the protocol's."""
+    """The handler of all paths outside the inference protocol."""
 
     def __init__(self, catalogue: Catalogue) -> None:
         self._catalogue = catalogue
@@ -33,7 +33,7 @@ class Page:
             yield from ((name, version, rollout.share(version)) for version in reversed(rollout.versions))
 
     def _metrics(self) -> list[str]:
-        """The names are Triton's, for its dashboards."""
+        """Return the metrics under Triton's names, so that its dashboards work."""
         meter, labels = Meter(), ("model", "version")
         served = meter.counter("nv_inference_request_success", "Requests and frames served.", *labels)
         failed = meter.counter(

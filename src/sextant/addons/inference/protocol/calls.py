@@ -1,4 +1,4 @@
-"""What the protocol's calls do, whichever way they came."""
+"""The transport-independent implementation of the Open Inference Protocol's calls."""
 
 import math
 from collections.abc import Iterable
@@ -42,7 +42,7 @@ class Calls:
         return await self.catalogue.infer(self.catalogue.choose(name, version), by_name, outputs, max_wait=max_wait)
 
     def are_all_ready(self) -> bool:
-        """A model whose earlier versions stay in service is ready."""
+        """Whether all models are ready. A model counts as ready if an earlier version is still served."""
         return self.catalogue.problems.keys() <= self.catalogue.rollouts.keys()
 
     def is_ready(self, name: str, version: str) -> bool:
@@ -105,7 +105,7 @@ class Calls:
         ]
 
     async def control(self, verb: str, name: str, parameters: Iterable[str]) -> None:
-        """``verb`` is "load" or "unload"."""
+        """Load or unload a model. ``verb`` is "load" or "unload"."""
         check_parameters(parameters)
         if not self.clients_may_load:
             raise InferenceError("explicit model load / unload is not allowed without --model-control-mode=explicit")

@@ -51,7 +51,7 @@ async def _unary(method: str, answer: Callable[[Any], Any], data: bytes, _call: 
 
 
 async def _stream(calls: Calls, call: AsyncCall) -> AsyncIterator[bytes]:
-    """A request that fails is answered with its error, and the stream goes on."""
+    """Handle streaming inference. A failed request gets an error response, and the stream continues."""
     async for data in call:
         fields: JSONObject = {}
         try:

@@ -1,4 +1,4 @@
-"""The protocol over HTTP: JSON, which raw tensors may follow."""
+"""The inference protocol over HTTP: JSON, optionally followed by binary tensor data."""
 
 import json
 import re

@@ -45,7 +45,10 @@ def builder_id(run: JSONObject) -> str:
 
 
 def provenance(run: JSONObject, whole: JSONObject, parts: list[JSONObject]) -> Statement:
-    """Describe ``run``. ``whole`` is its PipelineRun or the run itself, ``parts`` the finished children of that."""
+    """Return the provenance of ``run``.
+
+    ``whole`` is its PipelineRun or itself, and ``parts`` that one's finished children.
+    """
     status, found = run["status"], (dependency for part in (whole, *parts) for dependency in _dependencies(part))
     predicate = {
         "buildDefinition": {
@@ -96,7 +99,10 @@ def _dependencies(run: JSONObject) -> Iterator[JSONObject]:
 
 
 def _declared_params(run: JSONObject) -> dict[str, Value]:
-    """A run may bring any further parameter. It has no effect on the build, so it is no evidence of the source."""
+    """Return only the declared parameters.
+
+    Extra ones do not affect the build, so they are no evidence of its source.
+    """
     status, given = run["status"], values_of(run["spec"].get("params"))
     declared = (status.get("taskSpec") or status["pipelineSpec"]).get("params", ())
     return {param["name"]: given.get(param["name"], as_value(param.get("default", ""))) for param in declared}

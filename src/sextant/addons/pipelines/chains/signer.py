@@ -1,4 +1,4 @@
-"""Signing with the builder's key, which lies in a namespace of its own and reaches no step."""
+"""Signs provenance with the builder's key, which is in its own namespace and never exposed to steps."""
 
 import asyncio
 import base64
@@ -20,13 +20,13 @@ from sextant.images.signing.keys import PrivateKey, load_private_key
 
 SIGNED = "chains.tekton.dev/signed"
 PATIENCE_SECONDS = 600.0
-"""For how long after a run's end a registry, or the key, may be away."""
+"""How long after a run ends signing is retried while the registry or the key is unavailable."""
 
 _PAUSE = Result(5.0)
 
 
 class Signer:
-    """``secret`` is ``NAMESPACE/NAME``."""
+    """Signs and uploads the provenance of finished runs. ``secret`` is the key's ``NAMESPACE/NAME``."""
 
     def __init__(self, cluster: Cluster, secret: str, form: Form) -> None:
         self._cluster = cluster

@@ -22,7 +22,10 @@ _DURATION = {"x-kubernetes-int-or-string": True}
 
 
 def _object(texts: str = "", /, **fields: JSONObject) -> JSONObject:
-    """``texts`` names the strings, with spaces between. ``name!`` there makes any field required."""
+    """Return an object schema.
+
+    ``texts`` lists string fields, separated by spaces; ``name!`` marks any field required.
+    """
     required = [name[:-1] for name in texts.split() if name.endswith("!")]
     properties = dict.fromkeys(texts.replace("!", "").split(), _TEXT) | fields
     return {"type": "object", "properties": properties} | ({"required": required} if required else {})

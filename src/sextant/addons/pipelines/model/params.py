@@ -1,4 +1,4 @@
-"""Giving declared parameters their values, and deciding ``when``."""
+"""Binding of parameter values, and evaluation of ``when`` expressions."""
 
 import graphlib
 import json
@@ -12,7 +12,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 def as_value(given: Any) -> Value:
-    """Numbers and booleans that YAML made of unquoted words are strings again."""
+    """Convert a parameter value, turning YAML numbers and booleans back into strings."""
 
     def text(item: Any) -> str:
         return item if isinstance(item, str) else json.dumps(item)
@@ -81,7 +81,7 @@ def _in_order(declared: Iterable[JSONObject], given: Variables) -> list[JSONObje
 
 
 def holds(when: JSONObject, variables: Variables) -> bool:
-    """Decide one ``when`` expression. In CEL a value cannot end the string literal that it stands in."""
+    """Evaluate a ``when`` expression. In CEL, a substituted value cannot break out of its string literal."""
     if not when.get("cel"):
         when = substitute(when, variables)
         return (when.get("input", "") in when["values"]) == bool(when["operator"] == "in")

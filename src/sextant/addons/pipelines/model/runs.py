@@ -1,4 +1,4 @@
-"""What every run has: one condition, times, and objects that it owns."""
+"""What TaskRuns and PipelineRuns share: the ``Succeeded`` condition, timestamps and owned objects."""
 
 import hashlib
 import math
@@ -21,7 +21,7 @@ _NOT_INHERITED = ("kubectl.kubernetes.io/", "chains.tekton.dev/")
 
 
 class RunError(SextantError):
-    """A run cannot go on. ``reason`` is that of its condition, empty for its kind's failed validation."""
+    """A run has failed. ``reason`` is the condition's reason; empty means its kind's validation failure."""
 
     def __init__(self, message: str, reason: str = "") -> None:
         super().__init__(message)
@@ -42,7 +42,7 @@ def has_succeeded(run: JSONObject) -> bool:
 
 
 def mark(run: JSONObject, succeeded: bool | None, reason: str, message: str, now: float) -> None:
-    """Set the condition; anything but None ends the run."""
+    """Set the ``Succeeded`` condition. Any value but None ends the run."""
     status = "Unknown" if succeeded is None else str(succeeded)
     fresh = {"type": "Succeeded", "status": status, "reason": reason, "message": message}
     if not fresh.items() <= condition_of(run).items():
@@ -52,7 +52,7 @@ def mark(run: JSONObject, succeeded: bool | None, reason: str, message: str, now
 
 
 def check_storable(run: JSONObject, reason: str) -> None:
-    """A run whose status cannot be stored would never end, so it loses its results and fails."""
+    """Fail a run that is too large to store, dropping its results, as it could otherwise never finish."""
     if (size := len(orjson.dumps(run))) <= MAX_RUN_BYTES:
         return
     status = run["status"]
@@ -82,7 +82,7 @@ def seconds_of(timeout: object) -> float:
 
 
 def deadline(start: str, seconds: float) -> float:
-    """``start`` has lost its fraction of a second, and nothing may be ended early."""
+    """Return a timeout's deadline, with an extra second because ``start`` is truncated to whole seconds."""
     return parse_rfc3339(start) + seconds + 1
 
 

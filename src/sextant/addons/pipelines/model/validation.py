@@ -1,4 +1,4 @@
-"""What a schema cannot say of tasks, pipelines and runs. Each check raises ``RunError``."""
+"""Validation of tasks, pipelines and runs beyond their schemas. Each check raises ``RunError``."""
 
 import graphlib
 import re
@@ -22,7 +22,7 @@ _CEL_STRING = re.compile(
 
 
 def check_task(spec: JSONObject, inherited: Collection[str] = ()) -> None:
-    """``inherited`` names the parameters that an embedded task may use without declaring them."""
+    """Validate a task. ``inherited`` names the parameters that an embedded task may use without declaring them."""
     steps, sidecars = spec.get("steps", []), spec.get("sidecars", [])
     if not 0 < len(steps) <= MAX_STEPS:
         raise RunError(f"steps: expected 1 to {MAX_STEPS}, got {len(steps)}")

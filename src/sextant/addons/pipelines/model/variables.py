@@ -1,4 +1,4 @@
-"""``$(params.name)`` and its relatives. What is put in is not looked at again, and what is unknown is the shell's."""
+"""Substitution of variables such as ``$(params.name)``. It is not recursive, and leaves unknown ones to the shell."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -42,9 +42,9 @@ def look_up(name: str, variables: Variables) -> Value | None:
 
 
 def substitute(document: Any, variables: Variables, aliases: Mapping[str, str] | None = None) -> Any:
-    """Return ``document`` with the variables put in. An array or object must stand alone; in a list an array is spread.
+    """Substitute variables in ``document``. An array or object must be the whole string; arrays are spread in lists.
 
-    A variable among ``aliases`` becomes the variable named there, and keeps its index or key.
+    A variable in ``aliases`` is renamed instead, keeping its index or key.
     """
     return _Substitution(variables, aliases or {}).apply(document)
 

@@ -1,4 +1,4 @@
-"""The runs that a pipeline task becomes."""
+"""Builds the child runs of a pipeline task."""
 
 from sextant.addons.pipelines.model.params import as_pairs, values_of
 from sextant.addons.pipelines.model.runs import (
@@ -60,7 +60,7 @@ def children_of(run: JSONObject, task: JSONObject, variables: Variables) -> list
 
 
 def _definition(task: JSONObject, filled: JSONObject, variables: Variables) -> JSONObject:
-    """An embedded task sees the pipeline's context and results; parameters reach it as parameters."""
+    """Return a child's task definition. An embedded one gets context and results substituted, but not parameters."""
     if "taskSpec" not in task:
         return {
             key: value for key, value in (task | filled).items() if key in ("taskRef", "pipelineRef", "pipelineSpec")
@@ -92,7 +92,7 @@ def _workspaces(run: JSONObject, task: JSONObject, variables: Variables) -> list
 
 
 def _execution(task: JSONObject, settings: JSONObject) -> JSONObject:
-    """A child without a timeout of its own is bounded by its pipeline's."""
+    """Return a child's execution settings. Without its own timeout, only the pipeline's applies."""
     timeout = settings.get("timeout", task.get("timeout", "0s"))
     if is_pipeline(task):
         template = {key: settings[key] for key in ("serviceAccountName", "podTemplate") if key in settings}

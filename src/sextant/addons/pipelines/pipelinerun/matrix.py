@@ -11,7 +11,7 @@ MAX_COMBINATIONS = 256
 
 
 def combinations(matrix: JSONObject) -> list[dict[str, Value]]:
-    """Return them with the first parameter changing fastest: one for no matrix, none if an array is empty.
+    """Expand a matrix, with the first parameter varying fastest. No matrix gives one combination, an empty array none.
 
     An ``include`` extends each combination that it agrees with, and is one more if it shares no value with any.
     """

@@ -1,4 +1,4 @@
-"""What a PipelineRun does next: a function of the run, its children and the time."""
+"""Plans a PipelineRun's next actions, as a function of the run, its children and the time."""
 
 import math
 from collections import Counter, defaultdict
@@ -80,7 +80,10 @@ def pipeline_variables(run: JSONObject, pipeline: JSONObject) -> dict[str, Value
 
 
 class Plan:
-    """Making it brings the run's status up to date. ``create`` and ``cancel`` are to be done; ``wake`` is the next deadline."""
+    """A PipelineRun's next actions: runs to ``create`` and ``cancel``, and the next deadline ``wake``.
+
+    Constructing it updates the run's status.
+    """
 
     def __init__(self, run: JSONObject, children: list[JSONObject], now: float) -> None:
         self.create: list[JSONObject] = []
@@ -110,7 +113,7 @@ class Plan:
         check_storable(run, "CouldntGetPipelineResult")
 
     def planned_children(self) -> list[JSONObject]:
-        """Return the children that this plan would have made itself. Anybody can name a PipelineRun as an owner."""
+        """Return the children that match this plan. An owner reference alone is not trusted, as anyone can set it."""
         planned = []
         for name, task in (self._main | self._final).items():
             parents = {self._main[dependency].state for dependency in dependencies(task.spec) if name in self._main}
@@ -124,7 +127,7 @@ class Plan:
         return planned
 
     def _has_expired(self, part: str, start: str, stop: str) -> bool:
-        """``tasks`` and ``finally`` have what the other leaves of the pipeline's time, unless they say otherwise."""
+        """Whether a timeout has expired. ``tasks`` and ``finally`` each default to the pipeline's minus the other's."""
         limits = {name: seconds_of(text) for name, text in self._timeouts.items()}
         other = limits.get("finally" if part == "tasks" else "tasks", math.inf)
         end = deadline(
@@ -221,7 +224,7 @@ class Plan:
         return Phase.IGNORED if self._continues(task.spec) else Phase.FAILED
 
     def _publish(self, task: _Task) -> None:
-        """The string results of a matrix become arrays, in the order of its combinations."""
+        """Publish a task's results. A matrix's string results become arrays, in the order of its combinations."""
         present = {child["metadata"]["name"]: values_of(child["status"].get("results")) for child in task.present}
         results = [present[child["metadata"]["name"]] for child in task.wanted]
         found = {f"results.{name}": value for name, value in results[0].items()}
@@ -300,7 +303,10 @@ class Plan:
         return True, "Completed" if self._status["skippedTasks"] else "Succeeded", summary
 
     def _record_results(self, tasks: dict[str, _Task]) -> list[str]:
-        """Leave out results of tasks that did not succeed; return the names of those that are missing without excuse."""
+        """Record the pipeline's results, omitting those of unsuccessful tasks.
+
+        Return the names of other missing ones.
+        """
         self._status["results"], lost = [], []
         excused = {name for name, task in tasks.items() if task.state != Phase.SUCCEEDED}
         for result in self._pipeline.get("results", ()):

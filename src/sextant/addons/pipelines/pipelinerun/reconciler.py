@@ -1,4 +1,4 @@
-"""Checking a PipelineRun before anything runs, then carrying out its plan."""
+"""The PipelineRun reconciler: validates a run before anything starts, then executes its plan."""
 
 import math
 import re

@@ -1,4 +1,4 @@
-"""The pod of an attempt. Kubernetes keeps the order: sidecars and all steps but the last are init containers."""
+"""Builds the pod of a TaskRun attempt. Sidecars and all steps but the last are init containers, to keep the order."""
 
 import posixpath
 
@@ -46,7 +46,10 @@ _TEKTON_ONLY = frozenset(
 
 
 class PodBuilder:
-    """``credentials`` are the files of the pod's secret; ``shell_image`` reads results where no step has a shell."""
+    """Builds a pod.
+
+    ``credentials`` are the files of its Secret; ``shell_image`` reads results if no step has a shell.
+    """
 
     def __init__(self, attempt: Attempt, credentials: dict[str, str], shell_image: str = "") -> None:
         self._attempt = attempt
@@ -174,7 +177,7 @@ class PodBuilder:
         ]
 
     def _workspace_mounts(self, step: JSONObject) -> list[JSONObject]:
-        """A workspace that some container asks for by name is for those that do."""
+        """Return a step's workspace mounts. A workspace that any container requests by name is isolated to those."""
         attempt, asked = self._attempt, by_name(step.get("workspaces"))
         return [
             {

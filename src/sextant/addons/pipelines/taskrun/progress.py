@@ -1,4 +1,4 @@
-"""How far an attempt is, read from its pod."""
+"""Derives the progress of a TaskRun attempt from its pod's status."""
 
 import math
 
@@ -45,7 +45,7 @@ class Progress:
         return self._containers.get(container, {}).get("state", {}).get("terminated") or {}
 
     def activity(self) -> tuple[str, str]:
-        """Return reason and message of a run that goes on; raise ``RunError`` if it waits in vain."""
+        """Return the reason and message of an unfinished run. Raise ``RunError`` if its pod can never start."""
         for name, one in self._containers.items():
             waiting = one.get("state", {}).get("waiting") or {}
             if reason := _HOPELESS.get(waiting.get("reason", "")):

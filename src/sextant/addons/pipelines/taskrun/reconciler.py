@@ -1,4 +1,4 @@
-"""Taking a TaskRun from its start to its end: resolve, create the pod, follow it, retry."""
+"""The TaskRun reconciler: resolves the task, creates the pod, tracks it and retries."""
 
 import math
 
@@ -122,7 +122,10 @@ class TaskRuns:
         return await self._cluster.create(PODS, builder.pod(), _NO_POD)
 
     async def _entrypoint(self, run: JSONObject, step: JSONObject, *, is_needed: bool) -> list[str]:
-        """Unlike Kubernetes, Tekton appends ``args`` to the ``Cmd`` of an image that has no ``Entrypoint``."""
+        """Look up a step's command in its image.
+
+        Unlike Kubernetes, Tekton appends ``args`` to a ``Cmd`` without ``Entrypoint``.
+        """
         try:
             async with (await self._cluster.access_of(run)).open(parse_reference(step["image"])) as repository:
                 process = await fetch_process(repository, host_platform())

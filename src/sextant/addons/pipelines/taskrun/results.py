@@ -1,4 +1,4 @@
-"""Results leave the pod through the log of a last container, which is not bound to a termination message's 4 KB."""
+"""Task results, passed through a final container's log to avoid the 4 KB limit of termination messages."""
 
 import base64
 from shlex import quote

@@ -1,4 +1,4 @@
-"""A task with everything filled in: step actions, the step template, parameters and paths."""
+"""Expands a task for execution: step actions, the step template, parameters and paths."""
 
 import hashlib
 from typing import Any
@@ -98,7 +98,7 @@ class Attempt:
         ]
 
     def volume_name(self, workspace: str) -> str:
-        """Workspaces on one claim share its volume."""
+        """Return a workspace's volume name. Workspaces on the same claim share one volume."""
         claim = self.bindings[workspace].get("persistentVolumeClaim")
         return "ws-" + hashlib.sha256(str(claim or workspace).encode()).hexdigest()[:8]
 

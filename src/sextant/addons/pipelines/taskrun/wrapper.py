@@ -1,4 +1,4 @@
-"""The shell around a step, for what a plain container cannot do. Values are only ever quoted words in it."""
+"""The shell wrapper around a step, for features that a plain container lacks. Values are always quoted in it."""
 
 import re
 from importlib import resources
@@ -15,7 +15,7 @@ REPORT = re.compile(r"tekton ([0-9]{1,3}) (Completed|Continued|Skipped|Error)")
 """The termination message of a wrapped step."""
 
 SIDECAR = f'. {SCRIPTS}/step.sh\ntekton_run "$@"\nwhile tekton_run sleep 3600; do :; done\n'
-"""Kubernetes would start a sidecar again that has ended; Tekton does not."""
+"""The sidecar wrapper, which keeps Kubernetes from restarting an exited sidecar, as Tekton does not restart them."""
 
 _SHELL = re.compile(r"(?:#! *)?(?:/usr/bin/env +)?((?:/[\w/]*/)?(?:ba|da|a)?sh)(?:\s|$)")
 
@@ -73,7 +73,7 @@ def wrapper(step: JSONObject, words: list[str], *, defers: bool, has_credentials
 
 
 class _Script:
-    """Commands go through ``eval``, the only way in which POSIX sh spreads an array; so words are quoted twice."""
+    """Builds a wrapper script. Words are quoted twice, as POSIX sh needs ``eval`` to spread an array."""
 
     def __init__(self) -> None:
         self.lines: list[str] = []

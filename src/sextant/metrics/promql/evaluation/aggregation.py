@@ -1,4 +1,4 @@
-"""The operators that make one vector of groups of series, or choose some of each group."""
+"""Aggregation operators: ``sum``, ``avg``, ``topk``, ``count_values`` and the others."""
 
 import math
 from collections.abc import Callable
@@ -88,7 +88,7 @@ def _check_quantile(node: Aggregation, parameter: Floats, notes: Annotations) ->
 def _histogram_aggregate(
     node: Aggregation, frame: Frame, groups: Groups, labels: list[Labels], notes: Annotations
 ) -> Frame:
-    """Add up where histograms stand, or floats, but not both."""
+    """Aggregate groups that hold either histograms or floats. Mixed groups give no result."""
     assert frame.histograms is not None
     is_histogram = frame.is_histogram
     floats = frame.floats_only()
@@ -157,7 +157,7 @@ def count_values(node: Aggregation, frame: Frame) -> Frame:
 
 
 def choose(node: Aggregation, frame: Frame, parameter: Floats, notes: Annotations) -> Frame:
-    """Evaluate ``topk``, ``bottomk`` and ``limitk``: some series of each group, the best ones first."""
+    """Evaluate ``topk``, ``bottomk`` and ``limitk``. The highest-ranked series come first."""
     if not (np.isnan(parameter) | (parameter >= 1)).any():
         return empty_frame(frame.values.shape[1])
     _check_count(parameter)
@@ -195,7 +195,7 @@ def _check_count(parameter: Floats) -> None:
 
 
 def _best(op: str, frame: Frame, rows: Ints, parameter: Floats) -> Bools | None:
-    """Return which series are chosen at each step without sorting them, or None if there are NaNs or numbers change."""
+    """Select the top series at each step without sorting. Return None if there are NaNs or ``k`` varies."""
     count, values, present = int(parameter[0]), frame.values[rows], frame.present[rows]
     if op == "limitk" or count < 1 or (parameter != parameter[0]).any():
         return None
@@ -211,7 +211,7 @@ def _best(op: str, frame: Frame, rows: Ints, parameter: Floats) -> Bools | None:
 
 
 def _ranks(op: str, values: Floats, present: np.ndarray[tuple[int, int], np.dtype[np.bool_]]) -> Ints:
-    """Return the place of each series among those present, by step; NaNs come last."""
+    """Return the rank of each present series at each step. NaN ranks last."""
     if op == "limitk":
         ranks: Ints = np.where(present, np.cumsum(present, axis=0) - 1, len(values))
         return ranks

@@ -1,4 +1,4 @@
-"""Quantiles and fractions of histograms: classic ones are put together from their buckets, native ones stand for themselves."""
+"""``histogram_quantile`` and ``histogram_fraction`` for classic and native histograms."""
 
 import math
 from collections.abc import Callable, Sequence
@@ -19,7 +19,7 @@ from sextant.prometheus.model.labels import Labels, labels_of
 
 BUCKET: Final = "le"
 TOLERANCE: Final = 1e-12
-"""Relative difference of neighbouring counts that is taken for a rounding error."""
+"""Relative difference between adjacent bucket counts that is treated as a rounding error."""
 _NativeFunction = Callable[[Histogram, int], Quantile]
 """Takes a histogram and the step it belongs to."""
 _RESULT_IS_NAN: Final = "input to histogram_quantile has NaN observations, result is NaN"
@@ -27,12 +27,12 @@ _IS_SKEWED: Final = "input to histogram_quantile has NaN observations, result is
 _IS_EXCLUDED: Final = "input to histogram_fraction has NaN observations, which are excluded from all fractions"
 
 _AT_ONCE: Final = 1 << 17
-"""How many buckets are looked at at once, so that they stay in the processor's cache."""
+"""Buckets processed per batch, chosen to fit the CPU cache."""
 
 
 @dataclass(slots=True)
 class Classic:
-    """Histograms with the same bounds: ``counts`` by histogram, bucket and step; absent buckets count nothing and are not there."""
+    """Classic histograms with the same bounds. ``counts`` is indexed by histogram, bucket and step."""
 
     labels: list[Labels]
     bounds: Floats
@@ -43,7 +43,7 @@ class Classic:
 
 @dataclass(slots=True)
 class Parts:
-    """A vector taken apart into classic and native histograms."""
+    """A vector split into classic and native histograms."""
 
     classic: list[Classic]
     native: Frame | None
@@ -59,7 +59,7 @@ class HistogramFunctions:
         self._removes_names_late = removes_names_late
 
     def split(self, frame: Frame) -> Parts:
-        """Put series with the label ``le`` together; where a native histogram has the same labels neither is used."""
+        """Group ``le`` series into classic histograms. If a native one has the same labels, both are ignored."""
         is_histogram = frame.is_histogram
         floats = frame.floats_only()
         by_labels: dict[Labels, dict[float, list[int]]] = {}
@@ -108,7 +108,7 @@ class HistogramFunctions:
         return self._finished(frames, len(q), label)
 
     def fraction(self, parts: Parts, lower: Floats, upper: Floats) -> Frame:
-        """Return which part of the observations of every histogram lies between two limits."""
+        """Return the fraction of each histogram's observations that lies between two limits."""
         frames: list[Frame] = []
         for classic in parts.classic:
             values = bucket_fractions(lower, upper, classic.bounds, classic.counts, classic.present)
@@ -206,7 +206,7 @@ def check_quantile(q: Floats, span: Span, notes: Annotations) -> None:
 
 
 def bucket_quantiles(q: Floats, bounds: Floats, counts: Floats, present: Bools) -> tuple[Floats, Bools]:
-    """Return a quantile of each histogram at each step, and which counts had to be raised to be no less than those before."""
+    """Return each histogram's quantile at each step, and where counts had to be forced to be monotonic."""
     size = len(bounds)
     levels = np.empty_like(counts)
     raised = np.zeros_like(present)
@@ -252,7 +252,7 @@ def _between_bounds(bounds: Floats, levels: Floats, present: Bools, place: Ints,
 
 
 def bucket_fractions(lower: Floats, upper: Floats, bounds: Floats, counts: Floats, present: Bools) -> Floats:
-    """Return which part of the observations of each classic histogram lies between two limits at each step."""
+    """Return the fraction of each classic histogram's observations between two limits, at each step."""
     total = counts[:, -1]
     ranks = [np.minimum(_ranks(value, bounds, counts, present), total) for value in (lower, upper)]
     result = np.where(lower >= upper, 0.0, (ranks[1] - ranks[0]) / total)
@@ -278,6 +278,6 @@ def _ranks(value: Floats, bounds: Floats, counts: Floats, present: Bools) -> Flo
 
 
 def quantile_label(q: float) -> str:
-    """Return a quantile as labels have it: always with a point or an exponent."""
+    """Format a quantile as a label value, always with a decimal point or an exponent."""
     text = format_general(q)
     return f"{text}.0" if text.lstrip("-").isdecimal() else text

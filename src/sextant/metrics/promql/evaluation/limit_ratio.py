@@ -1,4 +1,4 @@
-"""``limit_ratio``: a part of the series, always the same one."""
+"""The ``limit_ratio`` operator: deterministic sampling of series."""
 
 import struct
 from typing import Final
@@ -21,7 +21,7 @@ _P5: Final = 0x27D4EB2F165667C5
 
 
 def limit_ratio(node: Aggregation, frame: Frame, ratio: Floats, notes: Annotations) -> Frame:
-    """Return the series whose hash is in the first part (or, for a negative ratio, in the last one)."""
+    """Return the series whose label hash falls in the first ``ratio`` of the range, or the last if negative."""
     if not (ratio != 0).any():
         return empty_frame(frame.values.shape[1])
     if np.isnan(ratio).any():
@@ -39,7 +39,7 @@ def limit_ratio(node: Aggregation, frame: Frame, ratio: Floats, notes: Annotatio
 
 
 def hash_labels(labels: Labels) -> int:
-    """Return the hash by which Prometheus knows a series."""
+    """Return Prometheus' hash of a label set."""
     return xxh64(b"".join(_sized(text) for pair in labels for text in pair))
 
 

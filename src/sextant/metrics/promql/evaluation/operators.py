@@ -1,4 +1,4 @@
-"""What an operator does to two samples."""
+"""Binary operators applied to float and histogram samples."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
@@ -26,14 +26,14 @@ from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 
 def _power(base: Floats, exponent: Floats) -> Floats:
-    """Return the power; numpy takes the root for an exponent of one half, which minus infinity has not."""
+    """Return the power, correcting numpy's result for minus infinity raised to 0.5."""
     result: Floats = np.power(base, exponent)
     return np.where(np.isneginf(base) & (exponent == 0.5), np.inf, result)
 
 
 TRIMS: Final = ("</", ">/")
 CHANGES_MEANING: Final = frozenset(("+", "-", "*", "/", "%", "^", "atan2"))
-"""Operators whose result is no longer what the metric's name says."""
+"""Operators that drop the metric name from their result."""
 _ARITHMETIC: Final[dict[str, Callable[..., Any]]] = {
     "+": np.add,
     "-": np.subtract,
@@ -54,32 +54,32 @@ _COMPARISONS: Final[dict[str, Callable[..., Any]]] = {
 
 
 class Note(NamedTuple):
-    """Something to say about an operation, as a warning or an info."""
+    """A warning or info annotation produced by an operation."""
 
     is_warning: bool
     text: str
 
 
 class Outcome(NamedTuple):
-    """The result of an operation on whole arrays; ``kept`` is false where a comparison fails or nothing comes out."""
+    """The result of a vectorized operation. ``kept`` is false where a comparison fails or there is no result."""
 
     values: Floats
     kept: Bools
     histograms: Objects | None
     notes: Mapping[int, Note] = MappingProxyType({})
-    """The last one of each column."""
+    """The last annotation of each step."""
     failed: Bools | None = None
     """Where the operator is not defined for the two samples."""
 
 
 def greater(left: Floats, right: Floats) -> Floats:
-    """Return the greater one of each two; only infinity wins against what is no number."""
+    """Return the element-wise maximum like Go's ``math.Max``: NaN propagates, except against +Inf."""
     result: Floats = np.where((left == np.inf) | (right == np.inf), np.inf, np.maximum(left, right))
     return result
 
 
 def lesser(left: Floats, right: Floats) -> Floats:
-    """Return the lesser one of each two; only minus infinity wins against what is no number."""
+    """Return the element-wise minimum like Go's ``math.Min``: NaN propagates, except against -Inf."""
     return -greater(-left, -right)
 
 
@@ -103,7 +103,7 @@ def of_floats(op: str, left: Floats, right: Floats) -> Outcome:
 
 
 def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
-    """Apply an operator where both sides are present; of several notes at one time the last one counts."""
+    """Apply an operator where both sides have a sample. Only the last annotation of each step is kept."""
     both = left.present & right.present
     outcome = of_floats(op, left.values, right.values)
     if left.histograms is None and right.histograms is None:
@@ -152,7 +152,7 @@ class Operand:
 def of_samples(
     op: str, left: float | Histogram, right: float | Histogram
 ) -> tuple[float | Histogram | None, Note | None]:
-    """Apply an operator to two samples of which one is a histogram at least; None is no result."""
+    """Apply an operator to two samples, at least one of them a histogram. None means no result."""
     if isinstance(left, Histogram) and isinstance(right, Histogram):
         return _of_histograms(op, left, right)
     if isinstance(right, Histogram) and op == "*":

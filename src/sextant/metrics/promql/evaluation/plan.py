@@ -1,4 +1,4 @@
-"""Prepares an expression for a certain span of time: constants, durations, and what stays the same at every step."""
+"""Query preprocessing: resolves duration expressions and finds step-invariant subexpressions."""
 
 import math
 from dataclasses import dataclass, replace
@@ -52,7 +52,7 @@ TIME_DEPENDENT: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Times:
-    """When a query is evaluated, in milliseconds; ``step`` is 0 at an instant."""
+    """A query's start, end and step, in milliseconds. ``step`` is 0 for an instant query."""
 
     start: int
     end: int
@@ -60,10 +60,10 @@ class Times:
 
 
 def resolved(expr: Expr, times: Times) -> Expr:
-    """Return the expression with numbers where it asks for the query's own times, and without needless parentheses.
+    """Replace ``start()``, ``end()``, ``range()`` and ``step()`` by numbers, and remove redundant parentheses.
 
     Raises:
-        QueryError: a duration is none for these times.
+        QueryError: a duration expression is invalid for these times.
 
     """
     match expr:
@@ -169,7 +169,7 @@ def _power(base: float, exponent: float) -> float:
 
 
 class Constancy:
-    """Knows which parts of an expression give the same at every step."""
+    """Determines which subexpressions are step-invariant."""
 
     def __init__(self) -> None:
         self._known: dict[int, tuple[Expr, bool]] = {}
@@ -210,7 +210,7 @@ class Constancy:
 
 
 def common_shift(expr: Expr) -> TimeShift | None:
-    """Return the modifiers that give the time of every selector in a resolved expression; None if they differ or there is none."""
+    """Return the ``@`` and ``offset`` shared by all selectors. Return None if they differ or there is no selector."""
     found: dict[tuple[bool, int], TimeShift] = {}
     if not _collect_shifts(expr, (), found) or len(found) != 1:
         return None
@@ -218,7 +218,7 @@ def common_shift(expr: Expr) -> TimeShift | None:
 
 
 def _collect_shifts(expr: Expr, outer: tuple[TimeShift, ...], found: dict[tuple[bool, int], TimeShift]) -> bool:
-    """Collect by effective time; False if a part of the vector has no selector."""
+    """Collect modifiers by effective time. Return False if part of the vector has no selector."""
     if isinstance(expr, VectorSelector):
         at, offset = expr.shift.at, expr.shift.offset
         for shift in reversed(outer):

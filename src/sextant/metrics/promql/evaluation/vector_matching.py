@@ -1,4 +1,4 @@
-"""Operations between two vectors: which series belong together, and what comes of them."""
+"""Vector matching for binary operations between two vectors."""
 
 from collections import defaultdict
 from collections.abc import Mapping
@@ -63,7 +63,7 @@ def _any_present(frame: Frame, ids: Ints, count: int) -> Bools:
 
 @dataclass(slots=True)
 class _Pairs:
-    """Rows of the side that may have many with rows of the other; ``one`` is -1 where a fill value stands in."""
+    """Matched rows of the "many" side and the "one" side. ``one`` is -1 where a fill value is used."""
 
     many: Ints
     one: Ints
@@ -86,10 +86,10 @@ class VectorOperation:
         """By group and step: whether an operation was defined for a pair."""
 
     def evaluate(self, left: Frame, right: Frame) -> Frame:
-        """Return the result.
+        """Evaluate the operation.
 
         Raises:
-            QueryError: series match more than one of the side that may have only one.
+            QueryError: a match is ambiguous, as the "one" side has duplicates.
 
         """
         many, one = (right, left) if self._is_swapped else (left, right)
@@ -112,7 +112,7 @@ class VectorOperation:
         return merged(stacked(frames, count).without_empty_rows())
 
     def _with_both(self, many: Frame, one: Frame) -> tuple[Frame, Frame]:
-        """Leave out steps at which a side is empty: nothing can match there, nor be wrong."""
+        """Skip steps at which either side is empty, as they can produce neither matches nor errors."""
         if self._fill_many is not None or self._fill_one is not None:
             return many, one
         is_used = many.present.any(axis=0) & one.present.any(axis=0)
@@ -142,7 +142,7 @@ class VectorOperation:
         )
 
     def _merged_one(self, one: Frame, ids: Ints) -> tuple[Frame, Ints]:
-        """Make series one that follow each other in time and give the same labels to the result."""
+        """Merge "one"-side series that do not overlap in time and give the result the same labels."""
         if len(np.unique(ids)) == len(ids):
             return one, ids
         included, key = keeping(self._matching.include), match_key(self._matching)
@@ -183,7 +183,7 @@ class VectorOperation:
         return Frame(labels, outcome.kept.astype(np.float64), defined, None, drops)
 
     def _check_many(self, ids: Ints, present: Bools, labels: list[Labels]) -> None:
-        """Refuse results that could not be told apart."""
+        """Reject matches that would produce duplicate result series."""
         if self._matching.card is Card.ONE_TO_ONE:
             if _has_double(ids, present):
                 raise QueryError(_MANY_MATCHES)
@@ -194,7 +194,7 @@ class VectorOperation:
             raise QueryError(_SAME_RESULT)
 
     def _filled(self, frame: Frame, ids: Ints, is_alone: Bools, *, is_one_missing: bool) -> Frame:
-        """Return the results of series without a partner, for which a number stands in."""
+        """Return the results for unmatched series, using the fill value for the missing side."""
         present = frame.present & is_alone
         side = Operand(frame.values, present, frame.histograms)
         fill = self._fill_one if is_one_missing else self._fill_many
@@ -232,7 +232,7 @@ def _operand(frame: Frame, rows: Ints) -> Operand:
 
 
 def _has_double(ids: Ints, present: Bools) -> bool:
-    """Whether two rows of the same number are present at the same time."""
+    """Whether two rows with the same ID have a sample at the same step."""
     if len(np.unique(ids)) == len(ids):
         return False
     counts = np.zeros((int(ids.max()) + 1, present.shape[1]), dtype=np.int64)

@@ -22,7 +22,7 @@ class Bucket:
     count: float
 
     def part_below(self, value: float, *, is_linear: bool) -> float:
-        """Return which part of the observations is taken to lie below ``value``, which is inside the finite bounds."""
+        """Estimate the fraction of observations below ``value``, which is inside the bucket's finite bounds."""
         if is_linear:
             return (value - self.lower) / (self.upper - self.lower)
         low, high, at = (math.log2(abs(bound)) for bound in (self.lower, self.upper, value))
@@ -49,7 +49,7 @@ from the nearest floats.
 
 
 def bound(histogram: Histogram, index: int) -> float:
-    """Return where the bucket of this index ends."""
+    """Return the upper bound of the bucket with this index."""
     if is_custom(histogram):
         if index < 0:
             return -math.inf
@@ -59,7 +59,7 @@ def bound(histogram: Histogram, index: int) -> float:
 
 @lru_cache(maxsize=1 << 16)
 def exponential_bound(index: int, schema: int) -> float:
-    """Return the end of a bucket of an exponential schema; the last finite one ends at the largest number."""
+    """Return the upper bound of an exponential bucket. The last finite bucket ends at the largest float."""
     if schema <= 0:
         whole, place = index << -schema, 0
     else:
@@ -86,7 +86,7 @@ def negative_buckets(histogram: Histogram) -> list[Bucket]:
 
 
 def all_buckets(histogram: Histogram) -> list[Bucket]:
-    """Return every bucket from the lowest to the highest, none of which reaches into the one for zero."""
+    """Return all buckets in ascending order, clipped so that none overlaps the zero bucket."""
     width = histogram.zero_threshold
     found = [
         replace(bucket, upper=-width) if -width < bucket.upper < 0 else bucket for bucket in negative_buckets(histogram)

@@ -1,4 +1,4 @@
-"""PromQL's syntax as values. ``str()`` of a node is its canonical text; positions are indexes into the query."""
+"""The PromQL syntax tree. ``str()`` of a node is its canonical text; positions are indexes into the query."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -12,13 +12,13 @@ from sextant.prometheus.model.durations import format_duration
 from sextant.prometheus.model.labels import NAME, Matcher, MatchOp
 
 Span: TypeAlias = tuple[int, int]
-"""Where a node stands in the query: first character, and the one behind the last."""
+"""A node's position range in the query: start, and exclusive end."""
 COMPARISONS: Final = frozenset(("==", "!=", "<=", "<", ">=", ">"))
 SET_OPERATORS: Final = frozenset(("and", "or", "unless"))
 
 
 class Card(StrEnum):
-    """How many series of one side may match one of the other."""
+    """The cardinality of a vector match."""
 
     ONE_TO_ONE = "one-to-one"
     MANY_TO_ONE = "many-to-one"
@@ -62,7 +62,7 @@ class DurationExpr:
 
 DurationOperand: TypeAlias = NumberLiteral | DurationExpr
 Duration: TypeAlias = int | DurationExpr
-"""Milliseconds, or what gives them when the query's step and range are known."""
+"""Milliseconds, or an expression that is resolved once the query's step and range are known."""
 
 
 def duration_text(duration: Duration) -> str:
@@ -98,7 +98,7 @@ class StringLiteral:
 
 @dataclass(frozen=True, slots=True)
 class VectorSelector:
-    """Series by their name and labels; a name before the braces is the last of the matchers too."""
+    """An instant vector selector. A metric name before the braces is also the last of ``matchers``."""
 
     name: str
     matchers: tuple[Matcher, ...]
@@ -125,7 +125,7 @@ class VectorSelector:
 
 @dataclass(frozen=True, slots=True)
 class MatrixSelector:
-    """The samples of a selector in a range of time."""
+    """A range vector selector."""
 
     selector: VectorSelector
     range: Duration
@@ -181,7 +181,7 @@ class Unary:
 
 @dataclass(frozen=True, slots=True)
 class Matching:
-    """Which series of two vectors belong together, and what stands in for those that are missing."""
+    """The vector matching modifiers of a binary operation, including fill values."""
 
     card: Card = Card.ONE_TO_ONE
     labels: tuple[str, ...] = ()
@@ -209,7 +209,7 @@ class Matching:
 
 @dataclass(frozen=True, slots=True)
 class Binary:
-    """An operation of two sides; ``matching`` is there between vectors only."""
+    """A binary operation. ``matching`` is set only if both sides are vectors."""
 
     op: str
     left: "Expr"

@@ -16,7 +16,7 @@ _EXPECTED: Final = "number, duration, step(), or range()"
 
 
 class DurationParser:
-    """The grammar of durations, reading the same tokens as the parser that owns it."""
+    """The parser for duration expressions. It shares its token stream with the main parser."""
 
     def __init__(self, reader: TokenReader) -> None:
         self._reader = reader
@@ -38,7 +38,7 @@ class DurationParser:
             self._reader.fail(token.span, f"error parsing number: {reason}")
 
     def positive(self, context: str, *, or_end: bool = False) -> DurationOperand:
-        """Parse what gives the length of a range or a step."""
+        """Parse the duration expression of a range or a subquery step."""
         self._parts = 0
         expected = _EXPECTED.replace("or range()", 'range(), or "]"') if or_end else _EXPECTED
         with self._reader.inside(context, expected):
@@ -48,7 +48,7 @@ class DurationParser:
         return found
 
     def offset(self) -> DurationOperand:
-        """Parse what follows ``offset``: arithmetic only in or behind parentheses, so that sums of vectors stay sums."""
+        """Parse the duration after ``offset``. Arithmetic needs parentheses, to keep it apart from vector operators."""
         reader = self._reader
         self._parts = 0
         first = reader.peek.kind

@@ -1,4 +1,4 @@
-"""Cuts a query into tokens."""
+"""The PromQL lexer."""
 
 import re
 from dataclasses import dataclass
@@ -30,7 +30,7 @@ KEYWORDS: Final = frozenset(
     ]
 )
 CALL_ONLY_KEYWORDS: Final = frozenset(("fill", "fill_left", "fill_right"))
-"""Words that are keywords before a parenthesis alone, so that metrics may have these names."""
+"""Words that are keywords only before a parenthesis, so that they remain valid metric names."""
 PREPROCESSORS: Final = frozenset(["start", "end", "step", "range", "max_of", "min_of"])
 WORD_OPERATORS: Final = frozenset(("and", "or", "unless", "atan2"))
 _DURATION_WORDS: Final = frozenset(["step", "range", "max_of", "min_of"])
@@ -72,7 +72,7 @@ _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _WORD: Final = re.compile(r"[A-Za-z_:][A-Za-z0-9_:]*")
 _ANY_NAME: Final = re.compile(r"(?:_|(?!\d)\w)(?:[A-Za-z0-9_.]|(?![\x00-\x7f]|\d)\w)*")
 _ANY_WORD: Final = re.compile(r"(?:[_:]|(?!\d)\w)(?:[A-Za-z0-9_:.]|(?![\x00-\x7f]|\d)\w)*")
-"""Names that may have letters of any language, and points behind the first one."""
+"""Matches names with Unicode letters, and with dots after the first character."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +107,7 @@ class _LexError(Exception):
 
 
 class Lexer:
-    """Scans a query once. A fault becomes the last token, so that an earlier fault of the syntax is told first."""
+    """Tokenizes a query. A lexing error becomes the last token, so that an earlier syntax error is reported first."""
 
     def __init__(self, query: str, *, has_any_names: bool = False) -> None:
         self._query = query
@@ -120,7 +120,7 @@ class Lexer:
         self._has_colon = False
         self._has_duration = False
         self._is_before_number = False
-        """Between a bracket and the first number Prometheus takes less than behind it."""
+        """True between ``[`` and the first number, where Prometheus accepts fewer tokens."""
         self.tokens: list[Token] = []
 
     def scan(self) -> list[Token]:
@@ -296,7 +296,7 @@ class Lexer:
         return True
 
     def _word_in_brackets(self, char: str) -> None:
-        """Take a colon or a word behind the first number."""
+        """Scan a colon or a word after the first number in brackets."""
         if char == ":":
             if self._has_colon:
                 raise _LexError("unexpected colon ':'")

@@ -1,4 +1,4 @@
-"""PromQL's grammar: from tokens to the syntax tree."""
+"""The PromQL parser."""
 
 from dataclasses import dataclass, replace
 from functools import lru_cache
@@ -42,7 +42,7 @@ from sextant.metrics.promql.syntax.typecheck import Checker
 from sextant.prometheus.model.labels import NAME, Matcher, MatchOp
 
 MAX_QUERY: Final = 1 << 20
-"""Characters of a query; longer ones are refused unread."""
+"""Maximum query length in characters. Longer queries are rejected without parsing."""
 MAX_DEPTH: Final = 100
 """How deep expressions may nest."""
 _PRECEDENCE: Final = {
@@ -54,7 +54,7 @@ _PRECEDENCE: Final = {
     "^": 6,
 }
 _UNARY: Final = 6
-"""What a sign takes as its operand: only what binds closer than a product."""
+"""Precedence of unary operators: their operand includes only operators that bind tighter than ``*``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,23 +64,23 @@ class Dialect:
     experimental_functions: bool = False
     fill_modifiers: bool = False
     unquoted_names: bool = False
-    """Names may have letters of any language, and points, without quotes."""
+    """Allow Unicode letters and dots in unquoted names."""
     functions: tuple[Function, ...] = ()
-    """Those of the user."""
+    """User-defined functions."""
 
 
 EVERYTHING: Final = Dialect(experimental_functions=True, fill_modifiers=True, unquoted_names=True)
 
 _BEGINNINGS: Final = lexer.METRICS | {"+", "-", "(", "{", lexer.NUMBER, lexer.DURATION, lexer.STRING, lexer.ERROR}
-"""Tokens that begin an expression, or tell of a fault themselves."""
+"""Tokens that can start an expression or carry their own error."""
 
 
 @lru_cache(maxsize=1024)
 def parse(query: str, dialect: Dialect = Dialect()) -> Expr:
-    """Return the syntax tree of ``query``, its types checked.
+    """Parse and type-check a query.
 
     Raises:
-        ParseError: the text is no expression, or one of the wrong types.
+        ParseError: it has a syntax or type error.
 
     """
     parser = _Parser(query, dialect)
@@ -93,10 +93,10 @@ def parse(query: str, dialect: Dialect = Dialect()) -> Expr:
 
 @lru_cache(maxsize=1024)
 def parse_selector(query: str) -> tuple[Matcher, ...]:
-    """Return the matchers of a selector such as ``match[]`` gives.
+    """Parse a series selector, such as a ``match[]`` parameter, into matchers.
 
     Raises:
-        ParseError: the text is no selector.
+        ParseError: the text is not a selector.
 
     """
     parser = _Parser(query, Dialect())
@@ -104,7 +104,7 @@ def parse_selector(query: str) -> tuple[Matcher, ...]:
 
 
 class _Parser(TokenReader):
-    """One pass over the tokens, with the precedence of operators as a number."""
+    """A single-pass precedence-climbing parser."""
 
     def __init__(self, query: str, dialect: Dialect) -> None:
         if len(query) > MAX_QUERY:
@@ -221,7 +221,7 @@ class _Parser(TokenReader):
         return token.text
 
     def _arguments(self) -> tuple[list[Expr], int]:
-        """Parse what stands in the parentheses of a call; return it with the position behind them."""
+        """Parse a call's arguments, and return them with the position after the closing parenthesis."""
         self.expect("(")
         arguments: list[Expr] = []
         while (end := self.accept(")")) is None:

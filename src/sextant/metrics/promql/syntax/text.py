@@ -16,15 +16,15 @@ _HEX_DIGITS: Final = {"x": 2, "u": 4, "U": 8}
 
 
 def is_label_name(name: str) -> bool:
-    """Whether a label may have this name: any text of whole characters."""
+    """Whether a label name is valid: any non-empty UTF-8 string."""
     return bool(name) and not any("\ud800" <= char <= "\udfff" for char in name)
 
 
 def unquote(literal: str) -> str:
-    """Return what a string literal says, its quotes included in ``literal``; bytes that are no text become lone surrogates.
+    """Unquote a string literal. Bytes that are not valid UTF-8 become lone surrogates.
 
     Raises:
-        ValueError: an escape sequence is none; the message is Prometheus'.
+        ValueError: an escape sequence is invalid; the message is Prometheus'.
 
     """
     mark, body = literal[0], literal[1:-1]

@@ -26,7 +26,7 @@ _OPERANDS = (ValueType.SCALAR, ValueType.VECTOR)
 
 
 class Checker:
-    """Holds the first fault of types; it is told only when the text has no fault of syntax."""
+    """The type checker. It keeps the first type error, which is reported only if there is no syntax error."""
 
     def __init__(self, query: str) -> None:
         self._query = query
@@ -37,7 +37,7 @@ class Checker:
             self.fault = ParseError(self._query, span, reason)
 
     def binary(self, op: str, left: Expr, right: Expr, matching: Matching, *, is_bool: bool) -> Binary:
-        """Return the operation; a matching stays only between vectors."""
+        """Type-check and build a binary operation. ``matching`` is kept only between vectors."""
         span = (left.span[0], right.span[1])
         types = value_type(left), value_type(right)
         self._check_modifiers(op, types, matching, self._operator_span(left, right), is_bool=is_bool)
@@ -104,7 +104,7 @@ class Checker:
         return node
 
     def _info(self, node: Call) -> Call:
-        """Return a call of ``info`` whose second argument may select by labels alone."""
+        """Type-check a call of ``info``, whose second argument may consist of label matchers only."""
         selector = node.arguments[1]
         if not isinstance(selector, VectorSelector):
             self._note(selector.span, "expected label selectors only")

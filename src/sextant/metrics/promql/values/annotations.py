@@ -1,4 +1,4 @@
-"""What an evaluation has to say beside its result. The texts are Prometheus'."""
+"""Query annotations: warnings and infos, with Prometheus' texts."""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -17,7 +17,7 @@ _MONOTONICITY: Final = (
 
 @dataclass(slots=True)
 class Monotonicity:
-    """Where counts of classic buckets were raised to those below them."""
+    """Where classic histogram bucket counts were forced to be monotonic."""
 
     first_time: int
     last_time: int
@@ -42,7 +42,7 @@ class Monotonicity:
 
 
 class Annotations:
-    """Warnings and infos, each text once with the place where it came up last."""
+    """The warnings and infos of a query, deduplicated by text, each with its latest position."""
 
     def __init__(self) -> None:
         self._warnings: dict[str, Span | None] = {}
@@ -57,7 +57,7 @@ class Annotations:
         self._infos[f"PromQL info: {text}"] = span
 
     def overlap(self, metric: str, span: Span) -> None:
-        """Note that a counter of this metric began before its last sample."""
+        """Warn that a sample's start timestamp overlaps the previous sample of this metric."""
         text = f"sample has start time that overlaps with previous sample timestamp for metric {quote(metric)}"
         self.warn(text, span)
         key = f"PromQL warning: {text}"

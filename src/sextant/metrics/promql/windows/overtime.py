@@ -1,4 +1,4 @@
-"""The functions that end in ``_over_time``, and others that look at each sample of one window."""
+"""Per-window ``*_over_time`` functions, and other range functions that use every sample."""
 
 import math
 from bisect import bisect_right
@@ -28,7 +28,7 @@ from sextant.metrics.promql.windows.window import Sample, Window, began_anew
 from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 Point = tuple[int, int, Sample]
-"""A sample with its time and when its counter began."""
+"""A sample as timestamp, start timestamp and value."""
 
 
 def points_of(window: Window) -> list[Point]:
@@ -52,7 +52,7 @@ def float_sum(values: Sequence[float]) -> float:
 
 
 def float_mean(values: Sequence[float]) -> float:
-    """Return the mean; a sum that would overflow is replaced by a mean that grows with each value."""
+    """Return the mean, switching to an incremental mean if the sum would overflow."""
     total, rest = values[0], 0.0
     is_growing = False
     for count, value in enumerate(values[1:], 2):
@@ -69,7 +69,7 @@ def float_mean(values: Sequence[float]) -> float:
 
 
 def quantile(q: float, values: Sequence[float]) -> float:
-    """Return the quantile of floats, between two of them if need be; NaNs are the smallest."""
+    """Return the interpolated quantile of floats. NaN sorts lowest."""
     if not values or math.isnan(q):
         return math.nan
     if q < 0 or q > 1:
@@ -108,7 +108,7 @@ def _summed(histograms: list[Histogram]) -> HistogramSum:
 def _totalled(
     floats: Callable[[Sequence[float]], float], histograms: Callable[[list[Histogram]], HistogramSum]
 ) -> Callable[[Window], Sample | None]:
-    """Return a function that takes either kind of samples, but not both at once."""
+    """Build a range function that accepts floats or histograms, and warns if a window mixes them."""
 
     def apply(window: Window) -> Sample | None:
         if window.is_mixed:
@@ -120,7 +120,7 @@ def _totalled(
 
 
 def _of_floats(function: Callable[[Window], float]) -> Callable[[Window], Sample | None]:
-    """Return a function that leaves histograms out, and says so when there are floats too."""
+    """Build a range function that ignores histograms, with an annotation if the window also has floats."""
 
     def apply(window: Window) -> Sample | None:
         if not window.floats.values:
@@ -203,7 +203,7 @@ def _middle(before: float, value: float) -> tuple[float, float]:
 
 
 def regression(times: Sequence[int], values: Sequence[float], at: int) -> tuple[float, float]:
-    """Return the slope by the second and the value at ``at`` of the line of least squares."""
+    """Return the least-squares slope per second, and the intercept at ``at``."""
     if all(value == values[0] for value in values):
         return (math.nan, math.nan) if math.isinf(values[0]) else (0.0, values[0])
     count = len(times)
@@ -217,7 +217,7 @@ def regression(times: Sequence[int], values: Sequence[float], at: int) -> tuple[
 
 
 def _trend(function: Callable[[Window], float]) -> Callable[[Window], Sample | None]:
-    """Return a function that needs two floats."""
+    """Build a range function that needs at least two float samples."""
 
     def apply(window: Window) -> Sample | None:
         if window.floats.values and window.histograms.values:
@@ -245,7 +245,7 @@ def _double_exponential_smoothing(window: Window) -> Sample | None:
 
 
 def _smoothing(window: Window) -> float:
-    """Return the last value after smoothing the values and their trend."""
+    """Evaluate ``double_exponential_smoothing``."""
     smoothing, trend = window.parameters
     values = window.floats.values
     before, level, slope = 0.0, values[0], values[1] - values[0]
@@ -257,7 +257,7 @@ def _smoothing(window: Window) -> float:
 
 
 def _counted(window: Window, is_counted: Callable[[Point, Point], bool]) -> Sample | None:
-    """Return how many neighbours in the window differ in a way; an anchored one begins with the sample before it."""
+    """Count the consecutive sample pairs that satisfy ``is_counted``. Anchored windows start one sample early."""
     points = points_of(window)
     if window.extension == "anchored":
         first = bisect_right([time for time, _, _ in points], window.start)
@@ -324,4 +324,4 @@ FUNCTIONS: Final[dict[str, Callable[[Window], Sample | None]]] = {
         lambda window: window.floats.times[_extreme(window, is_max=False, is_last=True)] / 1000
     ),
 }
-"""By name; a window given to them has at least one sample."""
+"""Range functions by name. Each gets a window with at least one sample."""

@@ -1,4 +1,4 @@
-"""Metrics of OpenTelemetry as samples. Pure."""
+"""Translation of OTLP metrics to samples."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
@@ -27,14 +27,14 @@ from sextant.prometheus.otlptranslator.points import (
 )
 
 INFO_INTERVAL: Final = 150_000
-"""``target_info`` has a sample every so many milliseconds, so that a query finds one beside each data point."""
+"""Milliseconds between ``target_info`` samples, so that every data point has one within the lookback delta."""
 MOST_INFOS: Final = 1000
-"""So many at most for one resource: a data point without a time would want one for each moment since 1970."""
+"""Maximum ``target_info`` samples per resource. A data point with timestamp 0 would otherwise need them since 1970."""
 _INFO: Final = Metadata("gauge", "Target metadata")
 
 
 def translate(request: Any, settings: Otlp) -> Received:
-    """Return the samples of an ``ExportMetricsServiceRequest``, and what in it cannot become any."""
+    """Translate an ``ExportMetricsServiceRequest`` to samples, with errors for what cannot be translated."""
     return _Request(settings).translated(request)
 
 

@@ -1,4 +1,4 @@
-"""Numbers and texts in Prometheus' files, one after the other."""
+"""Sequential decoding of the integers and strings in Prometheus' files."""
 
 import struct
 from typing import Final
@@ -14,7 +14,7 @@ _FLOAT: Final = struct.Struct(">d")
 
 
 class Decoder:
-    """Reads from ``at`` on. What goes beyond the data raises IndexError or struct.error, which are told as damage."""
+    """A cursor in a buffer. Reading past the end raises IndexError or struct.error, which is reported as corruption."""
 
     __slots__ = ("at", "data")
 

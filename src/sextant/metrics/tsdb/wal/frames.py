@@ -1,7 +1,7 @@
-"""The log's files: a header, then frames without gaps. No I/O.
+"""WAL file framing: a header followed by contiguous frames.
 
-Each frame begins with its file's *salt*, a random number, and has a number of its own: so behind a damaged place the next whole
-frame is found, and what is missing can be told.
+Each frame starts with the file's random *salt* and has a sequence number. After a corrupt region, the reader can
+therefore find the next intact frame and tell how many are missing.
 """
 
 import struct
@@ -19,7 +19,7 @@ VERSION: Final = 1
 HEADER: Final = struct.Struct("<8sIIII")
 """Magic, version, salt, 0, CRC-32 of the bytes before."""
 HEAD: Final = struct.Struct("<IIII")
-"""Salt, CRC-32 of all that follows, bytes after the head, the frame's number from 0."""
+"""Frame header: salt, CRC-32 of the rest, payload size, and sequence number from 0."""
 
 
 def encode_header(salt: int) -> bytes:
@@ -28,10 +28,10 @@ def encode_header(salt: int) -> bytes:
 
 
 def decode_header(data: bytes, path: object) -> int:
-    """Return the salt.
+    """Check a WAL file's header and return its salt.
 
     Raises:
-        DamagedError: this is no log, or one of another version.
+        DamagedError: the file is not a WAL file, or has another version.
 
     """
     if len(data) < HEADER.size or data[:8] != MAGIC:
@@ -51,7 +51,7 @@ def encode_frame(salt: int, number: int, payload: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Frame:
-    """A frame that was found whole."""
+    """An intact WAL frame."""
 
     number: int
     start: int
@@ -75,7 +75,7 @@ def frame_at(data: memoryview, start: int, salt: int) -> Frame | None:
 
 
 def rescued_salt(data: memoryview) -> int | None:
-    """Return the salt of a log whose header is damaged: the first frame has it too. None if the header is whole."""
+    """Recover the salt from the first frame if the file header is corrupt. Return None if the header is intact."""
     if crc32(data[: HEADER.size - 4]) == HEADER.unpack_from(data)[-1]:
         return None
     salt = int.from_bytes(data[HEADER.size : HEADER.size + 4], "little")
@@ -83,6 +83,6 @@ def rescued_salt(data: memoryview) -> int | None:
 
 
 def frames(data: memoryview, salt: int) -> Iterator[Frame]:
-    """Return all frames that are whole, whatever lies between them."""
+    """Yield all intact frames, skipping corrupt regions."""
     raw, mark = cast("bytes", data.obj), salt.to_bytes(4, "little")  # or a memory map, which is searched alike
     return intact_records(raw, HEADER.size, mark, lambda at: frame_at(data, at, salt), lambda frame: frame.end)

@@ -16,14 +16,14 @@ from sextant.wire.http.passwords import PasswordVerifier
 
 
 class HtpasswdConfig(Config, frozen=True):
-    """Who may send: a file, lines, or both; the lines win."""
+    """The allowed users: an htpasswd file, inline entries, or both. Inline entries take precedence."""
 
     file: str = ""
     inline: str = ""
 
 
 class ClientAuthConfig(Config, frozen=True):
-    """Whom to send as. Files are read again when they change."""
+    """The client's user name and password. Files are reread when they change."""
 
     username: str = ""
     username_file: str = ""
@@ -32,7 +32,7 @@ class ClientAuthConfig(Config, frozen=True):
 
 
 class BasicAuthConfig(Config, frozen=True):
-    """One of the two."""
+    """Configuration of ``basicauth``: either the server or the client side."""
 
     htpasswd: HtpasswdConfig | None = None
     client_auth: ClientAuthConfig | None = None
@@ -45,7 +45,7 @@ class BasicAuthConfig(Config, frozen=True):
 
 
 class BasicAuthServer:
-    """Checks names and passwords. Those found right are remembered as a digest: bcrypt is slow on purpose."""
+    """The basic auth server authenticator. Valid credentials are cached as a digest, because bcrypt is slow."""
 
     def __init__(self, config: HtpasswdConfig) -> None:
         self._config = config
@@ -76,7 +76,7 @@ class BasicAuthServer:
 
 
 class BasicAuthClient:
-    """Signs requests."""
+    """The basic auth client authenticator."""
 
     def __init__(self, config: ClientAuthConfig) -> None:
         self._name = WatchedFile(config.username_file, config.username)

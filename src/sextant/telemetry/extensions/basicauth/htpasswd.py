@@ -1,4 +1,4 @@
-"""Passwords as ``htpasswd`` keeps them."""
+"""Parsing of htpasswd files and verification of their password hashes."""
 
 import base64
 import hashlib
@@ -24,7 +24,7 @@ def read_entries(lines: Iterable[str]) -> dict[str, str]:
 
 
 def is_right(password: str, kept: str) -> bool:
-    """Whether ``password`` is the one that was kept: as bcrypt, MD5 (``$apr1$``), ``{SHA}``, ``{SSHA}`` or plain."""
+    """Verify ``password`` against a stored hash: bcrypt, MD5 (``$apr1$``), ``{SHA}``, ``{SSHA}`` or plain text."""
     given = password.encode()
     if kept.startswith(("$2a$", "$2b$", "$2y$")):
         return matches_bcrypt(given, kept)

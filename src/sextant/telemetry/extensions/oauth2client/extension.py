@@ -17,7 +17,7 @@ from sextant.wire.http.oauth2 import Token, TokenCache, TokenError, client_crede
 
 
 class OAuth2Config(Config, frozen=True):
-    """Who asks whom for tokens."""
+    """The OAuth2 client credentials and token URL."""
 
     token_url: str = ""
     client_id: str = ""
