@@ -1,4 +1,4 @@
-"""Kubewarden's two kinds of policy, and the webhook that each becomes. Pure."""
+"""Kubewarden's two kinds of policy, and the webhook that each becomes."""
 
 from typing import Annotated, Any, Literal
 

@@ -1,4 +1,4 @@
-"""Tensors in the protocol's two forms: lists of values, and raw little-endian bytes. Pure."""
+"""Tensors in the protocol's two forms: lists of values, and raw little-endian bytes."""
 
 import math
 import struct

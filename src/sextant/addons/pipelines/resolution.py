@@ -1,4 +1,4 @@
-"""From a reference to a task, pipeline or step action: by name, or by the resolvers ``cluster`` and ``bundles``."""
+"""Resolves references to tasks, pipelines and step actions: by name, or with ``cluster`` or ``bundles``."""
 
 import hashlib
 import io

@@ -1,1 +1,1 @@
-"""The Gateway API: which listeners are valid, which routes attach to them, and the status that says so. Pure."""
+"""The Gateway API: which listeners are valid, which routes attach to them, and the status that says so."""

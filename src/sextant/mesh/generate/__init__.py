@@ -1,1 +1,1 @@
-"""Envoy configuration from the model, with Istio's resource names. Pure."""
+"""Envoy configuration from the model, with Istio's resource names."""

@@ -230,7 +230,7 @@ def virtual_services(world: World, scope: Workload, gateway: str, index: str = "
     ]
 
     def rank(config: Config) -> tuple[int, str, str]:
-        """The namespace's private ones, then those exported to it by name, then the public ones; each by age."""
+        """Sort key: the namespace's private objects, then those exported to it, then public ones; each by age."""
         reach = 2 if "*" in world.export_to(config) else int(config.namespace != scope.namespace)
         return reach, config.created, config.name
 

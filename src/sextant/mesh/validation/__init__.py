@@ -1,1 +1,1 @@
-"""Checks of single objects, and analysis of how they fit together. Upstream counterpart: Galley. Pure."""
+"""Checks of single objects, and analysis of how they fit together. Upstream counterpart: Galley."""

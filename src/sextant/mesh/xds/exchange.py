@@ -139,7 +139,7 @@ class Exchange:
         return responses
 
     def _first(self, request: Request) -> Subscription:
-        """Whatever nonce a first request carries belongs to another stream."""
+        """Create the subscription for a type's first request, ignoring any nonce from an earlier stream."""
         names = frozenset(request.subscribe)
         is_legacy = (
             self._has_legacy_wildcard and not (names or request.unsubscribe) and request.type_url in (CLUSTER, LISTENER)
@@ -285,7 +285,7 @@ class Exchange:
         return plan
 
     def _warm(self, type_url: str, names: frozenset[str]) -> None:
-        """A client waits for what a new or changed resource needs: it is sent again though it may be the same."""
+        """Resend the dependencies of new or changed resources, as the client waits for them while warming."""
         found = self.subscriptions.get(type_url)
         if found is not None and (known := found.known.keys() & names):
             found.again, found.synced = shared_names(found.again | known), None

@@ -1,4 +1,4 @@
-"""Discovery requests and responses on the wire, delta and state of the world. Pure."""
+"""Discovery requests and responses on the wire, delta and state of the world."""
 
 import sys
 from collections.abc import Iterable, Mapping, Sequence

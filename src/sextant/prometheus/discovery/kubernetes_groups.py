@@ -1,4 +1,4 @@
-"""Kubernetes objects as target groups, with the ``__meta_kubernetes_`` labels of Prometheus. Pure."""
+"""Kubernetes objects as target groups, with the ``__meta_kubernetes_`` labels of Prometheus."""
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""Attributes of OpenTelemetry as texts. Pure."""
+"""Attributes of OpenTelemetry as texts."""
 
 import base64
 import json

@@ -1,4 +1,4 @@
-"""Apache Thrift's two encodings, read without generated code: a struct becomes a dict of its fields by number. Pure.
+"""Apache Thrift's two encodings, read without generated code: a struct becomes a dict of its fields by number.
 
 Work and memory grow with the bytes that are there, never with the sizes that they announce.
 """

@@ -1,4 +1,4 @@
-"""The connector."""
+"""The ``count`` connector."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

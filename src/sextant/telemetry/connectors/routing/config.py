@@ -1,4 +1,4 @@
-"""What ``routing`` may be told."""
+"""Configuration of the ``routing`` connector."""
 
 from typing import Final, Literal
 

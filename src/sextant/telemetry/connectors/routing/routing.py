@@ -1,4 +1,4 @@
-"""The connector."""
+"""The ``routing`` connector."""
 
 from dataclasses import dataclass
 from typing import Any, Final

@@ -1,4 +1,4 @@
-"""What ``service_graph`` may be told."""
+"""Configuration of the ``service_graph`` connector."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""The connector."""
+"""The ``service_graph`` connector."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""What ``span_metrics`` may be told."""
+"""Configuration of the ``span_metrics`` connector."""
 
 from typing import Final, Literal
 

@@ -1,4 +1,4 @@
-"""The connector."""
+"""The ``span_metrics`` connector."""
 
 import random
 import uuid

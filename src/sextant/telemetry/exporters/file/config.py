@@ -1,4 +1,4 @@
-"""What the exporter ``file`` may be told."""
+"""Configuration of the ``file`` exporter."""
 
 from typing import Literal
 

@@ -1,4 +1,4 @@
-"""What ``loadbalancing`` may be told."""
+"""Configuration of the ``loadbalancing`` exporter."""
 
 import msgspec
 

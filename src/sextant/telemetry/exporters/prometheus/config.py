@@ -1,4 +1,4 @@
-"""What ``prometheus`` may be told."""
+"""Configuration of the ``prometheus`` exporter."""
 
 import msgspec
 

@@ -1,4 +1,4 @@
-"""Families in Prometheus' text form and in that of OpenMetrics. Pure."""
+"""Families in Prometheus' text form and in that of OpenMetrics."""
 
 import math
 import re

@@ -1,4 +1,4 @@
-"""What ``prometheus_remote_write`` may be told."""
+"""Configuration of the ``prometheus_remote_write`` exporter."""
 
 from typing import Any, Final, Literal
 

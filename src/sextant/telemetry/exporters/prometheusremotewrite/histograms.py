@@ -1,4 +1,4 @@
-"""Histograms of OpenTelemetry as native histograms of Prometheus. Pure."""
+"""Histograms of OpenTelemetry as native histograms of Prometheus."""
 
 from typing import Any
 

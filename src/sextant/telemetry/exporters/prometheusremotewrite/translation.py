@@ -1,4 +1,4 @@
-"""Metrics of OpenTelemetry as series of Prometheus. Pure."""
+"""Metrics of OpenTelemetry as series of Prometheus."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

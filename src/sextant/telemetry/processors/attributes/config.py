@@ -1,4 +1,4 @@
-"""What ``attributes`` may be told."""
+"""Configuration of the ``attributes`` processor."""
 
 import msgspec
 

@@ -1,4 +1,4 @@
-"""What ``batch`` may be told."""
+"""Configuration of the ``batch`` processor."""
 
 import msgspec
 

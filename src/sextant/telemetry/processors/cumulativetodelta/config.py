@@ -1,4 +1,4 @@
-"""What ``cumulative_to_delta`` may be told."""
+"""Configuration of the ``cumulative_to_delta`` processor."""
 
 from typing import Final, Literal
 

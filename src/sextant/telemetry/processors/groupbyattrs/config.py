@@ -1,4 +1,4 @@
-"""What ``groupbyattrs`` may be told."""
+"""Configuration of the ``groupbyattrs`` processor."""
 
 import msgspec
 

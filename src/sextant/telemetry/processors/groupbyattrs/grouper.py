@@ -1,4 +1,4 @@
-"""The processor."""
+"""The ``groupbyattrs`` processor."""
 
 from typing import Any, Final
 

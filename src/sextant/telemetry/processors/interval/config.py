@@ -1,4 +1,4 @@
-"""What ``interval`` may be told."""
+"""Configuration of the ``interval`` processor."""
 
 from sextant.telemetry.component import Config, Duration
 

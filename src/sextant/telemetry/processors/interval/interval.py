@@ -1,4 +1,4 @@
-"""The processor."""
+"""The ``interval`` processor."""
 
 from typing import Any, Final
 

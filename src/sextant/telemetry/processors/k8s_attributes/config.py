@@ -1,4 +1,4 @@
-"""What ``k8s_attributes`` may be told."""
+"""Configuration of the ``k8s_attributes`` processor."""
 
 import os
 from typing import Final, Literal

@@ -1,4 +1,4 @@
-"""The processor."""
+"""The ``k8s_attributes`` processor."""
 
 from ipaddress import ip_address
 from typing import Any

@@ -1,4 +1,4 @@
-"""What ``memory_limiter`` may be told."""
+"""Configuration of the ``memory_limiter`` processor."""
 
 from sextant.telemetry.component import Config, Duration
 

@@ -1,4 +1,4 @@
-"""What ``probabilistic_sampler`` may be told."""
+"""Configuration of the ``probabilistic_sampler`` processor."""
 
 import math
 from typing import Literal

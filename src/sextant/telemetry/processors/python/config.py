@@ -1,4 +1,4 @@
-"""What ``python`` may be told."""
+"""Configuration of the ``python`` processor."""
 
 from typing import Any, Literal
 

@@ -1,4 +1,4 @@
-"""What ``redaction`` may be told."""
+"""Configuration of the ``redaction`` processor."""
 
 from typing import Final, Literal
 

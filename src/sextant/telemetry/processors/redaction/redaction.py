@@ -1,4 +1,4 @@
-"""The processor."""
+"""The ``redaction`` processor."""
 
 from typing import Any, Final
 

@@ -1,4 +1,4 @@
-"""The processor."""
+"""The ``resource_detection`` processor."""
 
 from typing import Final
 

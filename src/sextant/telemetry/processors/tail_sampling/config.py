@@ -1,4 +1,4 @@
-"""What ``tail_sampling`` may be told."""
+"""Configuration of the ``tail_sampling`` processor."""
 
 import logging
 from typing import Literal

@@ -1,4 +1,4 @@
-"""What ``transform`` may be told."""
+"""Configuration of the ``transform`` processor."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

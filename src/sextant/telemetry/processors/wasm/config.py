@@ -1,4 +1,4 @@
-"""What ``wasm`` may be told."""
+"""Configuration of the ``wasm`` processor."""
 
 from typing import Any, Literal
 

@@ -1,4 +1,4 @@
-"""What ``file_log`` may be told."""
+"""Configuration of the ``file_log`` receiver."""
 
 import logging
 from typing import Any, Literal

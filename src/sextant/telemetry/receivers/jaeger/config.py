@@ -1,4 +1,4 @@
-"""What ``jaeger`` may be told."""
+"""Configuration of the ``jaeger`` receiver."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Objects of a cluster as metrics. Pure."""
+"""Objects of a cluster as metrics."""
 
 import re
 from collections.abc import Callable, Mapping

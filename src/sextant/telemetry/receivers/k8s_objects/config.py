@@ -1,4 +1,4 @@
-"""What ``k8s_objects`` may be told."""
+"""Configuration of the ``k8s_objects`` receiver."""
 
 from typing import Any, Literal
 

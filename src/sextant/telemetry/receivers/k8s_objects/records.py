@@ -1,4 +1,4 @@
-"""Objects as log records. Pure."""
+"""Objects as log records."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, Final

@@ -1,4 +1,4 @@
-"""A kubelet's summary as metrics. Pure."""
+"""A kubelet's summary as metrics."""
 
 from collections.abc import Callable, Mapping
 from datetime import datetime

@@ -1,4 +1,4 @@
-"""What the receiver ``otlp`` may be told."""
+"""Configuration of the ``otlp`` receiver."""
 
 from urllib.parse import urlsplit
 

@@ -1,4 +1,4 @@
-"""Data points from the values of a scrape. Pure."""
+"""Data points from the values of a scrape."""
 
 import math
 from collections.abc import Callable, Iterable

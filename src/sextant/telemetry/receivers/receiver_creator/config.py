@@ -1,4 +1,4 @@
-"""What ``receiver_creator`` may be told."""
+"""Configuration of the ``receiver_creator`` receiver."""
 
 import re
 from typing import Any, Final

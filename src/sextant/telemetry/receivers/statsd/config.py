@@ -1,4 +1,4 @@
-"""What ``statsd`` may be told."""
+"""Configuration of the ``statsd`` receiver."""
 
 from typing import Any, Literal
 

@@ -1,4 +1,4 @@
-"""Lines of StatsD, with the additions of DogStatsD. Pure."""
+"""Lines of StatsD, with the additions of DogStatsD."""
 
 import math
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""What ``syslog`` may be told."""
+"""Configuration of the ``syslog`` receiver."""
 
 import logging
 from collections.abc import Mapping
