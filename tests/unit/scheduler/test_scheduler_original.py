@@ -49,10 +49,9 @@ pytestmark = [
 ]
 
 
-async def help_text():
-    """Return the original's help, which lists its feature gates. It refuses to start with one it does not know."""
-    process = await asyncio.create_subprocess_exec(ORIGINAL, "--help", stdout=asyncio.subprocess.PIPE)
-    return (await process.communicate())[0]
+async def original_says(flag):
+    process = await asyncio.create_subprocess_exec(ORIGINAL, flag, stdout=asyncio.subprocess.PIPE)
+    return (await process.communicate())[0].decode()
 
 
 @asynccontextmanager
@@ -76,9 +75,12 @@ async def beside_the_original(nodes, directory, strategy, prepare=None):
             "clientConnection": {"kubeconfig": str(cluster.kubeconfig), "qps": 5000},
             "profiles": [{"pluginConfig": [{"name": "NodeResourcesFit", "args": {"scoringStrategy": strategy}}]}],
         }
+        if int((await original_says("--version")).split(".")[1]) < 37:
+            # We score the improvement of a node's balance, as 1.37 does; 1.34 scores the balance itself.
+            file["profiles"][0]["plugins"] = {"score": {"disabled": [{"name": "NodeResourcesBalancedAllocation"}]}}
         path.write_text(yamlio.dump(file))
         flags = [f"--config={path}", "--leader-elect=false", "--secure-port=0"]
-        if b"OpportunisticBatching" in await help_text():
+        if "OpportunisticBatching" in await original_says("--help"):
             flags.append("--feature-gates=OpportunisticBatching=false")
         process = await asyncio.create_subprocess_exec(ORIGINAL, *flags)
         try:
@@ -177,13 +179,14 @@ async def add_storage(client):
 async def test_the_original_judges_volumes_as_we_do(tmp_path):
     nodes = [node_document(name, labels={ZONE: name}) for name in "abcd"]
     async with beside_the_original(nodes, tmp_path, {"type": "LeastAllocated"}, add_storage) as (client, _):
+        configuration = read_configuration(tmp_path / "scheduler.yaml")
         for number, claims in enumerate(
             ("1", "2", "1", "0", "0", "4", "56", "45", "3", "13", "78", "7", "8", "9", "x")
         ):
             volumes = [{"name": f"c{one}", "persistentVolumeClaim": {"claimName": f"c{one}"}} for one in claims]
             document = pod(f"p{number}", "100m", volumes=volumes)
             trial = await client.create(PODS, document, options=WriteOptions(dry_run=True))
-            async with picture_of(client) as picture:
+            async with picture_of(client, SchedulerConfig(configuration=configuration)) as picture:
                 verdicts = (await explain(trial, picture.placer)).verdicts
                 _, decision = await picture.placer.place(PodInfo.of(trial))
             found = await decided(client, await client.create(PODS, document))
