@@ -501,7 +501,6 @@ RENAMED: dict[str, str] = {
     "sextant.telemetry.exporters.prometheus.naming:kind_of": "sextant.prometheus.otlptranslator.points:kind_of",
     "sextant.telemetry.exporters.prometheusremotewrite.histograms:CUSTOM_BUCKETS": "sextant.prometheus.model.histogram:CUSTOM_BUCKETS",
     "sextant.telemetry.extensions.basicauth.extension:MOST_KNOWN": "sextant.wire.http.passwords:MAX_CACHED",
-    "sextant.wire.grpc.protofields:varint": "sextant.wire.proto.codec:encode_varint",
 }
 """Old name to new name. The module is given by its current path, or by its old one if it was split or removed.
 

@@ -12,12 +12,16 @@ class BrokenMessageError(ValueError):
     """The bytes are no protobuf message."""
 
 
+def varint(value: int) -> bytes:
+    return encode_varint(value)
+
+
 def field(number: int, value: bytes | str | int) -> bytes:
     """Encode one field: a number as varint, text and bytes with their length."""
     if isinstance(value, int):
-        return encode_varint(number << 3) + encode_varint(value)
+        return varint(number << 3) + varint(value)
     data = value.encode() if isinstance(value, str) else value
-    return encode_varint(number << 3 | _LENGTH_DELIMITED) + encode_varint(len(data)) + data
+    return varint(number << 3 | _LENGTH_DELIMITED) + varint(len(data)) + data
 
 
 def fields(message: bytes) -> Iterator[tuple[int, bytes | int]]:
