@@ -6,6 +6,7 @@ import os
 from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
@@ -32,6 +33,12 @@ def load_library() -> Any:
 
 def open_session(source: Path | bytes) -> Any:
     """Return a session that computes in its caller's thread: on processors, several of these beat one that has many."""
+    if isinstance(source, bytes):
+        # onnxruntime looks for external data beside the model's file, and for a model in memory in the working directory.
+        with TemporaryDirectory(prefix="sextant-model-") as empty:
+            file = Path(empty, "model.ort" if source[4:8] == b"ORTM" else "model.onnx")
+            file.write_bytes(source)
+            return open_session(file)
     library = load_library()
     options = library.SessionOptions()
     options.intra_op_num_threads = options.inter_op_num_threads = 1
