@@ -38,7 +38,7 @@ class Environment:
             StatusError: 403.
 
         """
-        attributes = replace(attributes_of(ctx), verb="create", name="")
+        attributes = replace(attributes_of(ctx), verb="create")
         decision = await self.authorize(attributes)
         if not decision.allowed:
             raise refusal(attributes, decision.reason)
