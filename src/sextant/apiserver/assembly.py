@@ -1,5 +1,6 @@
 """Wires authentication, authorization, admission, discovery and the subresources into an API server."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -95,6 +96,8 @@ class EdgesConfig:
     audit: AuditConfig | None = None
     seats: int = 600
     """Maximum number of concurrent requests. 0 disables API Priority and Fairness."""
+    system_roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Further default RBAC rules by user name; see ``BootstrapConfig``."""
 
 
 class Edges:
@@ -160,6 +163,7 @@ class Edges:
             front_proxy_ca=credentials.front_proxy.authority,
             request_headers=credentials.front_proxy.published(),
             has_own_nodes=self.config.credentials is None,
+            system_roles=self.config.system_roles,
         )
 
     async def _follow(self, server: ApiServer) -> None:

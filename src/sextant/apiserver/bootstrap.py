@@ -44,6 +44,8 @@ class BootstrapConfig:
     service_network: str = "10.96.0.0/16"
     request_headers: Mapping[str, str] = field(default_factory=FrontProxy().published)
     has_own_nodes: bool = True
+    system_roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Rules by user name. Each user gets a ClusterRole and a ClusterRoleBinding of that name."""
 
 
 class Bootstrap:
@@ -57,11 +59,11 @@ class Bootstrap:
 
     async def run(self) -> None:
         await self._ensure("", "namespaces", policy.namespaces())
-        rbac = RBAC_GROUP
+        rbac, system_roles = RBAC_GROUP, self._config.system_roles
         async with asyncio.TaskGroup() as group:
             for work in (
-                self._ensure(rbac, "clusterroles", policy.cluster_roles(), _repair_rules),
-                self._ensure(rbac, "clusterrolebindings", policy.cluster_role_bindings(), _repair_subjects),
+                self._ensure(rbac, "clusterroles", policy.cluster_roles(system_roles), _repair_rules),
+                self._ensure(rbac, "clusterrolebindings", policy.cluster_role_bindings(system_roles), _repair_subjects),
                 self._ensure(rbac, "roles", policy.roles(), _repair_rules),
                 self._ensure(rbac, "rolebindings", policy.role_bindings(), _repair_subjects),
                 self._ensure("scheduling.k8s.io", "priorityclasses", policy.priority_classes()),

@@ -124,6 +124,10 @@ def main(arguments: list[str] | None = None) -> None:
     # starting makes many objects that stay: at Python's own pace the collector would look at them again and again
     gc.set_threshold(50_000, 20, 20)
     try:
+        if "SEXTANT_CONFINE_AS" in os.environ:  # set by the supervisor; other commands do not load the table of systems
+            from sextant.cluster.confinement.process import confine_as_told
+
+            confine_as_told()
         code: Any = cli.main(args=arguments, prog_name="sextant", standalone_mode=False)
     except click.UsageError as error:
         path = error.ctx.command_path if error.ctx else "sextant"

@@ -1,16 +1,41 @@
 """The one table of the systems of a cluster: what ``up``, ``down``, ``status``, ``doctor``, ``run`` and the docs know of them."""
 
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import Literal
 
+from sextant.cluster import roles
 from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout
-from sextant.cluster.settings import GATEWAY, ClusterSettings
+from sextant.cluster.settings import GATEWAY, ClusterSettings, load_settings
 
 CONTROL_PLANE = "control-plane"
 NODE = "node"
+CONFINE_VARIABLE = "SEXTANT_CONFINE_AS"
+"""Tells a child of the supervisor which system's confinement to enter."""
+
+
+@dataclass(frozen=True, slots=True)
+class Confinement:
+    """What a system may use under a root ``up``, besides the installation and the files that its configuration names.
+
+    Paths start at the data directory.
+    """
+
+    directories: tuple[str, ...] = ()
+    """Where it writes."""
+    configuration: str = ""
+    """Its configuration file, if that is not ``NAME.yaml``."""
+    paths_start_at_file: bool = False
+    """Whether relative paths in the configuration start at that file, rather than at the working directory."""
+    reads_if_enabled: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """What it reads while a switch of its configuration is on."""
+    pulls_artifacts: bool = False
+    """Whether it uses the machine's registry logins and mirrors."""
+    named_by_objects: Literal["", "models", "modules"] = ""
+    """Which files that API objects name it reads."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +60,26 @@ class System:
     """Whether it starts only where ``up`` was given ``--with NAME``."""
     extra: str = ""
     """The extra of this package without which it cannot start."""
+    confinement: Confinement | None = None
+    """None for a system that keeps the privileges of whoever starts it."""
+    api_rules: tuple[str, ...] = ()
+    """The rules of its ClusterRole; with any, it gets a kubeconfig of its own."""
+
+    @property
+    def user(self) -> str:
+        """Its user name in the API, and the name of its ClusterRole and ClusterRoleBinding."""
+        return f"system:sextant:{self.name}"
+
+    def credentials(self, layout: Layout) -> Path:
+        """Return the directory with its ``kubeconfig``, ``ca.crt``, ``client.crt`` and ``client.key``."""
+        return roles.credentials_directory(layout, self.name)
+
+    def kubeconfig(self, layout: Layout) -> Path:
+        return _kubeconfig(self.name, layout)
+
+    def scratch(self, layout: Layout) -> Path:
+        """Return the directory of its temporary files and caches while it is confined."""
+        return layout.run / "scratch" / self.name
 
     def log_file(self, layout: Layout) -> Path:
         return layout.logs / f"{self.name}.log"
@@ -48,6 +93,12 @@ class System:
     def is_there(self) -> bool:
         kind, type_ = self.factory
         return not kind or type_ in installed().types(kind)
+
+
+def _kubeconfig(name: str, layout: Layout) -> Path:
+    """Return the system's own; without a control plane here to issue one, the data directory's."""
+    own, settings = roles.credentials_directory(layout, name) / "kubeconfig", load_settings(layout)
+    return layout.kubeconfig if settings and CONTROL_PLANE in settings.without and not own.exists() else own
 
 
 def _telemetry(layout: Layout) -> list[str]:
@@ -64,7 +115,8 @@ def _metrics(layout: Layout) -> list[str]:
     return [
         *("run", "prometheus", f"--config.file={metrics_configuration(layout)}"),
         *(f"--storage.tsdb.path={blocks}", f"--web.listen-address={ADDRESS}"),
-        *(f"--kube-state.kubeconfig={layout.kubeconfig}", "--config.auto-reload", "--config.auto-reload-interval=5s"),
+        f"--kube-state.kubeconfig={_kubeconfig('metrics', layout)}",
+        *("--config.auto-reload", "--config.auto-reload-interval=5s"),
         "--web.cors.origin=",  # no web site that the user visits may read the cluster's metrics
     ]
 
@@ -75,7 +127,7 @@ def _mesh(layout: Layout) -> list[str]:
         "run",
         "mesh",
         f"--directory={layout.root / 'mesh'}",
-        f"--kubeconfig={layout.kubeconfig}",
+        f"--kubeconfig={_kubeconfig('mesh', layout)}",
         f"--bridge-address={GATEWAY}",
         *(["--config", str(file)] if file.exists() else []),
     ]
@@ -91,7 +143,7 @@ def _inference(layout: Layout) -> list[str]:
 
 
 def _in_cluster(name: str, layout: Layout) -> list[str]:
-    return [*_registered(name)(layout), f"--kubeconfig={layout.kubeconfig}"]
+    return [*_registered(name)(layout), f"--kubeconfig={_kubeconfig(name, layout)}"]
 
 
 SYSTEMS = (
@@ -117,6 +169,8 @@ SYSTEMS = (
         after=(CONTROL_PLANE,),
         factory=("system", "mesh"),
         arguments=_mesh,
+        confinement=Confinement(("mesh",), configuration="mesh/config.yaml"),
+        api_rules=roles.MESH,
     ),
     System(
         "metrics",
@@ -126,6 +180,8 @@ SYSTEMS = (
         after=(CONTROL_PLANE,),
         factory=("program", "prometheus"),
         arguments=_metrics,
+        confinement=Confinement(("metrics",), paths_start_at_file=True),
+        api_rules=roles.METRICS,
     ),
     System(
         "telemetry",
@@ -134,6 +190,7 @@ SYSTEMS = (
         ports=(4317, 4318, 8888, 16686),
         factory=("program", "otelcol"),
         arguments=_telemetry,
+        confinement=Confinement(("telemetry",)),
     ),
     System(
         "policies",
@@ -143,6 +200,8 @@ SYSTEMS = (
         arguments=partial(_in_cluster, "policies"),
         is_optional=True,
         extra="wasm",
+        confinement=Confinement(pulls_artifacts=True, named_by_objects="modules"),
+        api_rules=roles.POLICIES,
     ),
     System(
         "inference",
@@ -153,6 +212,8 @@ SYSTEMS = (
         arguments=_inference,
         is_optional=True,
         extra="inference",
+        confinement=Confinement(pulls_artifacts=True, named_by_objects="models"),
+        api_rules=roles.INFERENCE,
     ),
     System(
         "pipelines",
@@ -161,6 +222,8 @@ SYSTEMS = (
         after=(CONTROL_PLANE,),
         arguments=partial(_in_cluster, "pipelines"),
         is_optional=True,
+        confinement=Confinement(),
+        api_rules=roles.PIPELINES,
     ),
     System(
         "registry",
@@ -169,6 +232,9 @@ SYSTEMS = (
         ports=(5000,),
         arguments=_registry,
         is_optional=True,
+        confinement=Confinement(
+            ("registry",), reads_if_enabled={"serve_node_images": ("runtime/images", "runtime/content")}
+        ),
     ),
 )
 _PROVIDED = frozenset(

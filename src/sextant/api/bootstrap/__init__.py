@@ -16,7 +16,7 @@ from sextant.api.bootstrap.rules import EVENTS, RBAC_GROUP, RBAC_VERSION, READ, 
 from sextant.apimachinery.labels import selector_from_label_selector
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
 
     from sextant.foundation.jsonio import JSONObject
 
@@ -87,8 +87,8 @@ def namespaces() -> list[JSONObject]:
     ]
 
 
-def cluster_roles() -> list[JSONObject]:
-    plain = [_cluster_role(name, rows) for name, rows in data.ROLES.items()]
+def cluster_roles(system_roles: Mapping[str, tuple[str, ...]] | None = None) -> list[JSONObject]:
+    plain = [_cluster_role(name, rows) for name, rows in {**data.ROLES, **(system_roles or {})}.items()]
     parts = [_cluster_role(name, rows, (label,)) for name, (label, rows) in data.AGGREGATED_PARTS.items()]
     controllers = [_cluster_role(_CONTROLLER + name, rows) for name, rows in CONTROLLERS.items()]
     aggregated = [_aggregated_role(name, selects, own) for name, (selects, own) in data.AGGREGATED.items()]
@@ -113,8 +113,9 @@ def aggregate(role: JSONObject, every: Iterable[JSONObject]) -> list[JSONObject]
     return found
 
 
-def cluster_role_bindings() -> list[JSONObject]:
+def cluster_role_bindings(system_users: Iterable[str] = ()) -> list[JSONObject]:
     rows = {name: (name, subjects) for name, subjects in data.BINDINGS.items()}
+    rows |= {user: (user, (f"user:{user}",)) for user in system_users}
     rows |= {_CONTROLLER + name: (_CONTROLLER + name, (f"sa:{name}",)) for name in CONTROLLERS}
     return [_binding("ClusterRoleBinding", name, "", "ClusterRole", *row) for name, row in sorted(rows.items())]
 

@@ -33,6 +33,7 @@ _SETTINGS = (
     "admission.yaml",
     "audit-policy.yaml",
     "authentication.yaml",
+    "confinement.yaml",
     "encryption.yaml",
     "scheduler.yaml",
     "runtime.toml",

@@ -1,20 +1,24 @@
 """Starting a cluster's supervisor, in the foreground or in a session of its own."""
 
+import asyncio
 import os
 import shlex
 import subprocess
 import sys
+from functools import partial
 
 import click
 
+from sextant.cluster.confinement.sandbox import is_confined
 from sextant.cluster.layout import Layout
 from sextant.cluster.serve import run_loop
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings
 from sextant.cluster.supervision.orphans import STOP_SECONDS, stop_process
+from sextant.cluster.supervision.process_status import load_states
 from sextant.cluster.supervision.readiness import check_api, check_node, wait_until
 from sextant.cluster.supervision.supervisor import Part, Supervisor
 from sextant.cluster.supervision.waiting import wait_for_cluster
-from sextant.cluster.systems import CONTROL_PLANE, NODE, chosen
+from sextant.cluster.systems import CONFINE_VARIABLE, CONTROL_PLANE, NODE, System, chosen
 from sextant.foundation import exit_codes, logs
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.tracing import ENDPOINT_VARIABLE
@@ -59,8 +63,11 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
     os.environ["SEXTANT_DATA_DIR"] = str(layout.root)  # where the parts look for what they are not told
 
     async def run() -> int:
-        supervisor = Supervisor(parts_of(layout, settings), SystemClock(), layout.parts_file)
-        await supervisor.run(lambda: say_ready(layout, settings))
+        parts = parts_of(layout, settings)
+        async with asyncio.TaskGroup() as group:
+            following = group.create_task(_follow_files(layout, settings, parts))
+            await Supervisor(parts, SystemClock(), layout.parts_file).run(lambda: say_ready(layout, settings))
+            following.cancel()
         return exit_codes.OK
 
     return run_loop(run())
@@ -80,10 +87,34 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[Part]:
             system.command(layout),
             system.log_file(layout),
             asked.get(system.name),
-            default_environment=traced,
+            default_environment=traced | ({CONFINE_VARIABLE: system.name} if _is_to_be_confined(system) else {}),
         )
         for system in chosen(settings)
     ]
+
+
+def _is_to_be_confined(system: System) -> bool:
+    return system.confinement is not None and sys.platform == "linux" and os.geteuid() == 0
+
+
+async def _follow_files(layout: Layout, settings: ClusterSettings, parts: list[Part]) -> None:
+    """Keep the files that confined systems see current, until cancelled."""
+    from sextant.cluster.confinement.follower import Follower
+
+    def pid_of(part: Part) -> int:
+        return part.process.pid if part.process is not None and part.process.returncode is None else 0
+
+    async with asyncio.TaskGroup() as group:
+        for system, part in zip(chosen(settings), parts, strict=True):
+            if _is_to_be_confined(system):
+                group.create_task(Follower(system, layout, SystemClock()).run(partial(pid_of, part)))
+
+
+def _warn_of_unconfined(layout: Layout, settings: ClusterSettings) -> None:
+    expected = {system.name for system in chosen(settings) if _is_to_be_confined(system)}
+    for state in load_states(layout.parts_file):
+        if state.name in expected and state.pid and not is_confined(state.pid):
+            click.echo(f"warning: {state.name} runs as root without confinement: {state.log_file} says why", err=True)
 
 
 def _has_telemetry(settings: ClusterSettings) -> bool:
@@ -91,6 +122,7 @@ def _has_telemetry(settings: ClusterSettings) -> bool:
 
 
 def say_ready(layout: Layout, settings: ClusterSettings) -> None:
+    _warn_of_unconfined(layout, settings)
     if CONTROL_PLANE not in [system.name for system in chosen(settings)]:
         click.echo(f"ready: {', '.join(system.name for system in chosen(settings))}", err=True)
         return

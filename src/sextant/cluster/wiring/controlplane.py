@@ -23,7 +23,7 @@ from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout
 from sextant.cluster.serve import Stage
 from sextant.cluster.settings import GATEWAY, ClusterSettings, load_settings
-from sextant.cluster.systems import chosen
+from sextant.cluster.systems import SYSTEMS, chosen
 from sextant.cluster.wiring.identity import ensure_identity
 from sextant.store.factory import StoreConfig, cluster_at
 from sextant.wire.http.server import TCPListener
@@ -90,6 +90,7 @@ def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -
         admission=AdmissionConfig(installed_rules(installed()), settings, enabled=frozenset(settings)),
         authentication=read_authentication_config(issuers) if issuers.exists() else AuthenticationConfig(),
         audit=AuditConfig(read_audit_policy(audit), layout.logs / "audit.log") if audit.exists() else None,
+        system_roles={system.user: system.api_rules for system in SYSTEMS if system.api_rules},
     )
 
 

@@ -7,13 +7,14 @@ from sextant.apiserver.pki.cluster import ClusterPKI, PairFiles
 from sextant.client.kubeconfig import Kubeconfig, KubeconfigError, single_user, write
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import GATEWAY, ClusterSettings
+from sextant.cluster.systems import SYSTEMS, System
 from sextant.foundation import yamlio
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import write_atomic
 
 
 def ensure_identity(layout: Layout, settings: ClusterSettings, host_names: tuple[str, ...] = ()) -> ClusterPKI:
-    """Make or renew keys, certificates and the kubeconfigs of the administrator and of this machine's node."""
+    """Make or renew keys, certificates and the kubeconfigs of the administrator, the systems and this node."""
     pki = ClusterPKI(layout.pki, SystemClock())
     pki.ensure(host_names)
     renew_kubeconfig(layout.kubeconfig, settings.server_url, pki.ca_file, pki.admin(), "admin")
@@ -21,7 +22,22 @@ def ensure_identity(layout: Layout, settings: ClusterSettings, host_names: tuple
         name = settings.effective_node_name
         pair = pki.node(name, [settings.node_address, settings.node_ip or GATEWAY])
         write_kubeconfig(node_kubeconfig(layout), settings.server_url, pki.ca_file, pair, f"system:node:{name}")
+    for system in SYSTEMS:
+        if system.api_rules:
+            _write_credentials(system, layout, settings.server_url, pki)
     return pki
+
+
+def _write_credentials(system: System, layout: Layout, server: str, pki: ClusterPKI) -> None:
+    """Copy a system's keys to a directory that it may read; ``pki`` itself is closed to it."""
+    directory, pair = system.credentials(layout), pki.client(f"system-{system.name}", system.user)
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    sources = {"ca.crt": pki.ca_file, "client.crt": pair.certificate, "client.key": pair.key}
+    files = {name: source.read_bytes() for name, source in sources.items()}
+    files["kubeconfig"] = yamlio.dump(_sealed(server, pki.ca_file, pair, system.user).document()).encode()
+    for name, content in files.items():
+        if not (directory / name).exists() or (directory / name).read_bytes() != content:
+            write_atomic(directory / name, content)
 
 
 def node_kubeconfig(layout: Layout) -> Path:

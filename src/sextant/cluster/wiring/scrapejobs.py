@@ -1,8 +1,10 @@
 """The jobs that scrape a cluster's own components, named and labelled as kube-prometheus' dashboards and rules expect."""
 
+from pathlib import Path
 from typing import Final
 
 from sextant.cluster.layout import Layout
+from sextant.cluster.roles import credentials_directory
 from sextant.foundation.jsonio import JSONObject
 
 ADDRESS: Final = "127.0.0.1:9090"
@@ -17,8 +19,8 @@ _CONTROL_PLANE: Final = (
 
 def cluster_jobs(layout: Layout, port: int) -> list[JSONObject]:
     server = f"127.0.0.1:{port}"
-    files = {"ca_file": "ca.crt", "cert_file": "admin.crt", "key_file": "admin.key"}
-    access = {"scheme": "https", "tls_config": {key: str(layout.pki.absolute() / name) for key, name in files.items()}}
+    files = {"ca_file": "ca.crt", "cert_file": "client.crt", "key_file": "client.key"}
+    access = {"scheme": "https", "tls_config": {key: str(_credentials(layout) / name) for key, name in files.items()}}
     control_plane = [
         _static(
             name, server, metric_relabel_configs=[{"source_labels": ["__name__"], "action": action, "regex": regex}]
@@ -31,6 +33,10 @@ def cluster_jobs(layout: Layout, port: int) -> list[JSONObject]:
         _static("kube-state-metrics", ADDRESS, metrics_path="/metrics/kube-state"),
         _static("prometheus", ADDRESS),
     ]
+
+
+def _credentials(layout: Layout) -> Path:
+    return credentials_directory(layout, "metrics").absolute()
 
 
 def _static(name: str, address: str, **settings: object) -> JSONObject:
@@ -50,7 +56,7 @@ def _kubelet(layout: Layout, server: str, path: str) -> JSONObject:
     return {
         "job_name": f"kubelet{path.removeprefix('/metrics')}",
         "honor_labels": True,
-        "kubernetes_sd_configs": [{"role": "node", "kubeconfig_file": str(layout.kubeconfig.absolute())}],
+        "kubernetes_sd_configs": [{"role": "node", "kubeconfig_file": str(_credentials(layout) / "kubeconfig")}],
         "relabel_configs": [
             {"source_labels": [_NODE], "target_label": name, "replacement": value} for name, value in labels.items()
         ],

@@ -1,0 +1,101 @@
+"""Keeps a confined system's view of the host current, from the supervisor and without a restart.
+
+A bind mount shows one inode, while editors replace files and configurations come to name new ones. A path that has been
+granted stays so until the system restarts or the path is deleted, since a system may go on with its former configuration.
+"""
+
+import asyncio
+import logging
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import load_file
+from sextant.client.rest import RestClient
+from sextant.cluster.confinement.objects import model_paths, module_paths
+from sextant.cluster.confinement.profile import profile_of
+from sextant.cluster.confinement.sandbox import Grant, is_confined, update_namespace
+from sextant.cluster.layout import Layout
+from sextant.cluster.systems import System
+from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.errors import SextantError
+from sextant.wire.http.messages import TransportError
+
+INTERVAL_SECONDS = 1.0
+_LOOKUP_SECONDS = 10.0
+_LOOKUPS = {"models": model_paths, "modules": module_paths}
+
+logger = logging.getLogger("sextant.supervisor")
+
+
+class Follower:
+    """Follows the files of one system."""
+
+    def __init__(self, system: System, layout: Layout, clock: Clock) -> None:
+        self._system = system
+        self._layout = layout
+        self._clock = clock
+        self._pid = 0
+        self._shown: dict[Grant, tuple[int, int]] = {}
+        self._client: RestClient | None = None
+        self._problem = ""
+
+    async def run(self, current_pid: Callable[[], int]) -> None:
+        """Follow the process that ``current_pid`` gives, 0 while there is none."""
+        try:
+            while True:
+                await self._clock.sleep(INTERVAL_SECONDS)
+                if current_pid():
+                    await self._attempt(current_pid)
+        finally:
+            await self._disconnect()
+
+    def update(self, pid: int, named_by_objects: list[Path]) -> None:
+        """Mount what is new or replaced, and unmount what has been deleted."""
+        if not is_confined(pid):
+            return
+        if pid != self._pid:
+            self._pid, self._shown = pid, {}
+        profile = profile_of(self._system, self._layout, named_by_objects)
+        grants = {grant.path: grant for grant in (*self._shown, *profile.grants)}
+        current = {grant: inode for grant in grants.values() if (inode := _inode(grant.host_path))}
+        deleted = [grant.path for grant in self._shown if grants[grant.path] not in current]
+        if current != self._shown and update_namespace(pid, current, deleted):
+            self._shown = current
+
+    async def _attempt(self, current_pid: Callable[[], int]) -> None:
+        problem, paths = "", []
+        try:
+            async with timeout(self._clock, _LOOKUP_SECONDS):
+                paths = await self._named_by_objects()
+        except (SextantError, TransportError, OSError) as error:
+            problem = str(error)
+            await self._disconnect()  # the certificate may have been renewed
+        try:
+            await asyncio.to_thread(self.update, current_pid(), paths)
+        except (SextantError, OSError) as error:
+            problem = str(error)
+        if problem and problem != self._problem:
+            logger.warning("%s may not see the files that it is told to use: %s", self._system.name, problem)
+        self._problem = problem
+
+    async def _named_by_objects(self) -> list[Path]:
+        declared = self._system.confinement
+        if declared is None or not declared.named_by_objects:
+            return []
+        if self._client is None:
+            self._client = connect(load_file(self._layout.kubeconfig).client_config(), user_agent="sextant-supervisor")
+        return await _LOOKUPS[declared.named_by_objects](self._client)
+
+    async def _disconnect(self) -> None:
+        if self._client is not None:
+            await self._client.close()
+            self._client = None
+
+
+def _inode(path: Path) -> tuple[int, int] | None:
+    if not os.path.exists(path):  # noqa: PTH110 - false for any name that cannot be looked up
+        return None
+    status = path.stat()
+    return status.st_dev, status.st_ino

@@ -1,0 +1,55 @@
+"""The host's paths that API objects name for a confined system. The supervisor looks them up, not the system."""
+
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMES, ResourceType
+from sextant.client.response_status import is_not_found
+from sextant.client.rest import RestClient, Selection
+from sextant.foundation.jsonio import JSONObject
+
+_INFERENCE_SERVICES = ResourceType("serving.kserve.io", "v1beta1", "inferenceservices", "InferenceService")
+_CLUSTER_POLICIES = ResourceType(
+    "policies.kubewarden.io", "v1", "clusteradmissionpolicies", "ClusterAdmissionPolicy", namespaced=False
+)
+
+
+async def model_paths(client: RestClient) -> list[Path]:
+    """Return the allowed paths, and the directories of the volumes that InferenceServices name with ``pvc://``."""
+    claims = {
+        (service["metadata"]["namespace"], uri.removeprefix("pvc://").partition("/")[0])
+        for service in await _items(client, _INFERENCE_SERVICES)
+        for holder in (*service["spec"]["predictor"].values(), *(service.get("status") or {}).values())
+        if isinstance(holder, dict) and (uri := holder.get("storageUri", "")).startswith("pvc://")
+    }
+    volumes = [volume["spec"] for volume in await _items(client, PERSISTENTVOLUMES)] if claims else []
+    return await _allowed_paths(client) + [
+        Path(source["path"])
+        for volume in volumes
+        if (claim := volume.get("claimRef")) and (claim.get("namespace"), claim.get("name")) in claims
+        if (source := volume.get("hostPath") or volume.get("local"))
+    ]
+
+
+async def module_paths(client: RestClient) -> list[Path]:
+    """Return the allowed paths, and the files that ClusterAdmissionPolicies name, which only administrators write."""
+    modules = [policy["spec"]["module"] for policy in await _items(client, _CLUSTER_POLICIES)]
+    files = [Path(unquote(urlsplit(module).path)) for module in modules if module.lower().startswith("file:///")]
+    return await _allowed_paths(client) + list(filter(Path.is_file, files))
+
+
+async def _allowed_paths(client: RestClient) -> list[Path]:
+    """Return the paths that the egress policy lets namespaced objects name."""
+    lists = await _items(client, CONFIGMAPS, "kube-system", "metadata.name=sextant-egress")
+    lines = [line.strip() for found in lists for line in (found.get("data") or {}).get("allow", "").splitlines()]
+    return [Path(line) for line in lines if line.startswith("/")]
+
+
+async def _items(client: RestClient, resource: ResourceType, namespace: str = "", fields: str = "") -> list[JSONObject]:
+    try:
+        return list((await client.list(resource, namespace, selection=Selection(fields=fields)))["items"])
+    except StatusError as error:
+        if not is_not_found(error):
+            raise
+        return []  # the system has not defined its kind yet

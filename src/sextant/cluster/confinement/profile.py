@@ -1,0 +1,169 @@
+"""Which paths of the host a confined system sees: its row in the table of systems, applied to one data directory."""
+
+import os
+import ssl
+import stat
+import sys
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+
+import msgspec
+
+import sextant
+from sextant.cluster.confinement.configured import Needs, expand, fixed_part, needs_of
+from sextant.cluster.confinement.sandbox import Grant
+from sextant.cluster.layout import Layout
+from sextant.cluster.systems import System, systems
+from sextant.foundation import config
+
+OVERRIDES_FILE = "confinement.yaml"
+_PROGRAMS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/nix/store", "/etc/alternatives")
+_MACHINE = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom", "/sys/fs/cgroup", "/sys/devices/system/cpu")
+_ETC = (
+    *("resolv.conf", "hosts", "host.conf", "nsswitch.conf", "gai.conf", "protocols", "services", "passwd", "group"),
+    *("ld.so.cache", "localtime", "os-release", "machine-id", "mime.types", "ssl/certs", "ssl/openssl.cnf"),
+    *("pki/tls/certs", "pki/ca-trust", "ca-certificates", "crypto-policies"),
+)
+_PATH_VARIABLES = ("SEXTANT_ENVOY", "LD_LIBRARY_PATH", "SSL_CERT_FILE", "SSL_CERT_DIR")
+_REGISTRY_HOSTS = ("/etc/containerd/certs.d", "/etc/docker/certs.d")
+
+
+class Override(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One system's entry in ``confinement.yaml``: further paths, or no confinement."""
+
+    enabled: bool = True
+    read: tuple[str, ...] = ()
+    write: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Profile:
+    """``capabilities`` has the reason for each that is kept; with an ``obstacle`` the system is not confined."""
+
+    grants: frozenset[Grant]
+    capabilities: dict[str, str]
+    obstacle: str
+
+
+def load_overrides(layout: Layout) -> dict[str, Override]:
+    """Read ``confinement.yaml`` of the data directory.
+
+    Raises:
+        ConfigError: it is malformed, or names a system that is never confined.
+
+    """
+    file = layout.root / OVERRIDES_FILE
+    try:
+        overrides = msgspec.convert(config.read_mapping(file) if file.exists() else {}, dict[str, Override])
+    except msgspec.ValidationError as error:
+        raise config.ConfigError(f"{file}: {error}") from error
+    valid = [system.name for system in systems() if system.confinement] if overrides else []
+    if unknown := sorted(overrides.keys() - valid):
+        raise config.ConfigError(f"{file}: unknown system {unknown[0]!r} (valid values: {', '.join(valid)})")
+    return overrides
+
+
+def profile_of(system: System, layout: Layout, named_by_objects: Iterable[Path] = ()) -> Profile:
+    """Return what the system may use now, and create the missing files and directories that it is to write."""
+    declared, override = system.confinement, load_overrides(layout).get(system.name, Override())
+    assert declared is not None, "only asked for a system that is confined"
+    own = (system.scratch(layout), *(layout.root / name for name in declared.directories))
+    for directory in own:
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    file = layout.root / (declared.configuration or f"{system.name}.yaml")
+    if file.parent in own and not file.exists():
+        file.touch(mode=0o600)  # or the system could write it, and so name any path
+    # Configurations of earlier releases name the administrator's kubeconfig: the system finds its own there.
+    aliases = {layout.kubeconfig: system.kubeconfig(layout)} if system.api_rules else {}
+    base = file.parent if declared.paths_start_at_file else Path.cwd()
+    needs = needs_of(file, base, (*own, *aliases), f"SEXTANT_{system.name.upper()}_")
+    switched = [name for switch in needs.switches for name in declared.reads_if_enabled.get(switch, ())]
+    needs.read |= {*named_by_objects, *(layout.root / name for name in (*override.read, *switched))}
+    needs.written_directories |= {layout.root / name for name in override.write}
+    if declared.pulls_artifacts or needs.names_artifacts:
+        logins = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker").absolute() / "config.json"
+        needs.read |= {logins, *map(Path, _REGISTRY_HOSTS)}
+    named = {*_named_grants(needs, layout, own), *map(Grant, _installation())}
+    grants = {part for grant in named for form in _with_real_path(grant) for part in _around(form, layout.root)}
+    writable = {*own, *(grant.path for grant in grants if grant.is_writable)}
+    grants = {grant for grant in grants if writable.isdisjoint((grant.path, *grant.path.parents))}
+    grants |= {*(Grant(path, is_writable=True) for path in writable), Grant(file), Grant(system.credentials(layout))}
+    grants = {grant for grant in grants if grant.path not in aliases}
+    grants |= {Grant(path, source=str(source)) for path, source in aliases.items()}
+    obstacle = needs.obstacle if override.enabled else f"{layout.root / OVERRIDES_FILE} says so"
+    return Profile(frozenset(grants), _capabilities(needs, grants), obstacle)
+
+
+def _named_grants(needs: Needs, layout: Layout, own: tuple[Path, ...]) -> Iterator[Grant]:
+    """Yield what lies outside the system's own directories. Inside them it could put a link to anywhere."""
+
+    def outside(paths: Iterable[Path]) -> list[Path]:
+        return [path for path in paths if path.parent != path and not any(map(path.is_relative_to, own))]
+
+    for pattern in outside(needs.read | needs.configurations):
+        directory = fixed_part(pattern)
+        if layout.root.is_relative_to(directory.resolve()):
+            yield from map(Grant, outside(expand(pattern)))
+        else:
+            yield Grant(directory)
+            yield from (Grant(match) for match in expand(pattern) if match.is_symlink())
+    for directory in outside(needs.written_directories):
+        if not directory.exists():
+            directory.mkdir(mode=0o700, parents=True)
+        yield Grant(directory, is_writable=True)
+    for file in outside(needs.written_files):
+        if not file.is_relative_to("/dev"):
+            if not file.exists():
+                file.parent.mkdir(parents=True, exist_ok=True)
+                file.touch(mode=0o600)
+            yield Grant(file, is_writable=True)
+
+
+@cache
+def _installation() -> set[Path]:
+    """Return Python with all that it imports, the system's programs and libraries, and its public settings."""
+    trust = ssl.get_default_verify_paths()
+    finders = [module for name, module in list(sys.modules.items()) if name.startswith("__editable__")]
+    names = [
+        *(*_PROGRAMS, *_MACHINE, *(f"/etc/{name}" for name in _ETC), trust.cafile, trust.capath),
+        *(sys.prefix, sys.base_prefix, *sys.path, *sextant.__path__),
+        *(path for finder in finders for path in getattr(finder, "MAPPING", {}).values()),
+        *(path for name in _PATH_VARIABLES for path in os.environ.get(name, "").split(os.pathsep)),
+    ]
+    return {Path(os.path.abspath(name)) for name in names if name and name != "/"}  # noqa: PTH100 - links stay
+
+
+def _with_real_path(grant: Grant) -> set[Grant]:
+    return {grant, Grant(Path(os.path.realpath(grant.path)), grant.is_writable)}
+
+
+def _around(grant: Grant, data_directory: Path) -> Iterator[Grant]:
+    """Yield the grant; of a directory that holds the data directory, only its other entries."""
+    real = Path(os.path.realpath(grant.path))
+    if not data_directory.is_relative_to(real):
+        yield grant
+    elif real not in (data_directory, real.parent):
+        for entry in grant.path.iterdir():
+            if not entry.is_symlink():
+                yield from _around(Grant(entry, grant.is_writable), data_directory)
+
+
+def _capabilities(needs: Needs, grants: set[Grant]) -> dict[str, str]:
+    kept = {"CAP_NET_BIND_SERVICE": "its configuration has a port below 1024"} if needs.has_privileged_port else {}
+    matches = {Grant(match) for pattern in needs.read for match in expand(pattern)}
+    if closed := sorted(grant.path for grant in grants | matches if _is_closed_to_root(grant)):
+        kept["CAP_DAC_OVERRIDE"] = f"{closed[0]} is closed to all but another user"
+    return kept
+
+
+def _is_closed_to_root(grant: Grant) -> bool:
+    """Whether the permission bits deny user 0 what the grant is for."""
+    try:
+        status = grant.host_path.stat()
+    except OSError:
+        return False
+    wanted = os.R_OK | (os.W_OK if grant.is_writable else 0) | (os.X_OK if stat.S_ISDIR(status.st_mode) else 0)
+    shift = 6 if status.st_uid == 0 else 3 if status.st_gid == os.getegid() else 0
+    return status.st_mode >> shift & wanted != wanted

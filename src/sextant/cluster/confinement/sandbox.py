@@ -1,0 +1,236 @@
+"""The kernel's side of confinement: a mount namespace with chosen paths, no capabilities, and a Landlock domain.
+
+The user id stays 0, so that no file changes its owner. Without capabilities that user still owns root's files and may
+connect to root's sockets, and Landlock restricts neither ``chmod`` nor, before Linux 7.1, ``connect``. So paths are
+hidden by the namespace, and Landlock only keeps the process from tracing or signalling those outside.
+"""
+
+import contextlib
+import ctypes
+import errno
+import os
+import stat
+import struct
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from sextant.runtime.system.mounts import (
+    MS_NODEV,
+    MS_NOEXEC,
+    MS_NOSUID,
+    MS_RDONLY,
+    MS_REC,
+    mount,
+    run_in_thread,
+    unmount,
+)
+
+CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_BIND_SERVICE": 10}
+"""Those that a configuration can make necessary. Neither leads out of the namespace."""
+
+_CLONE_FS, _CLONE_NEWNS, _MS_SLAVE = 0x200, 0x20000, 1 << 19
+_OPEN_TREE, _MOVE_MOUNT, _MOUNT_SETATTR = 428, 429, 442
+_AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE = -100, 0x1000, 0x8000
+_OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH, _MOUNT_ATTR_RDONLY, _MOUNT_ATTR_NOSUID = 1, 4, 1, 2
+_PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS, _CAPABILITY_VERSION_3 = 24, 38, 0x20080522
+_LANDLOCK_CREATE_RULESET, _LANDLOCK_ADD_RULE, _LANDLOCK_RESTRICT_SELF = 444, 445, 446
+_LANDLOCK_ACCESS_FS_REFER, _LANDLOCK_SCOPE_SIGNAL = 1 << 13, 2
+LANDLOCK_SCOPES_ABI = 6
+_DEVICE_LINKS = {"fd": "", "stdin": "/0", "stdout": "/1", "stderr": "/2"}
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+class UnavailableError(OSError):
+    """The kernel, or a container around the process, permits no such sandbox. The process keeps its view."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Grant:
+    """A file or directory of the host that a confined process sees at ``path``; ``source`` where it is another one."""
+
+    path: Path
+    is_writable: bool = False
+    source: str = ""
+
+    @property
+    def host_path(self) -> Path:
+        return Path(self.source or self.path)
+
+
+def enter_namespace(grants: Iterable[Grant], scratch: Path) -> None:
+    """Give this single-threaded process a read-only root with only ``grants``. ``scratch`` is any directory.
+
+    Raises:
+        UnavailableError: that is not possible here.
+
+    """
+    working_directory = Path.cwd()
+    with contextlib.ExitStack() as stack:
+        try:
+            _call("unshare", _CLONE_NEWNS)
+            mount("none", "/", flags=MS_REC | _MS_SLAVE)
+            trees = _clone_all(grants, stack)
+            mount("sandbox", str(scratch), "tmpfs", MS_NOSUID | MS_NODEV, "mode=755,size=1m")
+            stack.callback(unmount, scratch)
+            _furnish(scratch, working_directory)
+            os.chdir(scratch)
+            _call("pivot_root", b".", b".")
+        except OSError as error:
+            os.chdir(working_directory)
+            raise UnavailableError(str(error)) from error
+        stack.pop_all()
+    _call("umount2", b".", 2)  # MNT_DETACH: the former root, which lies on top of the new one
+    _set_attributes(_AT_FDCWD, b"/", 0, add=_MOUNT_ATTR_RDONLY)
+    _attach_all(trees, ())
+    for tree in trees.values():
+        os.close(tree)
+    os.chdir(working_directory)
+
+
+def update_namespace(pid: int, grants: Iterable[Grant], revoked: Collection[Path]) -> bool:
+    """Show a confined process ``grants`` as the host has them now; False if the process is not confined, or not yet."""
+    with contextlib.ExitStack() as stack:
+        if not is_confined(pid):
+            return False
+        namespace = stack.enter_context(Path(f"/proc/{pid}/ns/mnt").open("rb"))
+        if not is_confined(pid):  # it may have made namespaces of its own meanwhile
+            return False
+        trees = _clone_all(grants, stack)
+
+        def inside() -> None:
+            _call("unshare", _CLONE_FS)
+            _call("setns", namespace.fileno(), _CLONE_NEWNS)
+            _attach_all(trees, revoked)
+
+        run_in_thread(inside)
+    return True
+
+
+def is_confined(pid: int) -> bool:
+    """Whether a process has a root of its own, in this user namespace, and has given up its privileges."""
+    process = Path(f"/proc/{pid}")
+    try:
+        return (
+            int(process.joinpath("status").read_text().partition("CapBnd:")[2].split()[0], 16).bit_count()
+            <= len(CAPABILITIES)
+            and not (process / "root").samefile("/")
+            and (process / "ns/user").samefile("/proc/self/ns/user")
+        )
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
+def landlock_abi() -> int:
+    """Return the version of the kernel's Landlock interface, 0 if it has none."""
+    return max(0, int(_libc.syscall(*map(ctypes.c_long, (_LANDLOCK_CREATE_RULESET, 0, 0, 1)))))
+
+
+def drop_privileges(kept: Collection[str] = ()) -> None:
+    """Give up all capabilities but ``kept``, for good and for all children, and enter a Landlock domain if there is one."""
+    numbers = {CAPABILITIES[name] for name in kept}
+    _call("prctl", _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+    if (abi := landlock_abi()) >= 2:  # the first version cannot allow a rename between directories
+        _enter_landlock_domain(abi)
+    for number in set(range(int(Path("/proc/sys/kernel/cap_last_cap").read_text()) + 1)) - numbers:
+        _call("prctl", _PR_CAPBSET_DROP, number, 0, 0, 0)
+    mask = sum(1 << number for number in numbers)
+    _call("capset", struct.pack("=Ii", _CAPABILITY_VERSION_3, 0), struct.pack("=6I", mask, mask, 0, 0, 0, 0))
+
+
+def _enter_landlock_domain(abi: int) -> None:
+    """Any domain forbids ptrace and ``/proc/PID/root`` of outsiders; one that handles a file right forbids mounts too."""
+    scopes = _LANDLOCK_SCOPE_SIGNAL if abi >= LANDLOCK_SCOPES_ABI else 0
+    attributes = struct.pack("=3Q", _LANDLOCK_ACCESS_FS_REFER, 0, scopes)
+    with contextlib.ExitStack() as stack:
+        stack.callback(os.close, ruleset := _call(_LANDLOCK_CREATE_RULESET, attributes, len(attributes), 0))
+        stack.callback(os.close, root := os.open("/", os.O_PATH | os.O_CLOEXEC))
+        _call(_LANDLOCK_ADD_RULE, ruleset, 1, struct.pack("=Qi", _LANDLOCK_ACCESS_FS_REFER, root), 0)
+        _call(_LANDLOCK_RESTRICT_SELF, ruleset, 0)
+
+
+def _furnish(root: Path, working_directory: Path) -> None:
+    for directory in ("proc", "dev", working_directory.relative_to("/")):
+        (root / directory).mkdir(parents=True, exist_ok=True)
+    for name, suffix in _DEVICE_LINKS.items():
+        (root / "dev" / name).symlink_to(f"/proc/self/fd{suffix}")
+    # Read-only, since most of /proc/sys asks only for user id 0.
+    mount("proc", str(root / "proc"), "proc", MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC, "hidepid=ptraceable")
+
+
+def _clone_all(grants: Iterable[Grant], stack: contextlib.ExitStack) -> dict[Grant, int]:
+    """Return a detached bind mount for each grant that exists; a directory comes before what is below it."""
+    trees = {}
+    for grant in sorted(grants, key=lambda grant: (grant.path.resolve() != grant.path, grant)):
+        try:
+            tree = _open_tree(grant.host_path, _AT_RECURSIVE)
+        except (FileNotFoundError, NotADirectoryError):
+            continue
+        stack.callback(os.close, tree)
+        attributes = _MOUNT_ATTR_NOSUID | (0 if grant.is_writable else _MOUNT_ATTR_RDONLY)
+        _set_attributes(tree, b"", _AT_EMPTY_PATH | _AT_RECURSIVE, add=attributes, propagation=_MS_SLAVE)
+        trees[grant] = tree
+    return trees
+
+
+def _attach_all(trees: dict[Grant, int], revoked: Collection[Path]) -> None:
+    """Work inside the namespace. Mount points are made through a writable copy of its root that only this call has."""
+    skeleton = _open_tree(Path("/"), 0)
+    try:
+        _set_attributes(skeleton, b"", _AT_EMPTY_PATH, remove=_MOUNT_ATTR_RDONLY)
+        os.fchdir(skeleton)
+        for path in revoked:
+            _detach(path)
+        for grant, tree in trees.items():
+            if _is_shown(grant.path, tree):
+                continue
+            _detach(grant.path)
+            point = grant.path.relative_to("/")
+            point.parent.mkdir(parents=True, exist_ok=True)
+            if stat.S_ISDIR(os.fstat(tree).st_mode):
+                point.mkdir(exist_ok=True)
+            else:
+                point.touch()
+            _call(_MOVE_MOUNT, tree, b"", _AT_FDCWD, os.fsencode(grant.path), _MOVE_MOUNT_F_EMPTY_PATH)
+    finally:
+        os.close(skeleton)
+
+
+def _is_shown(path: Path, tree: int) -> bool:
+    if not path.exists() or not os.path.samestat(path.stat(), os.fstat(tree)):
+        return False
+    return os.statvfs(path).f_flag & os.ST_RDONLY == os.fstatvfs(tree).f_flag & os.ST_RDONLY
+
+
+def _detach(path: Path) -> None:
+    """Remove a mount and its mount point; a directory that holds other mount points stays."""
+    unmount(path)
+    point = path.relative_to("/")
+    try:
+        point.rmdir() if point.is_dir() else point.unlink()
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ENOTEMPTY):
+            raise
+
+
+def _open_tree(path: Path, flags: int) -> int:
+    return _call(_OPEN_TREE, _AT_FDCWD, os.fsencode(path), _OPEN_TREE_CLONE | os.O_CLOEXEC | flags)
+
+
+def _set_attributes(at: int, path: bytes, flags: int, *, add: int = 0, remove: int = 0, propagation: int = 0) -> None:
+    attributes = struct.pack("=4Q", add, remove, propagation, 0)
+    _call(_MOUNT_SETATTR, at, path, flags, attributes, len(attributes))
+
+
+def _call(function: str | int, *arguments: int | bytes) -> int:
+    """Call a function of the C library by name, or a system call by number."""
+    words = [ctypes.c_long(argument) if isinstance(argument, int) else argument for argument in arguments]
+    if isinstance(function, str):
+        result: int = getattr(_libc, function)(*words)
+    else:
+        result = _libc.syscall(ctypes.c_long(function), *words)
+    if result < 0:
+        code, name = ctypes.get_errno(), function if isinstance(function, str) else f"system call {function}"
+        raise OSError(code, f"{name}: {os.strerror(code)}")
+    return result

@@ -1,0 +1,210 @@
+"""A confined system sees what it needs and nothing else. Probes touch only files and sockets of the test's own."""
+
+import contextlib
+import os
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from sextant.cluster.confinement import process, sandbox
+from sextant.cluster.confinement.follower import Follower
+from sextant.cluster.confinement.profile import profile_of
+from sextant.cluster.layout import Layout
+from sextant.cluster.systems import SYSTEMS
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.config import ConfigError
+from sextant.foundation.files import write_atomic
+
+BY_NAME = {system.name: system for system in SYSTEMS}
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mount namespaces need root")
+CHILD = """
+import os, socket, sys, tempfile
+from pathlib import Path
+from sextant.cluster.confinement.process import confine_as_told
+confine_as_told()
+for line in sys.stdin:
+    try:
+        print(repr(eval(line)), flush=True)
+    except OSError as error:
+        print(os.strerror(error.errno), flush=True)
+"""
+MISSING, READ_ONLY = "No such file or directory", "Read-only file system"
+
+
+@pytest.fixture
+def layout(tmp_path):
+    made = Layout(tmp_path / "data").create()
+    put(made.pki / "ca.key")
+    put(made.kubeconfig, "administrator")
+    put(BY_NAME["metrics"].kubeconfig(made), "own")
+    return made
+
+
+def put(path, text="marker"):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    write_atomic(path, text)
+    return path
+
+
+@contextlib.contextmanager
+def confined(name, layout):
+    """Yield a function that evaluates an expression in a confined process; its ``pid`` is that process."""
+    environment = os.environ | {"SEXTANT_CONFINE_AS": name, "SEXTANT_DATA_DIR": str(layout.root)}
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen(
+        [sys.executable, "-P", "-c", CHILD], env=environment, cwd=layout.root.parent, **pipes
+    ) as child:
+
+        def ask(expression):
+            print(expression, file=child.stdin, flush=True)
+            return child.stdout.readline().strip()
+
+        assert ask("1") == "1"
+        ask.pid = child.pid
+        yield ask
+
+
+@needs_root
+def test_a_system_has_no_capabilities_and_sees_only_its_own(layout, tmp_path):
+    put(tmp_path / "private")
+    put(tmp_path / "rules/a.yml")
+    put(layout.root / "metrics.yaml", "rule_files: [../rules/*.yml]\nx: [{role: node, kubeconfig_file: kubeconfig}]")
+    with socket.socket(socket.AF_UNIX) as server, contextlib.chdir(layout.run), confined("metrics", layout) as ask:
+        server.bind("cri.sock")
+        server.listen()
+        status = Path(f"/proc/{ask.pid}/status").read_text().splitlines()
+        assert {line.split()[1] for line in status if line.startswith("Cap")} == {"0" * 16}
+        expected = {
+            "open('private').read()": MISSING,
+            "open('data/pki/ca.key').read()": MISSING,
+            "socket.socket(socket.AF_UNIX).connect('data/run/cri.sock')": MISSING,
+            "sorted(os.listdir('data'))": "['kubeconfig', 'metrics', 'metrics.yaml', 'run']",
+            "open('data/kubeconfig').read()": "'own'",
+            "open('rules/a.yml').read()": "'marker'",
+            "os.chmod('rules/a.yml', 0o666)": READ_ONLY,
+            "open('data/metrics.yaml', 'a')": READ_ONLY,
+            "open('unnamed', 'w')": READ_ONLY,
+            "[bool(os.statvfs(path).f_flag & os.ST_RDONLY) for path in ('/proc', sys.prefix)]": "[True, True]",
+            "Path('data/metrics/a').mkdir() or Path('data/metrics/a/b').write_text('x')": "1",
+            "os.rename('data/metrics/a/b', 'data/metrics/b')": "None",
+            "tempfile.TemporaryFile().write(b'x')": "1",
+            f"os.path.exists('/proc/{os.getpid()}/root')": "False",
+        }
+        if sandbox.landlock_abi() >= sandbox.LANDLOCK_SCOPES_ABI:
+            expected[f"os.kill({os.getpid()}, 0)"] = "Operation not permitted"
+        assert {expression: ask(expression) for expression in expected} == expected
+
+
+@needs_root
+@pytest.mark.skipif(sys.platform != "linux" or sandbox.landlock_abi() < 2, reason="the kernel has no Landlock")
+def test_one_system_does_not_see_another_through_proc(layout):
+    with confined("metrics", layout) as metrics, confined("registry", layout) as registry:
+        assert registry(f"os.listdir('/proc/{metrics.pid}/root')") in (MISSING, "Permission denied")
+
+
+@needs_root
+def test_replaced_new_and_deleted_files_are_followed_without_a_restart(layout, tmp_path):
+    file, follower = put(layout.root / "metrics.yaml", "{}"), Follower(BY_NAME["metrics"], layout, SystemClock())
+    mounts = Path("/proc/self/mountinfo").read_text().count(str(tmp_path))
+    with confined("metrics", layout) as ask:
+        follower.update(ask.pid, [])
+        put(file, "rule_files: ['*.rules', ../linked]")
+        rules = put(layout.root / "a.rules")
+        (tmp_path / "linked").symlink_to(put(tmp_path / "elsewhere/target"))
+        put(BY_NAME["metrics"].kubeconfig(layout), "renewed")
+        follower.update(ask.pid, [])
+        names = ("data/a.rules", "linked", "data/kubeconfig", "data/pki/ca.key")
+        assert [ask(f"open('{name}').read()") for name in names] == ["'marker'", "'marker'", "'renewed'", MISSING]
+        put(file, "broken: [")
+        follower.update(ask.pid, [])
+        assert [ask("open('data/metrics.yaml').read()"), ask("open('linked').read()")] == ["'broken: ['", "'marker'"]
+        rules.unlink()
+        follower.update(ask.pid, [])
+        assert ask("open('data/a.rules')") == MISSING
+        assert ask("open('unnamed', 'w')") == READ_ONLY
+    assert Path("/proc/self/mountinfo").read_text().count(str(tmp_path)) == mounts
+
+
+@needs_root
+def test_a_capability_that_the_configuration_needs_is_kept_with_a_warning(layout, tmp_path, capfd):
+    os.chown(put(tmp_path / "logs/app.log"), 1234, 1234)
+    put(layout.root / "telemetry.yaml", "receivers: {filelog: {include: [logs/*.log]}}")
+    with confined("telemetry", layout) as ask:
+        assert (ask("open('logs/app.log').read()"), ask("open('logs/app.log', 'a')")) == ("'marker'", READ_ONLY)
+    assert "warning: telemetry keeps CAP_DAC_OVERRIDE" in capfd.readouterr().err
+
+
+@needs_root
+def test_where_namespaces_are_refused_the_system_runs_with_a_warning(layout, monkeypatch, capfd):
+    def refuse(*_arguments):
+        raise PermissionError(1, "unshare: Operation not permitted")
+
+    monkeypatch.setattr(sandbox, "_call", refuse)
+    process.confine(BY_NAME["registry"], layout)
+    assert "warning: registry is not confined: that needs Linux 5.12" in capfd.readouterr().err
+    assert not sandbox.update_namespace(os.getpid(), [], [])
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "readable", "writable"),
+    [
+        ("metrics", "global: {query_log_file: ../q.log}", [], ["q.log"]),
+        ("metrics", "a: [{metrics_path: /, labels: {file: ../x}, tls_config: {ca_file: ../z}}]", ["z"], []),
+        ("metrics", "scrape_config_files: [../included]", ["included", "z"], []),
+        ("metrics", "scrape_config_files: [metrics/included]\nrule_files: [metrics/link]", [], []),
+        ("telemetry", "exporters: {file/a.b: {path: out/t.json}}", [], ["out/t.json"]),
+        ("telemetry", "exporters: {file: {path: out/t.json, rotation: {}}}", [], ["out"]),
+        ("telemetry", "extensions: {file_storage: {directory: '${env:PLACE}/q'}, health_check: {path: /}}", [], ["q"]),
+        ("telemetry", "exporters: ${file:included}", ["included", "z"], []),
+        ("telemetry", "processors: {python: {path: [.]}}", ["included", "x", "z"], []),
+        ("mesh", "patch: ['x:Stamp']", ["x"], []),
+        ("inference", "{model_repository: x, image_policy: z}", ["x", "z"], []),
+        ("registry", "serve_node_images: true", ["data/runtime/content", "data/runtime/images"], []),
+        ("registry", "{serve_node_images: false, htpasswd: x}", ["x"], []),
+    ],
+)
+def test_the_paths_that_a_configuration_names(layout, tmp_path, monkeypatch, name, text, readable, writable):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PLACE", str(tmp_path))
+    system = BY_NAME[name]
+    for path in ("x", "z"):
+        put(tmp_path / path)
+    put(tmp_path / "included", "password_file: z")
+    put(layout.root / "metrics/included", f"password_file: {tmp_path}/x")
+    (layout.root / "metrics/link").symlink_to(tmp_path / "x")
+    for directory in ("content", "images"):
+        (layout.runtime / directory).mkdir()
+    always = profile_of(system, layout).grants
+    put(layout.root / (system.confinement.configuration or f"{name}.yaml"), text)
+    added = {(str(g.path.relative_to(tmp_path)), g.is_writable) for g in profile_of(system, layout).grants - always}
+    assert added == {(path, False) for path in readable} | {(path, True) for path in writable}
+
+
+@pytest.mark.parametrize(
+    ("name", "file", "text", "reason"),
+    [
+        ("telemetry", "telemetry.yaml", "receivers: {hostmetrics: {scrapers: {cpu: }}}", "measures the host"),
+        ("telemetry", "telemetry.yaml", "receivers: {statsd: {transport: unixgram}}", "uses a Unix socket"),
+        ("inference", "inference.yaml", "sources: [{model: m, command: [ffmpeg]}]", "runs a program"),
+        ("registry", "confinement.yaml", "registry: {enabled: false}", "says so"),
+    ],
+)
+def test_what_cannot_work_in_confinement_says_why(layout, name, file, text, reason):
+    put(layout.root / file, text)
+    assert profile_of(BY_NAME[name], layout).obstacle.endswith(reason)
+
+
+@pytest.mark.parametrize(("endpoint", "is_kept"), [("0.0.0.0:514", True), (":4317", False), ("a.example:443", False)])
+def test_only_a_low_local_port_keeps_the_right_to_bind_it(layout, endpoint, is_kept):
+    put(layout.root / "telemetry.yaml", f"a: {{endpoint: '{endpoint}'}}")
+    assert ("CAP_NET_BIND_SERVICE" in profile_of(BY_NAME["telemetry"], layout).capabilities) == is_kept
+
+
+@pytest.mark.parametrize("text", ["metric: {}", "metrics: {reads: [/x]}", "node: {enabled: false}"])
+def test_a_mistake_in_the_overrides_is_refused(layout, text):
+    put(layout.root / "confinement.yaml", text)
+    with pytest.raises(ConfigError, match=r"confinement\.yaml"):
+        profile_of(BY_NAME["metrics"], layout)
