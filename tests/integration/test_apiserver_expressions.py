@@ -12,7 +12,7 @@ from sextant.apimachinery.field import Path
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.crd.rulechecks import check_definition
 from sextant.apiserver.crd.serving import CompiledVersion
-from sextant.apiserver.objects.cel_timeslices import paced
+from sextant.apiserver.objects.cel_timeslices import run_in_slices
 from sextant.client.resources import CONFIGMAPS, CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
 from sextant.wire.http.messages import Response
 from tests.support.apiservers import CLOCK, bare_cluster, eventually, https_server
@@ -156,16 +156,16 @@ async def test_a_failing_conversion_webhook_costs_only_its_kind_and_only_while_i
 async def test_costly_work_lets_others_run_and_ends_with_its_caller():
     program = compile_expression("lists.range(100).all(a, lists.range(100).all(b, a + b >= 0))", {})
     budget = Budget()
-    task = asyncio.ensure_future(paced(lambda: program.evaluate({}, budget)))
+    task = asyncio.ensure_future(run_in_slices(lambda: program.evaluate({}, budget)))
     await CLOCK.sleep(0)
     assert 0 < Budget().left - budget.left < 20_000
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
     assert not [one for one in threading.enumerate() if one.name.startswith("cel")]
-    assert await paced(lambda: program.evaluate({})) is True
+    assert await run_in_slices(lambda: program.evaluate({})) is True
     with pytest.raises(CostLimitError):
-        await paced(lambda: program.evaluate({}, Budget(20_000)))
+        await run_in_slices(lambda: program.evaluate({}, Budget(20_000)))
 
 
 async def enforce(client, source, rule, **constraints):

@@ -14,7 +14,7 @@ from sextant.apiserver.audit.log import AuditConfig, AuditLog
 from sextant.apiserver.authn import jws
 from sextant.apiserver.configfiles import read_section
 from sextant.apiserver.factory import CompleteApiServer
-from sextant.apiserver.flowcontrol.seats import RejectedError, Seats
+from sextant.apiserver.flowcontrol.seats import RejectedError, SeatAllocator
 from sextant.apiserver.persistence.ciphers import EncryptionConfig
 from sextant.apiserver.pki.certificates import new_key
 from sextant.apiserver.pki.cluster import ClusterPKI
@@ -195,7 +195,7 @@ async def test_tokens_of_an_openid_issuer(tmp_path, by_file):
 
 async def test_a_flood_waits_behind_itself():
     clock, served = VirtualClock(), []
-    seats, queuing = Seats(1, clock), {"queues": 64, "handSize": 1, "queueLengthLimit": 3}
+    seats, queuing = SeatAllocator(1, clock), {"queues": 64, "handSize": 1, "queueLengthLimit": 3}
     seats.configure({"a": {"limited": {"nominalConcurrencyShares": 1, "limitResponse": {"queuing": queuing}}}})
     level = seats.levels["a"]
 
@@ -218,7 +218,7 @@ async def test_a_flood_waits_behind_itself():
 
 
 async def test_a_level_borrows_only_what_others_lend():
-    seats = Seats(8, CLOCK)
+    seats = SeatAllocator(8, CLOCK)
     seats.configure({name: {"limited": {"nominalConcurrencyShares": 1, "lendablePercent": 50}} for name in "ab"})
     for name, count in (("a", 6), ("b", 4)):
         for _ in range(count):

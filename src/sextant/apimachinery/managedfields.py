@@ -47,7 +47,7 @@ _STRIPPED = fieldset.from_paths(
 )
 
 
-class Writer(NamedTuple):
+class ManagerKey(NamedTuple):
     """Identifies a field manager entry. An applier is the same in every API version; its entry has the last one."""
 
     manager: str
@@ -56,7 +56,7 @@ class Writer(NamedTuple):
     subresource: str
 
 
-class Owned(NamedTuple):
+class VersionedSet(NamedTuple):
     """The fields that a manager owns, with their API version and the time of the last change."""
 
     fields: FieldSet
@@ -64,11 +64,11 @@ class Owned(NamedTuple):
     time: str | None
 
 
-Managers = dict[Writer, Owned]
+Managers = dict[ManagerKey, VersionedSet]
 
 
-def _writer(manager: str, operation: str, api_version: str, subresource: str) -> Writer:
-    return Writer(manager or "unknown", operation, "" if operation == APPLY else api_version, subresource)
+def _writer(manager: str, operation: str, api_version: str, subresource: str) -> ManagerKey:
+    return ManagerKey(manager or "unknown", operation, "" if operation == APPLY else api_version, subresource)
 
 
 def decode_managers(entries: Any) -> Managers:
@@ -83,11 +83,11 @@ def decode_managers(entries: Any) -> Managers:
         if entry.get("fieldsType") != "FieldsV1":
             raise FieldSetError(f"missing fieldsType in managed fields entry {position}")
         writer = _writer(entry.get("manager") or "", entry["operation"], version, entry.get("subresource") or "")
-        managers[writer] = Owned(fieldset.check(entry.get("fieldsV1") or {}), version, entry.get("time"))
+        managers[writer] = VersionedSet(fieldset.check(entry.get("fieldsV1") or {}), version, entry.get("time"))
     return managers
 
 
-def encode_managers(managers: Mapping[Writer, Owned]) -> list[JSONObject]:
+def encode_managers(managers: Mapping[ManagerKey, VersionedSet]) -> list[JSONObject]:
     """Write ``managedFields`` in upstream's order: operation, time, manager, version, subresource."""
     rows = sorted(
         managers.items(), key=lambda item: (item[0][1], item[1].time or "", item[0][0], item[1][1], item[0][3])
@@ -95,7 +95,7 @@ def encode_managers(managers: Mapping[Writer, Owned]) -> list[JSONObject]:
     return [_entry(writer, owned) for writer, owned in rows]
 
 
-def _entry(writer: Writer, owned: Owned) -> JSONObject:
+def _entry(writer: ManagerKey, owned: VersionedSet) -> JSONObject:
     entry: JSONObject = {
         "manager": writer.manager,
         "operation": writer.operation,
@@ -121,7 +121,7 @@ def _body(obj: JSONObject) -> JSONObject:
     return {**obj, "metadata": {key: value for key, value in metadata.items() if key != "managedFields"}}
 
 
-def _set_entries(obj: JSONObject, managers: Mapping[Writer, Owned]) -> None:
+def _set_entries(obj: JSONObject, managers: Mapping[ManagerKey, VersionedSet]) -> None:
     metadata = obj.setdefault("metadata", {})
     entries = encode_managers(managers)
     if entries:
@@ -178,7 +178,7 @@ def _updated(
     new: JSONObject,
     old: JSONObject,
     managers: Managers,
-    writer: Writer,
+    writer: ManagerKey,
     api_version: str,
     schema: Schema | None,
     now: str,
@@ -192,7 +192,7 @@ def _updated(
     if own:
         before = managers.get(writer)
         fields = fieldset.union(before.fields, own) if before is not None else own
-        managers[writer] = Owned(fields, api_version, now)
+        managers[writer] = VersionedSet(fields, api_version, now)
     return managers
 
 
@@ -212,19 +212,19 @@ def _capped(managers: Managers) -> Managers:
         (writer for writer in managers if writer.operation == UPDATE), key=lambda w: (managers[w].time or "", w)
     )
     count = len(updaters)
-    first: dict[str, Writer] = {}
+    first: dict[str, ManagerKey] = {}
     for writer in updaters:
         if count <= MAXIMUM_UPDATE_MANAGERS:
             break
         owned = managers[writer]
-        bucket = Writer(ANCIENT, UPDATE, owned.api_version, "")
+        bucket = ManagerKey(ANCIENT, UPDATE, owned.api_version, "")
         if owned.api_version not in first:
             first[owned.api_version] = writer
             continue
         if bucket not in managers:
             managers[bucket] = managers.pop(first[owned.api_version])
         merged = fieldset.union(owned.fields, managers[bucket].fields)
-        managers[bucket] = Owned(merged, owned.api_version, owned.time)
+        managers[bucket] = VersionedSet(merged, owned.api_version, owned.time)
         del managers[writer]
         count -= 1
     return managers
@@ -233,7 +233,7 @@ def _capped(managers: Managers) -> Managers:
 class ApplyConflict(Exception):  # noqa: N818 - it carries a finding, which becomes a StatusError
     """A server-side apply conflict: the applied fields are owned by other managers with different values."""
 
-    def __init__(self, conflicts: dict[Writer, FieldSet]) -> None:
+    def __init__(self, conflicts: dict[ManagerKey, FieldSet]) -> None:
         super().__init__("apply conflict")
         self.conflicts = conflicts
 
@@ -268,12 +268,12 @@ def apply(
                 return request.run(current, applied, force=True)
             raise _conflict_status(left or conflict.conflicts) from None
     except TypedError as error:
-        raise misfit(applied, error) from None
+        raise schema_mismatch_error(applied, error) from None
     except FieldSetError as error:
         raise status.failure(500, "", f"failed to decode managed fields: {error}") from None
 
 
-def misfit(applied: JSONObject, error: TypedError) -> status.StatusError:
+def schema_mismatch_error(applied: JSONObject, error: TypedError) -> status.StatusError:
     """Return the error for an applied document that does not match its schema."""
     kind = f"{applied.get('apiVersion', '')}, Kind={applied.get('kind', '')}"
     text = f"failed to create typed patch object ({meta.namespace(applied)}/{meta.name(applied)}; {kind}): {error}"
@@ -314,7 +314,7 @@ class _Apply(NamedTuple):
         ignored = [tuple(f"f:{name}" for name in path) for path in self.reset_fields]
         named = fieldset.without_trees(own, *ignored)
         own = fieldset.difference(named, _STRIPPED)
-        managers[writer] = Owned(own, self.api_version, last.time if last is not None else None)
+        managers[writer] = VersionedSet(own, self.api_version, last.time if last is not None else None)
         merged = self._pruned(
             typed.merge(live, applied, self.schema), managers, last.fields if last is not None else {}, named
         )
@@ -323,7 +323,7 @@ class _Apply(NamedTuple):
         self._sync_last_applied(result, applied)
         if own:
             same = last is not None and last.time is not None and last.fields == own and typed.equal(live, merged)
-            managers[writer] = Owned(own, self.api_version, last.time if same and last is not None else self.now)
+            managers[writer] = VersionedSet(own, self.api_version, last.time if same and last is not None else self.now)
         _set_entries(result, managers)
         return result
 
@@ -364,7 +364,7 @@ class _Apply(NamedTuple):
         self,
         change: typed.Comparison,
         managers: Managers,
-        writer: Writer,
+        writer: ManagerKey,
         ignored: list[tuple[str, ...]],
         *,
         force: bool,
@@ -391,8 +391,8 @@ class _Apply(NamedTuple):
 
 
 def _unresolved(
-    conflicts: dict[Writer, FieldSet], live: JSONObject, api_version: str, schema: Schema | None
-) -> dict[Writer, FieldSet] | None:
+    conflicts: dict[ManagerKey, FieldSet], live: JSONObject, api_version: str, schema: Schema | None
+) -> dict[ManagerKey, FieldSet] | None:
     """Return the conflicts that are not merely with kubectl's own client-side apply; ``None`` if there was none."""
     try:
         document = orjson.loads(meta.annotations(live).get(LAST_APPLIED) or "null")
@@ -408,7 +408,7 @@ def _unresolved(
     return {writer: found for writer, found in left.items() if found}
 
 
-def _conflict_status(conflicts: dict[Writer, FieldSet]) -> status.StatusError:
+def _conflict_status(conflicts: dict[ManagerKey, FieldSet]) -> status.StatusError:
     rows = [(_manager_text(writer), found) for writer, found in conflicts.items()]
     listed = [
         (name, [fieldset.path_text(path) for path in fieldset.iterate(fieldset.ordered(found))])
@@ -427,7 +427,7 @@ def _conflict_status(conflicts: dict[Writer, FieldSet]) -> status.StatusError:
     return status.apply_conflict(causes, f"Apply failed with {len(causes)} conflicts: {text}")
 
 
-def _manager_text(writer: Writer) -> str:
+def _manager_text(writer: ManagerKey) -> str:
     text = quote(writer.manager)
     if writer.subresource:
         text += f" with subresource {quote(writer.subresource)}"

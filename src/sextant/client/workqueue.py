@@ -23,7 +23,7 @@ NORMAL_PRIORITY = 0
 LOW_PRIORITY = -100
 
 
-class QueuePolicy(Generic[K]):
+class QueueState(Generic[K]):
     """The synchronous core of the work queue: the queued and the in-progress keys."""
 
     def __init__(self) -> None:
@@ -123,7 +123,7 @@ class RateLimiter(Generic[K]):
         return max(0.0, -self._tokens / self.per_second)
 
 
-class DelayPolicy(Generic[K]):
+class DelayedKeys(Generic[K]):
     """The delayed keys of a work queue. If a key is added several times, its earliest deadline wins."""
 
     def __init__(self) -> None:
@@ -169,8 +169,8 @@ class WorkQueue(Generic[K]):
     ) -> None:
         self._clock = clock or SystemClock()
         self._metrics = QueueMetrics(name, self._clock)
-        self._policy: QueuePolicy[K] = QueuePolicy()
-        self._delayed: DelayPolicy[K] = DelayPolicy()
+        self._policy: QueueState[K] = QueueState()
+        self._delayed: DelayedKeys[K] = DelayedKeys()
         self._limiter: RateLimiter[K] = rate_limiter or RateLimiter()
         self._takers: list[asyncio.Future[None]] = []
         self._earlier = asyncio.Event()

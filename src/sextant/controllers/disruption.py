@@ -28,11 +28,11 @@ _UNMANAGED = (
 )
 
 
-class UncountableError(SextantError):
+class UnknownScaleError(SextantError):
     """The expected number of pods cannot be determined."""
 
 
-class Scales:
+class ScaleFinder:
     """Looks up the desired replica counts of pods' controllers."""
 
     def __init__(self, context: ControllerContext) -> None:
@@ -77,7 +77,7 @@ class Scales:
             resource = await self._discovery.resource_of(reference)
             scale = await self._client.get(resource.type, reference["name"], namespace, subresource="scale")
         except (StatusError, UnknownResourceError) as exc:
-            raise UncountableError(f"{name} has no scale to read: {exc}") from exc
+            raise UnknownScaleError(f"{name} has no scale to read: {exc}") from exc
         scale.setdefault("spec", {}).setdefault("replicas", 0)
         return scale
 
@@ -95,7 +95,7 @@ class DisruptionController:
         self._client, self._clock, self._recorder = context.client, context.clock, context.recorder
         budgets, pods = context.informers.informer(PODDISRUPTIONBUDGETS), context.informers.informer(PODS)
         self._budgets, self._pods = budgets.store, pods.lister
-        self._scales = Scales(context)
+        self._scales = ScaleFinder(context)
         self.runner = Runner("disruption", self.sync, context.clock)
         self.runner.watch(budgets)
         self.runner.watch(pods, SelectorIndex(self._budgets).keys_selecting)
@@ -112,7 +112,7 @@ class DisruptionController:
         self.runner.pace(key, len(pods))
         try:
             expected, wanted = await self._demand(budget, pods)
-        except UncountableError as exc:
+        except UnknownScaleError as exc:
             text = f"Failed to calculate the number of expected pods: {exc}"
             self._recorder.warning(budget, "CalculateExpectedPodCountFailed", text)
             await self._write(budget, failed(budget, str(exc), self._clock.now()))

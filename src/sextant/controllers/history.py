@@ -12,7 +12,13 @@ from sextant.client.resources import CONTROLLERREVISIONS, ResourceType
 from sextant.client.response_status import is_already_exists, is_not_found
 from sextant.client.rest import RestClient
 from sextant.controllers.deployment.revisions import template_hash
-from sextant.controllers.ownership import CONTROLLER_INDEX, Claimer, by_controller, candidates, controller_reference
+from sextant.controllers.ownership import (
+    CONTROLLER_INDEX,
+    ControllerRefManager,
+    by_controller,
+    candidates,
+    controller_reference,
+)
 from sextant.controllers.selectors import selector_of
 from sextant.foundation.jsonio import JSONObject
 
@@ -59,7 +65,7 @@ def to_clean_up(revisions: Revisions, used: set[str], limit: int) -> Revisions:
     return idle[: max(0, len(idle) - limit)]
 
 
-class History:
+class ControllerHistory:
     """Manages the ControllerRevisions of the owners of one kind."""
 
     def __init__(self, client: RestClient, owners: ResourceType, store: Indexer, hash_label: str = HASH_LABEL) -> None:
@@ -67,7 +73,7 @@ class History:
         self._client = client
         self._owners = owners
         self._store = store
-        self._claimer = Claimer(client, owners, CONTROLLERREVISIONS)
+        self._claimer = ControllerRefManager(client, owners, CONTROLLERREVISIONS)
         store.add_index(CONTROLLER_INDEX, by_controller)
 
     def of(self, owner: JSONObject) -> Revisions:

@@ -8,7 +8,7 @@ Part = TypeVar("Part", bound=Hashable)
 Name = TypeVar("Name", bound=Hashable)
 
 
-class Tally(Generic[Part, Name]):
+class IncrementalSum(Generic[Part, Name]):
     """An incremental sum.
 
     ``total`` adds up the last value ``put`` for each part and omits zeros. ``stale`` holds the parts to recount.

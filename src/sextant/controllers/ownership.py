@@ -57,7 +57,7 @@ class OwnerGoneError(SextantError):
 
 
 @dataclass(slots=True)
-class Claims:
+class AdoptionPlan:
     """Candidates by action: ``owned`` are kept, ``adopt`` get a controller reference, ``release`` lose it."""
 
     owned: Objects = field(default_factory=list)
@@ -65,9 +65,9 @@ class Claims:
     release: Objects = field(default_factory=list)
 
 
-def plan_claims(owner: JSONObject, selector: Selector, found: Iterable[JSONObject]) -> Claims:
+def plan_claims(owner: JSONObject, selector: Selector, found: Iterable[JSONObject]) -> AdoptionPlan:
     """Classify candidates as owned, to adopt or to release. A terminating owner neither adopts nor releases."""
-    claims = Claims()
+    claims = AdoptionPlan()
     metadata = owner["metadata"]
     is_deleting = bool(metadata.get("deletionTimestamp"))
     for obj in found:
@@ -85,7 +85,7 @@ def plan_claims(owner: JSONObject, selector: Selector, found: Iterable[JSONObjec
     return claims
 
 
-class Claimer:
+class ControllerRefManager:
     """Adopts and releases objects of one kind for owners of another, like upstream's ControllerRefManager."""
 
     def __init__(self, client: RestClient, owners: ResourceType, owned: ResourceType) -> None:

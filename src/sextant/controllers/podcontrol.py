@@ -17,7 +17,13 @@ from sextant.client.rest import DeleteOptions
 from sextant.controllers import pods
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.expectations import Expectations
-from sextant.controllers.ownership import CONTROLLER_INDEX, Claimer, by_controller, candidates, controller_reference
+from sextant.controllers.ownership import (
+    CONTROLLER_INDEX,
+    ControllerRefManager,
+    by_controller,
+    candidates,
+    controller_reference,
+)
 from sextant.controllers.selectors import SelectorIndex, selector_of
 from sextant.controllers.slow_start import slow_start
 from sextant.foundation.jsonio import JSONObject
@@ -25,7 +31,7 @@ from sextant.foundation.jsonio import JSONObject
 T = TypeVar("T")
 
 
-class Owned(NamedTuple):
+class OwnedPods(NamedTuple):
     """An owner's pods. If ``is_current`` is false, the cache lacks some of its writes and must not be acted on."""
 
     pods: list[JSONObject]
@@ -43,7 +49,7 @@ class PodControl:
         # Owners by the UIDs of the pods that they are deleting: a pod may lose its reference before it goes.
         self._deleters: dict[str, JSONObject] = {}
         self._runner = runner
-        self._claimer = Claimer(context.client, kind, PODS)
+        self._claimer = ControllerRefManager(context.client, kind, PODS)
         owners, pod_informer = context.informers.informer(kind), context.informers.informer(PODS)
         self._pods = pod_informer.store
         self._pods.add_index(CONTROLLER_INDEX, by_controller)
@@ -55,7 +61,7 @@ class PodControl:
         runner.watch(pod_informer, controller_key(kind.kind))
         runner.watch(pod_informer, self._adopters, when=_may_be_adopted)
 
-    async def claim(self, owner: JSONObject, counts: Callable[[JSONObject], bool] = lambda _pod: True) -> Owned:
+    async def claim(self, owner: JSONObject, counts: Callable[[JSONObject], bool] = lambda _pod: True) -> OwnedPods:
         """Adopt and release by the owner's selector, among the pods that ``counts`` accepts."""
         return await self.claim_among(owner, filter(counts, self.candidates(owner)))
 
@@ -63,10 +69,10 @@ class PodControl:
         """Return the pods that the owner has or may adopt."""
         return candidates(self._pods, owner, selector_of(owner))
 
-    async def claim_among(self, owner: JSONObject, found: Iterable[JSONObject]) -> Owned:
+    async def claim_among(self, owner: JSONObject, found: Iterable[JSONObject]) -> OwnedPods:
         """Adopt and release among ``found``, which must have been read from the cache since the last ``await``."""
         is_current = self._expectations.satisfied(_uid(owner))
-        return Owned(await self._claimer.claim(owner, selector_of(owner), found), is_current)
+        return OwnedPods(await self._claimer.claim(owner, selector_of(owner), found), is_current)
 
     async def create(self, owner: JSONObject, places: Sequence[T], make: Callable[[T], JSONObject]) -> None:
         """Create ``make(place)`` for each place in slow-start batches. The first failure stops this and is raised."""

@@ -15,13 +15,13 @@ from sextant.client.controller.runner import Result, Runner
 from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS, RESOURCEQUOTAS, SERVICES
 from sextant.controllers.context import ControllerContext
-from sextant.controllers.incremental_sums import Tally
+from sextant.controllers.incremental_sums import IncrementalSum
 from sextant.controllers.pods import is_finished
 from sextant.foundation.jsonio import JSONObject
 
 Kind = tuple[str, str]
 # Per kind and key of an object: billionths, by a resource's name and the format that they are written in.
-_Usage = Tally[tuple[Kind, str], tuple[str, str]]
+_Usage = IncrementalSum[tuple[Kind, str], tuple[str, str]]
 
 # How often kinds are counted whose changes are not watched.
 RECOUNT_SECONDS = 30.0
@@ -45,7 +45,7 @@ class ResourceQuotaController:
         self._usage: dict[str, _Usage] = {}
         self.runner = Runner("resourcequota", self.sync, context.clock)
         for kind, informer in watched.items():
-            self.runner.watch(informer, partial(self._mark_stale, kind), when=is_other_usage)
+            self.runner.watch(informer, partial(self._mark_stale, kind), when=affects_usage)
         # Whatever anybody writes into a status is put right at once.
         self.runner.watch(quotas)
 
@@ -90,7 +90,7 @@ class ResourceQuotaController:
                 for kind, store in self._stores.items()
                 for obj in store.by_index("namespace", namespace)
             ]
-            usage = self._usage[key_of(quota)] = Tally(basis, parts)
+            usage = self._usage[key_of(quota)] = IncrementalSum(basis, parts)
         for kind, key in list(usage.stale):
             usage.put((kind, key), _charges(quota["spec"], kind, self._stores[kind].get(key)))
         return usage
@@ -115,7 +115,7 @@ def _charges(spec: JSONObject, kind: Kind, obj: JSONObject | None) -> dict[tuple
     return {(name, amount.format): amount.nanos for name, amount in usage_of(*kind, obj).items() if name in hard}
 
 
-def is_other_usage(old: JSONObject | None, new: JSONObject | None) -> bool:
+def affects_usage(old: JSONObject | None, new: JSONObject | None) -> bool:
     """Whether an update can change quota usage. Most pod status updates cannot."""
     if old is None or new is None:
         return True

@@ -1,6 +1,6 @@
 """Delegated authentication and authorization, through TokenReview and SubjectAccessReview."""
 
-from sextant.apiserver.authn.tokens import TokenAnswer
+from sextant.apiserver.authn.tokens import TokenResult
 from sextant.apiserver.authz.rbac import MASTERS
 from sextant.apiserver.authz.reviews import user_document
 from sextant.apiserver.request.authorization import Attributes, Decision
@@ -15,14 +15,14 @@ class DelegatedReviews:
     def __init__(self, client: RestClient) -> None:
         self._reviews = Reviews(client)
 
-    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenAnswer | None:
+    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenResult | None:
         answer = await self._reviews.token({"token": token, "audiences": list(audiences)})
         if answer.get("authenticated") is not True:
             return None
         user = answer["user"]
         extra = {key: tuple(values) for key, values in (user.get("extra") or {}).items()}
         info = UserInfo(user["username"], user.get("uid", ""), tuple(user.get("groups") or ()), extra)
-        return TokenAnswer(info, tuple(answer.get("audiences") or ()))
+        return TokenResult(info, tuple(answer.get("audiences") or ()))
 
     async def authorize(self, attributes: Attributes) -> Decision:
         if MASTERS in attributes.user.groups:

@@ -11,7 +11,13 @@ from sextant.apimachinery.status import StatusError
 from sextant.apiserver.authn import jws
 from sextant.apiserver.authn.chain import RequestAuthenticator, TokenChain
 from sextant.apiserver.authn.impersonation import Impersonation
-from sextant.apiserver.authn.serviceaccount import ISSUER, Reference, ServiceAccountTokens, TokenIssuer, TokenOrder
+from sextant.apiserver.authn.serviceaccount import (
+    ISSUER,
+    BoundObjectReference,
+    ServiceAccountTokens,
+    TokenIssuer,
+    TokenSpec,
+)
 from sextant.apiserver.authn.tokens import BootstrapTokens, StaticTokens
 from sextant.apiserver.request.authorization import Attributes, Decision
 from sextant.apiserver.request.context import RequestContext
@@ -46,12 +52,12 @@ def request(headers: dict[str, str] | None = None, identity: TLSIdentity | None 
     return Request("GET", "/", "", Headers(headers or {}), Peer("test", identity=identity), no_body())
 
 
-def order(**changes: Any) -> TokenOrder:
-    return TokenOrder(
+def order(**changes: Any) -> TokenSpec:
+    return TokenSpec(
         **(
             {
                 "namespace": "ci",
-                "account": Reference("builder", "sa-1"),
+                "account": BoundObjectReference("builder", "sa-1"),
                 "audiences": (ISSUER,),
                 "lifetime_seconds": 600,
             }
@@ -79,7 +85,9 @@ async def refuses(awaitable: Any) -> None:
 async def test_a_service_account_token_is_its_user(clock: VirtualClock):
     pod = {"metadata": {"name": "p", "namespace": "ci", "uid": "pod-1"}}
     tokens = authenticator(Objects(serviceaccounts=[ACCOUNT], pods=[pod]), clock)
-    token = TokenIssuer(KEY, clock).issue(order(pod=Reference("p", "pod-1"), node=Reference("n", "node-1")))
+    token = TokenIssuer(KEY, clock).issue(
+        order(pod=BoundObjectReference("p", "pod-1"), node=BoundObjectReference("n", "node-1"))
+    )
     answer = await tokens.authenticate_token(token, ())
     assert answer is not None
     assert answer.user.name == "system:serviceaccount:ci:builder"
@@ -94,12 +102,12 @@ async def test_a_service_account_token_is_its_user(clock: VirtualClock):
 @pytest.mark.parametrize(
     "changes",
     [
-        {"account": Reference("builder", "other-uid")},
-        {"account": Reference("nobody", "sa-1")},
+        {"account": BoundObjectReference("builder", "other-uid")},
+        {"account": BoundObjectReference("nobody", "sa-1")},
         {"audiences": ("vault",)},
-        {"pod": Reference("gone", "x")},
-        {"secret": Reference("gone", "x")},
-        {"node": Reference("gone", "x")},
+        {"pod": BoundObjectReference("gone", "x")},
+        {"secret": BoundObjectReference("gone", "x")},
+        {"node": BoundObjectReference("gone", "x")},
         {"lifetime_seconds": 0},
     ],
 )
@@ -121,7 +129,7 @@ async def test_a_token_expires_even_when_it_was_seen_before(clock: VirtualClock)
 async def test_a_pod_that_is_being_deleted_keeps_its_token_for_a_minute(clock: VirtualClock):
     pod = {"metadata": {"name": "p", "namespace": "ci", "uid": "u", "deletionTimestamp": rfc3339(clock.now())}}
     tokens = authenticator(Objects(serviceaccounts=[ACCOUNT], pods=[pod]), clock)
-    token = TokenIssuer(KEY, clock).issue(order(pod=Reference("p", "u")))
+    token = TokenIssuer(KEY, clock).issue(order(pod=BoundObjectReference("p", "u")))
     assert await tokens.authenticate_token(token, ()) is not None
     await clock.advance(61)
     await refuses(tokens.authenticate_token(token, ()))

@@ -1,6 +1,6 @@
 """One request does not keep the others waiting."""
 
-from sextant.apiserver.handlers.cooperative import TURN_SECONDS, Turns
+from sextant.apiserver.handlers.cooperative import TURN_SECONDS, TimeSlice
 
 
 class SteppingClock:
@@ -22,7 +22,7 @@ class SteppingClock:
 
 async def test_long_work_gives_others_a_turn():
     clock = SteppingClock(TURN_SECONDS / 4)
-    turns = Turns(clock)
+    turns = TimeSlice(clock)
     for _ in range(100):
         await turns.next()
     assert 15 <= clock.sleeps <= 25

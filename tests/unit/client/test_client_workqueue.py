@@ -7,7 +7,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from sextant.client.workqueue import DelayPolicy, QueuePolicy, RateLimiter, ShutDownError, WorkQueue
+from sextant.client.workqueue import DelayedKeys, QueueState, RateLimiter, ShutDownError, WorkQueue
 
 KEYS = st.sampled_from("abcde")
 
@@ -17,7 +17,7 @@ class QueueMachine(RuleBasedStateMachine):
 
     def __init__(self):
         super().__init__()
-        self.queue = QueuePolicy()
+        self.queue = QueueState()
         self.ready = []
         self.again = {}
         self.working = set()
@@ -67,7 +67,7 @@ TestQueueMachine.settings = settings(max_examples=60, deadline=None)
 
 
 def test_of_several_deadlines_the_earliest_counts():
-    delayed = DelayPolicy()
+    delayed = DelayedKeys()
     delayed.add("a", 10)
     delayed.add("a", 5)
     delayed.add("a", 20)

@@ -8,8 +8,8 @@ from sextant.apiserver.request.delegates import Delegate
 from sextant.apiserver.request.replies import json_reply
 from sextant.client.resources import DEPLOYMENTS, HORIZONTALPODAUTOSCALERS, PODS
 from sextant.controllers.autoscaling import controller
-from sextant.controllers.autoscaling.behavior import History
-from sextant.controllers.autoscaling.replicas import MetricError, Reading, Tolerance, Workload
+from sextant.controllers.autoscaling.behavior import ScaleHistory
+from sextant.controllers.autoscaling.replicas import MetricError, Reading, ReplicaCalculator, Tolerance
 from sextant.controllers.autoscaling.usage import read_counters, usage_between
 from sextant.foundation.clock import SystemClock
 from sextant.testing.cluster import Cluster, ClusterOptions
@@ -43,11 +43,11 @@ def running_pod(name, phase="Running"):
 def test_pods_without_a_reading_count_against_a_change(usages, replicas):
     pods = [running_pod(str(number), one if isinstance(one, str) else "Running") for number, one in enumerate(usages)]
     readings = {str(number): Reading(one) for number, one in enumerate(usages) if isinstance(one, int)}
-    assert Workload(3, 3, pods, Tolerance(), 1000).by_utilization(readings, 50, "cpu")[0] == replicas
+    assert ReplicaCalculator(3, 3, pods, Tolerance(), 1000).by_utilization(readings, 50, "cpu")[0] == replicas
 
 
 def test_cpu_used_while_starting_does_not_count_and_requests_are_needed():
-    workload = Workload(1, 1, [running_pod("a")], Tolerance(), 20)
+    workload = ReplicaCalculator(1, 1, [running_pod("a")], Tolerance(), 20)
     with pytest.raises(MetricError, match="pods might be unready"):
         workload.by_utilization({"a": Reading(900, since=5)}, 50, "cpu")
     with pytest.raises(MetricError, match="missing request for memory in container c of Pod a"):
@@ -56,12 +56,12 @@ def test_cpu_used_while_starting_does_not_count_and_requests_are_needed():
 
 def test_with_any_pod_level_request_the_pods_total_counts():
     spec = {"containers": [*SPEC["containers"], {"name": "bare"}], "resources": {"requests": {"memory": "1Gi"}}}
-    workload = Workload(1, 1, [running_pod("a") | {"spec": spec}], Tolerance(), 1000)
+    workload = ReplicaCalculator(1, 1, [running_pod("a") | {"spec": spec}], Tolerance(), 1000)
     assert workload.by_utilization({"a": Reading(900)}, 50, "cpu")[0] == 2
 
 
 def test_windows_and_policies():
-    history, plain = History("", 80, 0), {"maxReplicas": 100}
+    history, plain = ScaleHistory("", 80, 0), {"maxReplicas": 100}
     assert history.stabilized(plain, 80, 10, 299) == (80, "ScaleDownStabilized")
     assert history.stabilized(plain, 80, 5, 301) == (10, "ScaleDownStabilized")
     assert [history.limited(plain, current, 500, 0) for current in (1, 80)] == [

@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 import pytest
 
 from sextant.api.strategies.batch import schedule_problem
-from sextant.controllers.cronjob.planning import SCHEDULED_AT, Due, make_job, what_is_due
+from sextant.controllers.cronjob.planning import SCHEDULED_AT, MissedSchedules, make_job, most_recent_schedule
 from sextant.controllers.cronjob.schedule import parse
 
 at = datetime.fromisoformat
@@ -33,12 +33,12 @@ def test_an_interval_counts_from_the_creation():
     start, step = at(METADATA["creationTimestamp"]), timedelta(minutes=90)
 
     def due(steps, **spec):
-        return what_is_due(
+        return most_recent_schedule(
             {"metadata": METADATA, "spec": spec}, parse("@every 1h30m"), (start + steps * step).timestamp()
         )
 
-    assert due(0.5) == Due(None, 0, start + step)
-    assert due(2.5) == Due(start + 2 * step, 2, start + 3 * step)
+    assert due(0.5) == MissedSchedules(None, 0, start + step)
+    assert due(2.5) == MissedSchedules(start + 2 * step, 2, start + 3 * step)
     assert due(2.5, startingDeadlineSeconds=60).is_too_late
     assert schedule_problem("@every day").startswith("failed to parse duration @every day: ")
 

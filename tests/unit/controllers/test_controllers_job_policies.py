@@ -6,7 +6,7 @@ from sextant.apimachinery.meta import rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client import resources as r
 from sextant.controllers.job import indexes, perindex, planning, success
-from sextant.controllers.job.accounting import Ledger
+from sextant.controllers.job.accounting import PodCounters
 
 NOW = 1_800_000_000.0
 
@@ -25,12 +25,12 @@ def pod(index, phase="Failed", failures=0, ago=0.0, **more):
 
 def test_an_index_is_tried_again_until_its_limit():
     subject = job(backoffLimitPerIndex=1)
-    looked = perindex.look_at(subject, [pod(0), pod(1, failures=1)], set())
+    looked = perindex.index_failures(subject, [pod(0), pod(1, failures=1)], set())
     assert looked.failed == {1}
     assert set(looked.held) == {0}
     assert perindex.counts_for(subject, looked.held[0]) == {perindex.FAILURES: "1"}
     # its replacement has taken the count over
-    assert perindex.look_at(subject, [pod(0), pod(0, "Running", failures=1)], set()).held == {}
+    assert perindex.index_failures(subject, [pod(0), pod(0, "Running", failures=1)], set()).held == {}
 
 
 def test_a_policy_fails_an_index_before_its_limit():
@@ -38,19 +38,19 @@ def test_a_policy_fails_an_index_before_its_limit():
     subject = job(
         backoffLimitPerIndex=5, podFailurePolicy={"rules": [{"action": "FailIndex", "onPodConditions": hopeless}]}
     )
-    assert perindex.look_at(subject, [pod(0), pod(1, conditions=hopeless)], set()).failed == {1}
+    assert perindex.index_failures(subject, [pod(0), pod(1, conditions=hopeless)], set()).failed == {1}
 
 
 def test_a_job_that_shrinks_forgets_the_indexes_beyond_its_end():
     subject = job(completions=2, backoffLimitPerIndex=0) | {"status": {"completedIndexes": "1,2", "failedIndexes": "3"}}
     done = planning.completed_indexes(subject, [])
-    assert (done, perindex.look_at(subject, [], done).failed) == ({1}, set())
-    assert planning.next_status(subject, [], Ledger(succeeded=2), done, NOW)["succeeded"] == 1
+    assert (done, perindex.index_failures(subject, [], done).failed) == ({1}, set())
+    assert planning.next_status(subject, [], PodCounters(succeeded=2), done, NOW)["succeeded"] == 1
 
 
 def test_each_index_waits_by_itself():
     subject = job(backoffLimitPerIndex=5)
-    looked = perindex.look_at(subject, [pod(0, ago=4), pod(1, failures=1, ago=4), pod(2, ago=30)], set())
+    looked = perindex.index_failures(subject, [pod(0, ago=4), pod(1, failures=1, ago=4), pod(2, ago=30)], set())
     assert perindex.ready_again([0, 1, 2, 3], looked, NOW) == ([2, 3], 0.0)
     assert perindex.ready_again([0, 1], looked, NOW) == ([], 6.0)
 
@@ -59,7 +59,7 @@ def test_failures_that_a_policy_ignores_are_counted_apart():
     rules = [{"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]}]
     subject = job(backoffLimitPerIndex=0, podFailurePolicy={"rules": rules})
     evicted = pod(0, conditions=[{"type": "DisruptionTarget", "status": "True"}])
-    looked = perindex.look_at(subject, [evicted], set())
+    looked = perindex.index_failures(subject, [evicted], set())
     assert looked.failed == set()
     assert perindex.counts_for(subject, looked.held[0]) == {perindex.FAILURES: "0", perindex.IGNORED_FAILURES: "1"}
 

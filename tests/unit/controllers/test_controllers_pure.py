@@ -13,7 +13,7 @@ from sextant.controllers.expectations import Expectations
 from sextant.controllers.garbage.decisions import OwnerState, judge
 from sextant.controllers.garbage.graph import Graph
 from sextant.controllers.job import indexes
-from sextant.controllers.job.accounting import FINALIZER, take_stock
+from sextant.controllers.job.accounting import FINALIZER, update_counters
 from sextant.controllers.job.failures import apply_policy, backoff_left
 from sextant.controllers.manager import UnknownControllerError, chosen
 from sextant.controllers.nodes.eviction import FOREVER, eviction_time
@@ -198,20 +198,20 @@ def job(**spec):
 def test_no_pod_is_counted_twice_whenever_the_controller_dies():
     subject = job()
     owned = [pod("a", phase="Succeeded", finalizers=[FINALIZER]), pod("b", phase="Failed", finalizers=[FINALIZER])]
-    noted = take_stock(subject, owned, set())
+    noted = update_counters(subject, owned, set())
     assert (noted.succeeded, noted.total_succeeded, noted.total_failed) == (0, 1, 1)
     subject["status"] = noted.status_fields()
     # Dies before the finalizers go: nothing changes.
-    assert take_stock(subject, owned, set()).status_fields() == subject["status"]
+    assert update_counters(subject, owned, set()).status_fields() == subject["status"]
     owned[0]["metadata"]["finalizers"] = []
-    counted = take_stock(subject, owned, set())
+    counted = update_counters(subject, owned, set())
     assert (counted.succeeded, counted.uncounted_failed) == (1, ["b"])
     subject["status"] = counted.status_fields()
     # The other pod is gone altogether.
-    done = take_stock(subject, owned[:1], set())
+    done = update_counters(subject, owned[:1], set())
     assert (done.succeeded, done.failed, done.is_settled) == (1, 1, True)
     subject["status"] = done.status_fields()
-    assert take_stock(subject, owned[:1], set()).status_fields() == subject["status"]
+    assert update_counters(subject, owned[:1], set()).status_fields() == subject["status"]
 
 
 def failed(name, code, ago):

@@ -4,7 +4,7 @@ import pytest
 
 from sextant.apimachinery.meta import rfc3339
 from sextant.controllers.history import HASH_LABEL
-from sextant.controllers.statefulset.planning import Situation, next_step, ordinal
+from sextant.controllers.statefulset.planning import StatefulSetState, next_step, ordinal
 
 NOW = 1_800_000_000.0
 OLD, NEW = ({"metadata": {"name": name, "labels": {HASH_LABEL: name}}} for name in "on")
@@ -18,7 +18,7 @@ def pod(number, letter):
 
 def situation(letters, **spec):
     stateful_set = {"metadata": {"name": "db"}, "spec": {"replicas": len(letters), **spec}}
-    return Situation(stateful_set, [pod(*one) for one in enumerate(letters)], OLD, NEW, NOW)
+    return StatefulSetState(stateful_set, [pod(*one) for one in enumerate(letters)], OLD, NEW, NOW)
 
 
 def rolling(**settings):

@@ -6,7 +6,7 @@ import pytest
 
 from sextant.apimachinery.meta import labels, rfc3339
 from sextant.client import resources as r
-from sextant.controllers.cronjob.planning import beyond_history, make_job, what_is_due
+from sextant.controllers.cronjob.planning import beyond_history, make_job, most_recent_schedule
 from sextant.controllers.cronjob.schedule import ScheduleError, parse
 from sextant.controllers.daemonset.placement import pin, placement, target_node
 from sextant.controllers.history import HASH_LABEL
@@ -62,12 +62,14 @@ def cron_job(last, **spec):
 
 def test_of_several_missed_times_only_the_latest_is_caught_up_with():
     schedule = parse("*/10 * * * *")
-    due = what_is_due(cron_job(3600), schedule, NOON.timestamp() + 90)
+    due = most_recent_schedule(cron_job(3600), schedule, NOON.timestamp() + 90)
     assert (due.time, due.missed) == (NOON, 6)
     assert due.next.minute == 10
-    assert what_is_due(cron_job(90), schedule, NOON.timestamp() - 1).time is None
-    assert what_is_due(cron_job(3600, startingDeadlineSeconds=60), schedule, NOON.timestamp() + 90).time is None
-    assert what_is_due(cron_job(0), schedule, NOON.timestamp()).missed > 100
+    assert most_recent_schedule(cron_job(90), schedule, NOON.timestamp() - 1).time is None
+    assert (
+        most_recent_schedule(cron_job(3600, startingDeadlineSeconds=60), schedule, NOON.timestamp() + 90).time is None
+    )
+    assert most_recent_schedule(cron_job(0), schedule, NOON.timestamp()).missed > 100
 
 
 def test_a_jobs_name_follows_from_its_minute():

@@ -23,7 +23,7 @@ class AdmissionPolicyStrategy(SpecGenerationStrategy):
     """Strategy of admission policies and bindings. Their CEL expressions are validated during admission."""
 
 
-class FixedSpecStrategy(Strategy):
+class ImmutableSpecStrategy(Strategy):
     """Strategy of kinds whose spec is immutable; only the status may change."""
 
     immutable_fields = ("spec",)
@@ -39,7 +39,7 @@ class StorageCapacityStrategy(Strategy):
     immutable_fields = ("nodeTopology", "storageClassName")
 
 
-class DriverStrategy(Strategy):
+class CSIDriverStrategy(Strategy):
     generation_fields = ("spec",)
     immutable_spec_fields = ("attachRequired", "volumeLifecycleModes")
 
@@ -132,12 +132,12 @@ STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     (_NETWORKING, "ServiceCIDR"): ServiceCIDRStrategy,
     (_RESOURCE, "DeviceClass"): SpecGenerationStrategy,
     (_RESOURCE, "DeviceTaintRule"): SpecGenerationStrategy,
-    (_RESOURCE, "ResourceClaim"): FixedSpecStrategy,
-    (_RESOURCE, "ResourceClaimTemplate"): FixedSpecStrategy,
+    (_RESOURCE, "ResourceClaim"): ImmutableSpecStrategy,
+    (_RESOURCE, "ResourceClaimTemplate"): ImmutableSpecStrategy,
     (_RESOURCE, "ResourceSlice"): ResourceSliceStrategy,
-    (_STORAGE, "CSIDriver"): DriverStrategy,
+    (_STORAGE, "CSIDriver"): CSIDriverStrategy,
     (_STORAGE, "CSIStorageCapacity"): StorageCapacityStrategy,
-    (_STORAGE, "VolumeAttachment"): FixedSpecStrategy,
+    (_STORAGE, "VolumeAttachment"): ImmutableSpecStrategy,
     (_STORAGE, "VolumeAttributesClass"): AttributesClassStrategy,
-    ("storagemigration.k8s.io", "StorageVersionMigration"): FixedSpecStrategy,
+    ("storagemigration.k8s.io", "StorageVersionMigration"): ImmutableSpecStrategy,
 }

@@ -15,7 +15,7 @@ class PodGroupStrategy(Strategy):
         return _check_group(obj.get("spec") or {}, SPEC)
 
 
-class WorkloadStrategy(Strategy):
+class PodGroupWorkloadStrategy(Strategy):
     immutable_spec_fields = ("controllerRef",)
 
     def check(self, obj: JSONObject) -> list[FieldError]:
@@ -43,5 +43,5 @@ def _check_group(spec: JSONObject, path: Path) -> list[FieldError]:
 
 STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     ("scheduling.k8s.io", "PodGroup"): PodGroupStrategy,
-    ("scheduling.k8s.io", "Workload"): WorkloadStrategy,
+    ("scheduling.k8s.io", "Workload"): PodGroupWorkloadStrategy,
 }

@@ -231,7 +231,7 @@ def check_client_config(config: JSONObject, path: Path) -> list[FieldError]:
     return []
 
 
-class DefinitionStrategy(Strategy):
+class CRDStrategy(Strategy):
     """Strategy of CustomResourceDefinition: metadata and status only. `apiserver.crd` validates the rest."""
 
     generation_fields = ("spec",)
@@ -256,5 +256,5 @@ STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     ("certificates.k8s.io", "CertificateSigningRequest"): SigningRequestStrategy,
     (_ADMISSION, "MutatingWebhookConfiguration"): WebhookConfigurationStrategy,
     (_ADMISSION, "ValidatingWebhookConfiguration"): WebhookConfigurationStrategy,
-    ("apiextensions.k8s.io", "CustomResourceDefinition"): DefinitionStrategy,
+    ("apiextensions.k8s.io", "CustomResourceDefinition"): CRDStrategy,
 }

@@ -10,9 +10,9 @@ from functools import partial
 from typing import Any
 
 from sextant.apimachinery.cel.checker import Checker
-from sextant.apimachinery.cel.cost_bound import Least, least_cost
+from sextant.apimachinery.cel.cost_bound import MinimumCost, least_cost
 from sextant.apimachinery.cel.cost_estimate import estimate
-from sextant.apimachinery.cel.evaluation import PER_CALL, SLICE, Budget, CostLimitError, Maker, Run, Scope
+from sextant.apimachinery.cel.evaluation import PER_CALL, SLICE, Budget, Compiler, CostLimitError, Run, Scope
 from sextant.apimachinery.cel.functions import Overload
 from sextant.apimachinery.cel.library import KUBERNETES
 from sextant.apimachinery.cel.schema import type_of_schema, unescape
@@ -30,7 +30,7 @@ __all__ = [
     "type_of_schema",
 ]
 
-_Foresee = Callable[[Mapping[str, Any]], Least]
+_Foresee = Callable[[Mapping[str, Any]], MinimumCost]
 
 
 class Program:
@@ -103,7 +103,7 @@ def compile_expression(
     checker = Checker(source, variables, functions)
     try:
         found = checker.check(tree)
-        maker = Maker(checker.chosen, unescape)
+        maker = Compiler(checker.chosen, unescape)
         run, cost = maker.make(tree), estimate(tree).cost
     except RecursionError:
         raise CompileError(source, [(0, "expression recursion limit exceeded")]) from None

@@ -4,7 +4,18 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from sextant.apimachinery.cel.functions import Overload
-from sextant.apimachinery.cel.syntax import Call, CompileError, Let, ListOf, Literal, Loop, MapOf, Name, Node, Select
+from sextant.apimachinery.cel.syntax import (
+    Call,
+    CompileError,
+    Comprehension,
+    Let,
+    ListOf,
+    Literal,
+    MapOf,
+    Name,
+    Node,
+    Select,
+)
 from sextant.apimachinery.cel.types import (
     BOOL,
     BYTES,
@@ -78,7 +89,7 @@ class Checker:
                 found = self._list(node)
             case MapOf():
                 found = self._map(node)
-            case Loop():
+            case Comprehension():
                 found = self._loop(node)
             case Let():
                 found = self._let(node)
@@ -234,7 +245,7 @@ class Checker:
         return self._fail(nodes[wrong], f"expected type '{types[0]}' but found '{types[wrong]}'")
 
     # ----------------------------------------------------------------------------------------------------------- macros
-    def _loop(self, node: Loop) -> Type:
+    def _loop(self, node: Comprehension) -> Type:
         over = self._type(node.over)
         if over.name not in ("list", "map", "dyn"):
             return self._fail(
@@ -248,7 +259,7 @@ class Checker:
             return self._fail(node.condition, f"found no matching overload for '_&&_' applied to '(bool, {condition})'")
         return self._looped(node, over, key, types, result)
 
-    def _looped(self, node: Loop, over: Type, key: Type, types: Sequence[Type], result: Type | None) -> Type:
+    def _looped(self, node: Comprehension, over: Type, key: Type, types: Sequence[Type], result: Type | None) -> Type:
         if node.kind in ("all", "exists", "exists_one"):
             return BOOL
         if node.kind in ("filter", "sortBy"):
@@ -258,7 +269,7 @@ class Checker:
             return list_of(result)
         return map_of(key, result) if node.kind == "transformMap" else result
 
-    def _within(self, node: Loop, scope: Mapping[str, Type]) -> tuple[Type | None, Type | None]:
+    def _within(self, node: Comprehension, scope: Mapping[str, Type]) -> tuple[Type | None, Type | None]:
         outer = self._variables
         self._variables = {**outer, **scope}
         condition = self._type(node.condition) if node.condition is not None else None

@@ -7,15 +7,15 @@ import math
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from sextant.apimachinery.cel.evaluation import FALLBACKS, SLICE, Budget, Maker, Scope, turn_cost
-from sextant.apimachinery.cel.syntax import Call, Let, ListOf, Loop, Node, Select
+from sextant.apimachinery.cel.evaluation import FALLBACKS, SLICE, Budget, Compiler, Scope, iteration_cost
+from sextant.apimachinery.cel.syntax import Call, Comprehension, Let, ListOf, Node, Select
 from sextant.apimachinery.cel.values import EvaluationError, Lazy
 
 _UNKNOWN: Final = object()
 _Known = dict[str, Any]
 
 
-class Least(NamedTuple):
+class MinimumCost(NamedTuple):
     """The minimum cost of a true and of a false result; infinite if that result is impossible.
 
     Non-boolean values have the same cost in both. ``size`` is the minimum number of elements.
@@ -29,36 +29,36 @@ class Least(NamedTuple):
     def cost(self) -> float:
         return min(self.if_true, self.if_false)
 
-    def negated(self) -> "Least":
-        return Least(self.if_false, self.if_true)
+    def negated(self) -> "MinimumCost":
+        return MinimumCost(self.if_false, self.if_true)
 
-    def after(self, cost: float) -> "Least":
-        return Least(self.if_true + cost, self.if_false + cost, self.size)
+    def after(self, cost: float) -> "MinimumCost":
+        return MinimumCost(self.if_true + cost, self.if_false + cost, self.size)
 
 
-def least_cost(tree: Node, maker: Maker, variables: Mapping[str, Any]) -> Least:
+def least_cost(tree: Node, maker: Compiler, variables: Mapping[str, Any]) -> MinimumCost:
     """Return the minimum cost of ``tree``, compiled by ``maker``. Macro-free parts are evaluated on a small budget."""
     known = {name: one.so_far() if isinstance(one, Lazy) else one for name, one in variables.items()}
     try:
-        return _Foresight(maker).least(tree, known)
+        return _CostBounder(maker).least(tree, known)
     except RecursionError:
-        return Least()
+        return MinimumCost()
 
 
-class _Foresight:
+class _CostBounder:
     """Computes cost bounds. Loop variables are unknown, so a part that evaluates without them is loop-invariant."""
 
-    def __init__(self, maker: Maker) -> None:
+    def __init__(self, maker: Compiler) -> None:
         self._maker = maker
         self._budget = Budget(4 * SLICE)
 
-    def least(self, node: Node | None, known: _Known) -> Least:
+    def least(self, node: Node | None, known: _Known) -> MinimumCost:
         if node is not None and node not in self._maker.looping:
             value = self._value(node, known)
             size = len(value) if type(value) in (list, dict) else 0
-            return Least(math.inf if value is False else 0, math.inf if value is True else 0, size)
+            return MinimumCost(math.inf if value is False else 0, math.inf if value is True else 0, size)
         match node:
-            case Loop():
+            case Comprehension():
                 return self._loop(node, known)
             case Call():
                 return self._call(node, known)
@@ -67,11 +67,11 @@ class _Foresight:
                 inner = _without(known, node.name) if value is _UNKNOWN else {**known, node.name: value}
                 return self.least(node.result, inner)
             case Select():
-                return Least().after(self.least(node.operand, known).cost)
+                return MinimumCost().after(self.least(node.operand, known).cost)
             case ListOf():
-                return Least().after(sum(self.least(item, known).cost for item in node.items))
+                return MinimumCost().after(sum(self.least(item, known).cost for item in node.items))
             case _:
-                return Least()
+                return MinimumCost()
 
     def _value(self, node: Node, known: _Known) -> Any:
         if node in self._maker.looping:
@@ -81,7 +81,7 @@ class _Foresight:
         except EvaluationError:
             return _UNKNOWN
 
-    def _call(self, node: Call, known: _Known) -> Least:
+    def _call(self, node: Call, known: _Known) -> MinimumCost:
         parts = [self.least(argument, known) for argument in (node.target, *node.arguments) if argument is not None]
         match node.function:
             case "!_":
@@ -92,31 +92,31 @@ class _Foresight:
                 return _conjunction([part.negated() for part in parts]).negated()
             case "_?_:_":
                 yes, no = parts[1].after(parts[0].if_true), parts[2].after(parts[0].if_false)
-                return Least(min(yes.if_true, no.if_true), min(yes.if_false, no.if_false))
+                return MinimumCost(min(yes.if_true, no.if_true), min(yes.if_false, no.if_false))
             case name if name in {"_[_]", "_[?_]", *FALLBACKS}:
-                return Least().after(parts[0].cost)
+                return MinimumCost().after(parts[0].cost)
             case _:
-                return Least().after(sum(part.cost for part in parts))
+                return MinimumCost().after(sum(part.cost for part in parts))
 
-    def _loop(self, node: Loop, known: _Known) -> Least:
+    def _loop(self, node: Comprehension, known: _Known) -> MinimumCost:
         over, inner = self.least(node.over, known), _without(known, *node.variables)
-        step = self.least(node.condition or node.result, inner).after(turn_cost(node))
+        step = self.least(node.condition or node.result, inner).after(iteration_cost(node))
         if node.kind == "all":
             found = _every(over.size, step)
         elif node.kind == "exists":
             found = _every(over.size, step.negated()).negated()
         else:
             size = over.size if node.kind == "map" and node.condition is None else 0
-            found = Least(size=size).after(over.size and over.size * max(step.cost, 1))
+            found = MinimumCost(size=size).after(over.size and over.size * max(step.cost, 1))
         return found.after(over.cost)
 
 
-def _conjunction(parts: list[Least]) -> Least:
-    return Least(sum(part.if_true for part in parts), min(part.if_false for part in parts))
+def _conjunction(parts: list[MinimumCost]) -> MinimumCost:
+    return MinimumCost(sum(part.if_true for part in parts), min(part.if_false for part in parts))
 
 
-def _every(turns: int, step: Least) -> Least:
-    return Least(turns and turns * step.if_true, step.if_false)
+def _every(turns: int, step: MinimumCost) -> MinimumCost:
+    return MinimumCost(turns and turns * step.if_true, step.if_false)
 
 
 def _without(known: _Known, *names: str) -> _Known:

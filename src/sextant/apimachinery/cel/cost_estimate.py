@@ -7,7 +7,7 @@ import math
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from sextant.apimachinery.cel.syntax import Call, Let, ListOf, Literal, Loop, MapOf, Name, Node, Select
+from sextant.apimachinery.cel.syntax import Call, Comprehension, Let, ListOf, Literal, MapOf, Name, Node, Select
 
 # What the expansion of a macro costs in each turn, besides its expressions.
 _TURN: Final = {"all": 3, "exists": 4, "exists_one": 2, "filter": 13, "map": 12}
@@ -38,7 +38,7 @@ def estimate(node: Node) -> Estimate:
             return Estimate(30 + sum(_total(key, value) for key, value, _ in node.entries), len(node.entries))
         case Let():
             return Estimate(_total(node.value, node.result))
-        case Loop():
+        case Comprehension():
             over, turn = estimate(node.over), _TURN.get(node.kind, 2) + _total(node.condition, node.result)
             return Estimate(over.cost + over.size * turn + 1, 1 if node.type.name == "bool" else over.size)
         case Call():

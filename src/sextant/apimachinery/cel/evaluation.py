@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from sextant.apimachinery.cel.functions import Cost, Overload, dispatcher, no_overload
 from sextant.apimachinery.cel.library.standard import key_in
-from sextant.apimachinery.cel.syntax import Call, Let, ListOf, Literal, Loop, MapOf, Name, Node, Select
+from sextant.apimachinery.cel.syntax import Call, Comprehension, Let, ListOf, Literal, MapOf, Name, Node, Select
 from sextant.apimachinery.cel.types import BYTES, DOUBLE, DURATION, TIMESTAMP, Type, has_unordered_lists
 from sextant.apimachinery.cel.values import (
     NONE,
@@ -72,7 +72,7 @@ class Scope:
 Run = Callable[[Scope], Any]
 
 
-class Maker:
+class Compiler:
     """Compiles an expression to closures. ``unescape`` maps a CEL field name to the document's property name."""
 
     def __init__(self, chosen: Mapping[Call, Sequence[Overload]], unescape: Callable[[str], str]) -> None:
@@ -84,7 +84,7 @@ class Maker:
     def make(self, node: Node) -> Run:
         before = len(self.looping)
         run = self._closure(node)
-        if isinstance(node, Loop) or len(self.looping) > before:
+        if isinstance(node, Comprehension) or len(self.looping) > before:
             self.looping.add(node)
         return run
 
@@ -103,7 +103,7 @@ class Maker:
                 return self._list(node)
             case MapOf():
                 return self._map(node)
-            case Loop():
+            case Comprehension():
                 return self._loop(node)
             case Let():
                 return self._let(node)
@@ -285,19 +285,19 @@ class Maker:
 
         return run
 
-    def _loop(self, node: Loop) -> Run:
+    def _loop(self, node: Comprehension) -> Run:
         over, kind, variables = self.make(node.over), node.kind, node.variables
         condition = self.make(node.condition) if node.condition is not None else None
         result = self.make(node.result) if node.result is not None else None
         element = node.over.type.params[-1] if node.over.type.params else None
-        read, cost = reader(element), turn_cost(node)
+        read, cost = reader(element), iteration_cost(node)
 
         def run(scope: Scope) -> Any:
             many = over(scope)
             if not isinstance(many, list | Mapping):
                 raise no_overload(kind, many)
             inner = Scope(dict(scope.values), scope.budget)
-            turns = _Turns(inner, variables, many, read, cost)
+            turns = _Iterations(inner, variables, many, read, cost)
             return _MACROS[kind](turns, condition, result)
 
         return run
@@ -312,14 +312,14 @@ def _is_path(node: Node | None) -> bool:
     return isinstance(node, Name) and node.type.name != "type"
 
 
-def turn_cost(node: Loop) -> int:
+def iteration_cost(node: Comprehension) -> int:
     """Return a comprehension's fixed cost per iteration, which upstream spends on its accumulator."""
     if node.kind == "map" and node.condition is None:
         return 12 if _is_path(node.result) else 2  # upstream makes a list of each result, free if it is constant
     return {"all": 3, "exists": 4}.get(node.kind, 0)
 
 
-class _Turns:
+class _Iterations:
     """Iterates a comprehension: binds its variables for each element and charges at least 1 per iteration."""
 
     def __init__(
@@ -349,7 +349,7 @@ class _Turns:
                 budget.spend(1)
 
 
-def _quantified(turns: _Turns, condition: Run | None, _: Run | None, *, decisive: bool) -> bool:
+def _quantified(turns: _Iterations, condition: Run | None, _: Run | None, *, decisive: bool) -> bool:
     """``all`` and ``exists``: an error counts only if no other element decides."""
     assert condition is not None, "the parser demands it"
     failure: EvaluationError | None = None
@@ -366,12 +366,12 @@ def _quantified(turns: _Turns, condition: Run | None, _: Run | None, *, decisive
     return not decisive
 
 
-def _exists_one(turns: _Turns, condition: Run | None, _: Run | None) -> bool:
+def _exists_one(turns: _Iterations, condition: Run | None, _: Run | None) -> bool:
     assert condition is not None, "the parser demands it"
     return sum(_truth(condition(turns.scope)) for _turn in turns) == 1
 
 
-def _filtered(turns: _Turns, condition: Run | None, _: Run | None) -> list[Any]:
+def _filtered(turns: _Iterations, condition: Run | None, _: Run | None) -> list[Any]:
     assert condition is not None, "the parser demands it"
     return [element for _, element in turns if _truth(condition(turns.scope))]
 
@@ -380,12 +380,12 @@ def _constant(value: Any, _scope: Scope) -> Any:
     return value
 
 
-def _mapped(turns: _Turns, condition: Run | None, result: Run | None) -> list[Any]:
+def _mapped(turns: _Iterations, condition: Run | None, result: Run | None) -> list[Any]:
     assert result is not None, "the parser demands it"
     return [result(turns.scope) for _turn in turns if condition is None or _truth(condition(turns.scope))]
 
 
-def _sorted_by(turns: _Turns, _: Run | None, result: Run | None) -> list[Any]:
+def _sorted_by(turns: _Iterations, _: Run | None, result: Run | None) -> list[Any]:
     assert result is not None, "the parser demands it"
     keyed = [(result(turns.scope), element) for _, element in turns]
     try:
@@ -394,12 +394,12 @@ def _sorted_by(turns: _Turns, _: Run | None, result: Run | None) -> list[Any]:
         raise EvaluationError("list elements must be comparable") from None
 
 
-def _map_transformed(turns: _Turns, condition: Run | None, result: Run | None) -> dict[Any, Any]:
+def _map_transformed(turns: _Iterations, condition: Run | None, result: Run | None) -> dict[Any, Any]:
     assert result is not None, "the parser demands it"
     return {key: result(turns.scope) for key, _ in turns if condition is None or _truth(condition(turns.scope))}
 
 
-def _entries_transformed(turns: _Turns, condition: Run | None, result: Run | None) -> dict[Any, Any]:
+def _entries_transformed(turns: _Iterations, condition: Run | None, result: Run | None) -> dict[Any, Any]:
     found: dict[Any, Any] = {}
     for entry in _mapped(turns, condition, result):
         if found.keys() & entry.keys():
@@ -408,7 +408,7 @@ def _entries_transformed(turns: _Turns, condition: Run | None, result: Run | Non
     return found
 
 
-_MACROS: Final[dict[str, Callable[[_Turns, Run | None, Run | None], Any]]] = {
+_MACROS: Final[dict[str, Callable[[_Iterations, Run | None, Run | None], Any]]] = {
     "all": lambda turns, condition, result: _quantified(turns, condition, result, decisive=False),
     "exists": lambda turns, condition, result: _quantified(turns, condition, result, decisive=True),
     "exists_one": _exists_one,

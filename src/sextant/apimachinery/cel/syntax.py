@@ -89,7 +89,7 @@ class MapOf(Node):
 
 
 @dataclass(slots=True, eq=False)
-class Loop(Node):
+class Comprehension(Node):
     """A comprehension macro over a list or map. ``kind`` is the macro's name; it binds one or two ``variables``."""
 
     kind: str
@@ -395,7 +395,7 @@ class Parser:
         variables = tuple(self._variable(argument) for argument in arguments[: shape[0]])
         rest = arguments[shape[0] :]
         condition = rest.pop(0) if shape[1] else None
-        return Loop(position, _SPELLED.get(name, name), over, variables, condition, rest[0] if rest else None)
+        return Comprehension(position, _SPELLED.get(name, name), over, variables, condition, rest[0] if rest else None)
 
     def _variable(self, node: Node) -> str:
         if not isinstance(node, Name):

@@ -109,7 +109,7 @@ class AdmissionPlugin(Protocol):
     async def validate(self, request: AdmissionRequest) -> None: ...
 
 
-class PassivePlugin:
+class BasePlugin:
     """Base class of admission plug-ins; both phases do nothing by default."""
 
     name = "Passive"

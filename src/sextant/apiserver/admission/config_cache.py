@@ -19,7 +19,7 @@ KINDS: Final = (
 )
 
 
-class Followed:
+class ConfigCache:
     """Cache of all objects of one kind, by name. The objects are shared: do not modify them."""
 
     def __init__(self) -> None:
@@ -40,9 +40,9 @@ class Followed:
         return self._sorted
 
 
-async def follow(registry: ResourceRegistry) -> dict[str, Followed]:
+async def follow(registry: ResourceRegistry) -> dict[str, ConfigCache]:
     """Start and return a synced cache for each admission configuration resource, keyed by plural."""
-    found = {plural: Followed() for plural in KINDS}
+    found = {plural: ConfigCache() for plural in KINDS}
     for plural, objects in found.items():
         registered = registry.any_version(GROUP, plural)
         assert registered is not None, f"the catalogue always has {plural}"

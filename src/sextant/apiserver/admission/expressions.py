@@ -62,13 +62,13 @@ def condition(source: str) -> Program:
 
 
 @dataclass(frozen=True, slots=True)
-class Conditions:
+class MatchConditions:
     """The ``matchConditions`` of a webhook or a policy."""
 
     rows: tuple[tuple[str, str], ...]
 
     @classmethod
-    def of(cls, wanted: JSONObject) -> "Conditions":
+    def of(cls, wanted: JSONObject) -> "MatchConditions":
         rows = wanted.get("matchConditions") or []
         return cls(tuple((str(row.get("name", "")), str(row.get("expression", ""))) for row in rows))
 
@@ -144,9 +144,9 @@ def variables_of(
     document = request_document(request, seen)
     for part in ("name", "namespace", "subResource", "requestSubResource"):
         document.setdefault(part, "")
-    authorizer = authorization.Authorizer(_Decider(request.user, allowed))
+    authorizer = authorization.Authorizer(_CelAuthorizer(request.user, allowed))
     resource = request.registered.resource
-    own = authorization.Question(
+    own = authorization.PendingCheck(
         authorizer,
         {
             "group": resource.group,
@@ -166,7 +166,7 @@ def variables_of(
     }
 
 
-class _Decider:
+class _CelAuthorizer:
     """Backs the CEL ``authorizer`` variable: authorizes as the requesting user or as a service account."""
 
     def __init__(self, user: UserInfo, authorizer: Authorizer) -> None:
@@ -185,13 +185,13 @@ class _Decider:
             if path is not None
             else Attributes(user, asked["verb"], version="*", **parts)
         )
-        decision = at_once(self._authorizer.authorize(attributes))
+        decision = run_without_suspending(self._authorizer.authorize(attributes))
         if decision is None:
             return authorization.Verdict(is_allowed=False, error="the authorizer does not answer at once")
         return authorization.Verdict(decision.allowed, decision.reason)
 
 
-def at_once(question: Coroutine[Any, Any, Decision]) -> Decision | None:
+def run_without_suspending(question: Coroutine[Any, Any, Decision]) -> Decision | None:
     """Return a coroutine's result if it completes without suspending, otherwise None."""
     try:
         question.send(None)

@@ -8,7 +8,7 @@ from sextant.apiserver.request.body import clean, fill_defaults
 from sextant.foundation.jsonio import JSONObject
 
 
-def shaped(obj: JSONObject, registered: RegisteredResource) -> JSONObject:
+def prune_and_default(obj: JSONObject, registered: RegisteredResource) -> JSONObject:
     """Prune unknown fields from ``obj`` and apply defaults, in place; return it.
 
     Raises:
@@ -24,7 +24,7 @@ def shaped(obj: JSONObject, registered: RegisteredResource) -> JSONObject:
     return obj
 
 
-async def replaced(
+async def replace_object(
     request: AdmissionRequest, new: JSONObject, registered: RegisteredResource, versions: Versions
 ) -> None:
     """Replace the request's object with ``new``, converting it from the version ``registered``."""

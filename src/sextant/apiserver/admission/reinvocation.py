@@ -7,7 +7,7 @@ from sextant.apiserver.persistence.encoded import copy
 from sextant.foundation.jsonio import JSONObject
 
 
-class Rounds:
+class ReinvocationContext:
     """A plug-in's state between the first and the second admission pass of a request."""
 
     def __init__(self) -> None:
@@ -16,9 +16,9 @@ class Rounds:
         self._last: JSONObject | None = None
 
     @classmethod
-    def of(cls, plugin: str, request: AdmissionRequest) -> "Rounds":
+    def of(cls, plugin: str, request: AdmissionRequest) -> "ReinvocationContext":
         """Return a plug-in's reinvocation state. Call it at the start of each pass."""
-        found: Rounds = request.memory.setdefault(plugin, cls())
+        found: ReinvocationContext = request.memory.setdefault(plugin, cls())
         if request.is_repeated and found._last != request.new:
             found.due |= found.asked
         return found

@@ -11,7 +11,7 @@ from sextant.apimachinery.admission import AdmissionRule, DeniedError, Review
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.admission.chain import AdmissionRequest
 from sextant.apiserver.admission.listers import LiveObjects
-from sextant.apiserver.admission.normalization import shaped
+from sextant.apiserver.admission.normalization import prune_and_default
 from sextant.apiserver.configfiles import read_section
 from sextant.apiserver.persistence.encoded import copy
 from sextant.foundation.clock import Clock, timeout
@@ -40,7 +40,7 @@ class RulePlugin:
             return
         changed = await self._ask(request)
         if request.new is not None and changed != request.new:
-            request.put(shaped(changed, request.registered))
+            request.put(prune_and_default(changed, request.registered))
             request.wants_repetition = True
 
     async def validate(self, request: AdmissionRequest) -> None:

@@ -9,7 +9,7 @@ import orjson
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.aggregation.backend import Backend
+from sextant.apiserver.aggregation.backend import APIServiceProxy
 from sextant.apiserver.objects.contract import ResourceStore
 from sextant.apiserver.openapi.protobuf import encode_v2
 from sextant.apiserver.request.delegates import ListedResource
@@ -87,7 +87,7 @@ def _available(api_service: JSONObject) -> JSONObject:
     return next((condition for condition in conditions if condition.get("type") == "Available"), {})
 
 
-async def check(backend: Backend) -> Availability:
+async def check(backend: APIServiceProxy) -> Availability:
     path = _root(backend)
     try:
         reply = await backend.get(path)
@@ -101,11 +101,11 @@ async def check(backend: Backend) -> Availability:
     return Availability("Passed", "all checks passed", listed.resources or ())
 
 
-async def openapi_v3(backend: Backend) -> bytes:
+async def openapi_v3(backend: APIServiceProxy) -> bytes:
     return await _download(backend, f"/openapi/v3{_root(backend)}")
 
 
-async def openapi_v2(backend: Backend) -> bytes:
+async def openapi_v2(backend: APIServiceProxy) -> bytes:
     """Fetch the server's OpenAPI v2 paths and definitions; empty if they would corrupt the merged document."""
     body = await _download(backend, "/openapi/v2")
     if not body:
@@ -137,7 +137,7 @@ def _inlined(parameter: JSONObject, whole: _Swagger) -> JSONObject:
     return whole.parameters[parameter["$ref"].removeprefix("#/parameters/")] if "$ref" in parameter else parameter
 
 
-async def _download(backend: Backend, path: str) -> bytes:
+async def _download(backend: APIServiceProxy, path: str) -> bytes:
     try:
         reply = await backend.get(path)
     except _NO_ANSWER as error:
@@ -146,5 +146,5 @@ async def _download(backend: Backend, path: str) -> bytes:
     return reply.body if reply.status == 200 else b""
 
 
-def _root(backend: Backend) -> str:
+def _root(backend: APIServiceProxy) -> str:
     return "/apis/{group}/{version}".format_map(backend.spec)

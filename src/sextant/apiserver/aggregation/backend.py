@@ -28,7 +28,7 @@ class _Endpoint:
     transport: HttpClient
 
 
-class Backend:
+class APIServiceProxy:
     """Connections to the server of one APIService ``spec``. Responds 503 at once unless ``is_available``."""
 
     def __init__(self, spec: JSONObject, services: Services, proxy: FrontProxy, clock: Clock) -> None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.aggregation import availability
-from sextant.apiserver.aggregation.backend import Backend
+from sextant.apiserver.aggregation.backend import APIServiceProxy
 from sextant.apiserver.objects.contract import WatchEvent
 from sextant.apiserver.pki.credentials import FrontProxy
 from sextant.apiserver.request.delegates import Delegate
@@ -51,7 +51,7 @@ class RemoteServices:
             self._changes.pop(name).set()
             self._delegates.remove(spec["group"], spec["version"])
         if is_remote:
-            backend = Backend(spec, self._services, self._proxy, self._server.clock)
+            backend = APIServiceProxy(spec, self._services, self._proxy, self._server.clock)
             priorities = spec["groupPriorityMinimum"], spec["versionPriority"]
             delegate = Delegate(spec["group"], spec["version"], backend.handle, None, *priorities)
             backend.is_available = availability.was_available(event.object)
@@ -59,7 +59,7 @@ class RemoteServices:
             changed = self._changes[name] = asyncio.Event()
             self._server.spawn(self._follow(name, backend, delegate, changed), f"API service {name}")
 
-    async def _follow(self, name: str, backend: Backend, delegate: Delegate, changed: asyncio.Event) -> None:
+    async def _follow(self, name: str, backend: APIServiceProxy, delegate: Delegate, changed: asyncio.Event) -> None:
         """Check a backend until its APIService has ``changed``."""
         clock, openapi_due = self._server.clock, 0.0
         try:

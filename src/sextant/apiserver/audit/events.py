@@ -28,12 +28,12 @@ class Auditor:
     def __call__(self, context: RequestContext) -> None:
         rule = self._policy.rule_for(context.user, context.info)
         if rule is not None:
-            trail = _Trail(context, rule, self._log)
+            trail = _AuditContext(context, rule, self._log)
             trail.record("RequestReceived")
             context.on_reply.append(trail.follow)
 
 
-class _Trail:
+class _AuditContext:
     def __init__(self, context: RequestContext, rule: Rule, log: AuditLog) -> None:
         self._context = context
         self._rule = rule

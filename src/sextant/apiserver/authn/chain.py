@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from sextant.apiserver.authn.jws import TokenError, decode_segment
 from sextant.apiserver.authn.serviceaccount import CREDENTIAL_ID
-from sextant.apiserver.authn.tokens import TokenAnswer, TokenAuthenticator, refused
+from sextant.apiserver.authn.tokens import TokenAuthenticator, TokenResult, refused
 from sextant.apiserver.request.user import ANONYMOUS, UserInfo
 from sextant.wire.http.messages import Request
 
@@ -28,7 +28,7 @@ class TokenChain:
     def __init__(self, authenticators: Sequence[TokenAuthenticator]) -> None:
         self._authenticators = tuple(authenticators)
 
-    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenAnswer | None:
+    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenResult | None:
         for authenticator in self._authenticators:
             answer = await authenticator.authenticate_token(token, audiences)
             if answer is not None:
@@ -43,7 +43,7 @@ class ForThisServer:
         self._tokens = tokens
         self._audiences = audiences
 
-    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenAnswer | None:
+    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenResult | None:
         shared = tuple(audience for audience in audiences or self._audiences if audience in self._audiences)
         return await self._tokens.authenticate_token(token, shared) if shared else None
 

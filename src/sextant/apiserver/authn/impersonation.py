@@ -17,7 +17,7 @@ _AUTHENTICATION_GROUP = "authentication.k8s.io"
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class ImpersonationRequest:
     """The identity that a request asks to impersonate."""
 
     user: str
@@ -54,7 +54,7 @@ class Wanted:
         return with_authenticated_group(UserInfo(self.user, self.uid, groups, self.extra))
 
 
-def wanted(headers: Headers) -> Wanted | None:
+def wanted(headers: Headers) -> ImpersonationRequest | None:
     """Parse the Impersonate-* headers; return None if there are none.
 
     Raises:
@@ -67,7 +67,9 @@ def wanted(headers: Headers) -> Wanted | None:
             key = unquote(name.removeprefix(_EXTRA_PREFIX))
             extra[key] = (*extra.get(key, ()), value)
     user = headers.get("impersonate-user")
-    asked = Wanted(user, headers.get("impersonate-uid"), tuple(headers.get_all("impersonate-group")), extra)
+    asked = ImpersonationRequest(
+        user, headers.get("impersonate-uid"), tuple(headers.get_all("impersonate-group")), extra
+    )
     if user:
         return asked
     if asked.uid or asked.groups or asked.extra:

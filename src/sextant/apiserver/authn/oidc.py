@@ -13,7 +13,7 @@ from sextant.apimachinery.cel import EvaluationError
 from sextant.apiserver.authn import jws
 from sextant.apiserver.authn.config import Claim, Issuer, JWTConfig, PrefixedClaim, expression_over
 from sextant.apiserver.authn.serviceaccount import CREDENTIAL_ID
-from sextant.apiserver.authn.tokens import TokenAnswer, refused
+from sextant.apiserver.authn.tokens import TokenResult, refused
 from sextant.apiserver.request.user import UserInfo
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import one_sentence
@@ -81,7 +81,7 @@ class OIDCTokens:
         self._algorithms = algorithms
         self._keys = IssuerKeys(config.issuer, clock)
 
-    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenAnswer | None:
+    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenResult | None:
         try:
             if jws.unverified_claims(token).get("iss") != self._config.issuer.url:
                 return None
@@ -90,7 +90,7 @@ class OIDCTokens:
         try:
             claims = await self._verified(token)
             self._check(claims)
-            return TokenAnswer(self._user(claims), audiences)
+            return TokenResult(self._user(claims), audiences)
         except (jws.TokenError, EvaluationError) as error:
             _log.info("a token of %s is refused: %s", self._config.issuer.url, error)
             raise refused() from error

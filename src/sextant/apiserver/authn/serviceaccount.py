@@ -8,7 +8,7 @@ from typing import Any
 
 from sextant.apimachinery import meta
 from sextant.apiserver.authn import jws
-from sextant.apiserver.authn.tokens import TokenAnswer, refused
+from sextant.apiserver.authn.tokens import TokenResult, refused
 from sextant.apiserver.objects.lookup import ObjectLookup
 from sextant.apiserver.request.user import UserInfo
 from sextant.foundation.clock import Clock
@@ -42,7 +42,7 @@ def groups_of(namespace: str) -> tuple[str, ...]:
 
 
 @dataclass(frozen=True, slots=True)
-class Reference:
+class BoundObjectReference:
     """An object a token is bound to."""
 
     name: str
@@ -53,16 +53,16 @@ class Reference:
 
 
 @dataclass(frozen=True, slots=True)
-class TokenOrder:
+class TokenSpec:
     """The parameters of a service-account token to issue."""
 
     namespace: str
-    account: Reference
+    account: BoundObjectReference
     audiences: tuple[str, ...]
     lifetime_seconds: int
-    pod: Reference | None = None
-    secret: Reference | None = None
-    node: Reference | None = None
+    pod: BoundObjectReference | None = None
+    secret: BoundObjectReference | None = None
+    node: BoundObjectReference | None = None
 
 
 class TokenIssuer:
@@ -73,11 +73,11 @@ class TokenIssuer:
         self._clock = clock
         self.issuer = issuer
 
-    def issue(self, order: TokenOrder) -> str:
+    def issue(self, order: TokenSpec) -> str:
         now = int(self._clock.now())
         private: JSONObject = {"namespace": order.namespace, "serviceaccount": order.account.claim()}
         for field in ("pod", "secret", "node"):
-            reference: Reference | None = getattr(order, field)
+            reference: BoundObjectReference | None = getattr(order, field)
             if reference is not None:
                 private[field] = reference.claim()
         claims = {
@@ -115,7 +115,7 @@ class ServiceAccountTokens:
     def key_set(self) -> JSONObject:
         return jws.key_set(self._keys)
 
-    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenAnswer | None:
+    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenResult | None:
         try:
             if jws.unverified_claims(token).get("iss") != self._issuer:
                 return None
@@ -125,7 +125,7 @@ class ServiceAccountTokens:
         matching = _matching_audiences(claims, audiences or self.audiences)
         if not matching or not self._is_in_time(claims):
             raise refused()
-        return TokenAnswer(await self._user(claims), matching)
+        return TokenResult(await self._user(claims), matching)
 
     def _verify(self, token: str) -> dict[str, Any]:
         claims = self._verified.get(token)

@@ -29,7 +29,7 @@ def refused() -> StatusError:
 
 
 @dataclass(frozen=True, slots=True)
-class TokenAnswer:
+class TokenResult:
     """The result of token authentication: the user, and the requested audiences that the token is valid for."""
 
     user: UserInfo
@@ -37,7 +37,7 @@ class TokenAnswer:
 
 
 class TokenAuthenticator(Protocol):
-    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenAnswer | None:
+    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenResult | None:
         """Authenticate a token; return None if this authenticator does not handle its type.
 
         Raises:
@@ -72,9 +72,9 @@ class StaticTokens:
                 users[row[0]] = UserInfo(row[1].strip(), row[2].strip(), groups)
         return cls(users)
 
-    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenAnswer | None:
+    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenResult | None:
         user = self._users.get(_digest(token))
-        return None if user is None else TokenAnswer(user, audiences)
+        return None if user is None else TokenResult(user, audiences)
 
 
 class BootstrapTokens:
@@ -84,7 +84,7 @@ class BootstrapTokens:
         self._objects = objects
         self._clock = clock
 
-    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenAnswer | None:
+    async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenResult | None:
         match = _BOOTSTRAP_TOKEN.fullmatch(token)
         if match is None:
             return None
@@ -93,7 +93,7 @@ class BootstrapTokens:
         if secret is None or not self._is_valid(secret, token_id, token_secret):
             raise refused()
         groups = (BOOTSTRAP_GROUP, *_extra_groups(secret))
-        return TokenAnswer(UserInfo(f"system:bootstrap:{token_id}", groups=groups), audiences)
+        return TokenResult(UserInfo(f"system:bootstrap:{token_id}", groups=groups), audiences)
 
     def _is_valid(self, secret: JSONObject, token_id: str, token_secret: str) -> bool:
         if secret.get("type") != "bootstrap.kubernetes.io/token" or meta.deletion_timestamp(secret):

@@ -2,7 +2,7 @@
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError, forbidden
-from sextant.apiserver.admission.chain import CREATE, DELETE, UPDATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, DELETE, UPDATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.authz.index import GROUP
 from sextant.apiserver.authz.node import LEASE_NAMESPACE, NodeIndex, node_name, references_of
 from sextant.apiserver.authz.rbac import EscalationGuard
@@ -12,7 +12,7 @@ MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 _RESTRICTED_LABELS = "node-restriction.kubernetes.io/"
 
 
-class RBACEscalation(PassivePlugin):
+class RBACEscalation(BasePlugin):
     """Rejects roles and bindings that grant permissions the requesting user does not have."""
 
     name = "RBACEscalation"
@@ -26,7 +26,7 @@ class RBACEscalation(PassivePlugin):
             await self._guard.check(request.user, resource.resource, request.new, request.old)
 
 
-class NodeRestriction(PassivePlugin):
+class NodeRestriction(BasePlugin):
     """Limits a node to writing its own Node, Lease and mirror pods, and forbids labels used for node isolation."""
 
     name = "NodeRestriction"

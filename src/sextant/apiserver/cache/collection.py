@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 Spawn = Callable[[Coroutine[Any, Any, None], str], None]
 
 
-class KindStorage:
+class ResourceStorage:
     """The storage of one resource.
 
     Its cache starts at the first list or watch; objects expire after ``ttl_seconds``.

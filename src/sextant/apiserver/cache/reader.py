@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from sextant.apimachinery.status import StatusError, gone_expired
-from sextant.apiserver.cache.collection import KindStorage
+from sextant.apiserver.cache.collection import ResourceStorage
 from sextant.apiserver.cache.listing import EXPIRED_LIST, Consistency, ListPlan, encode_continue, expired_continue
 from sextant.apiserver.cache.watchers import Selection
 from sextant.apiserver.persistence.encoded import FieldExtractor, Stored
@@ -16,7 +16,7 @@ _FETCH_FACTOR = 4  # with a selector, pages are fetched this much larger than wh
 
 
 @dataclass(frozen=True, slots=True)
-class Listed:
+class ListResult:
     """The result of a list; ``remaining`` is None where it is not known."""
 
     items: list[Stored]
@@ -34,10 +34,10 @@ class Listed:
         return metadata
 
 
-class Reader:
+class ListReader:
     """Lists the objects of one served version."""
 
-    def __init__(self, kind: KindStorage, view: VersionView, extract: FieldExtractor, *, namespaced: bool) -> None:
+    def __init__(self, kind: ResourceStorage, view: VersionView, extract: FieldExtractor, *, namespaced: bool) -> None:
         self._kind = kind
         self._view = view
         self._extract = extract
@@ -47,7 +47,7 @@ class Reader:
         prefix = namespace_prefix(self._kind.prefix, namespace)
         return Selection(prefix, self._view.api_version, plan.labels, plan.fields, self._extract)
 
-    async def list(self, namespace: str, plan: ListPlan) -> Listed:
+    async def list(self, namespace: str, plan: ListPlan) -> ListResult:
         """Execute a list. The returned items are ready to be encoded in this version."""
         if plan.consistency in {Consistency.EXACT, Consistency.CONTINUE}:
             listed = await self._from_store(namespace, plan)
@@ -56,7 +56,7 @@ class Reader:
         await self._view.prepare(listed.items)
         return listed
 
-    async def _from_cache(self, namespace: str, plan: ListPlan) -> Listed:
+    async def _from_cache(self, namespace: str, plan: ListPlan) -> ListResult:
         cache = self._kind.cache
         if plan.consistency is Consistency.LATEST:
             await cache.fresh()
@@ -68,12 +68,12 @@ class Reader:
             selection = self.selection(namespace, plan)
             items = [item for item in items if selection.matches(item)]
         if not plan.limit or len(items) <= plan.limit:
-            return Listed(items, revision)
+            return ListResult(items, revision)
         page = items[: plan.limit]
         remaining = None if plan.is_filtered else len(items) - plan.limit
-        return Listed(page, revision, self._token(revision, page[-1]), remaining)
+        return ListResult(page, revision, self._token(revision, page[-1]), remaining)
 
-    async def _from_store(self, namespace: str, plan: ListPlan) -> Listed:
+    async def _from_store(self, namespace: str, plan: ListPlan) -> ListResult:
         start = self._kind.prefix + plan.start.encode() if plan.start else b""
         revision = max(plan.revision, 0)
         selection = self.selection(namespace, plan)
@@ -89,14 +89,14 @@ class Reader:
                 matching = [item for item in page.items if selection.matches(item)]
             if plan.limit and len(matching) > missing:
                 matching = matching[:missing]
-                return Listed([*kept, *matching], revision, self._token(revision, matching[-1]))
+                return ListResult([*kept, *matching], revision, self._token(revision, matching[-1]))
             kept += matching
             if not page.remaining or not plan.limit:
-                return Listed(kept, revision)
+                return ListResult(kept, revision)
             start = page.items[-1].key + b"\0"
             if len(kept) >= plan.limit:
                 remaining = None if plan.is_filtered else page.remaining
-                return Listed(kept, revision, self._token(revision, page.items[-1]), remaining)
+                return ListResult(kept, revision, self._token(revision, page.items[-1]), remaining)
 
     async def _page(self, namespace: str, plan: ListPlan, start: bytes, limit: int, revision: int) -> Page:
         try:
@@ -112,7 +112,7 @@ class Reader:
         return encode_continue(revision, last.key[len(self._kind.prefix) :].decode() + "\0")
 
 
-def _candidates(kind: KindStorage, namespace: str, plan: ListPlan, *, namespaced: bool) -> list[Stored]:
+def _candidates(kind: ResourceStorage, namespace: str, plan: ListPlan, *, namespaced: bool) -> list[Stored]:
     """The objects to match: a selector that fixes the name of one object needs no scan."""
     name = plan.fields.exact("metadata.name")
     if name is None or (namespaced and not namespace):

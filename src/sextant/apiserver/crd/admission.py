@@ -3,12 +3,12 @@
 from sextant.apimachinery import meta
 from sextant.apimachinery.gvk import GroupKind
 from sextant.apimachinery.status import StatusError, invalid, method_not_supported
-from sextant.apiserver.admission.chain import CREATE, DELETE, UPDATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, DELETE, UPDATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.crd import definition, validation
 from sextant.apiserver.crd.controller import CustomResources
 
 
-class CustomResourceAdmission(PassivePlugin):
+class CustomResourceAdmission(BasePlugin):
     """Keeps the cleanup finalizer on CRDs, so that a CRD is not removed before its objects."""
 
     name = "CustomResourceDefinition"

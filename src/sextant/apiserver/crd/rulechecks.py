@@ -15,7 +15,7 @@ _RULE_LIMIT: Final = 10_000_000
 _SCHEMA_LIMIT: Final = 100_000_000
 
 
-class _Place(NamedTuple):
+class _SchemaLocation(NamedTuple):
     """A schema location.
 
     ``occurrences`` is its maximum cardinality in an object, None if unbounded. oldSelf is unavailable below
@@ -30,7 +30,7 @@ class _Place(NamedTuple):
 
 def check_definition(schema: Schema, path: Path) -> Iterator[FieldError]:
     costs: list[tuple[str, Path, int]] = []
-    for place in (place for place in _places(_Place(schema, path)) if place.schema.get(RULES)):
+    for place in (place for place in _places(_SchemaLocation(schema, path)) if place.schema.get(RULES)):
         held = type_of_schema(place.schema, is_root=place.schema is schema)
         for position, raw in enumerate(place.schema[RULES]):
             at = place.path.child(RULES).index(position)
@@ -43,7 +43,7 @@ def check_definition(schema: Schema, path: Path) -> Iterator[FieldError]:
         yield field.forbidden(path, _too_costly(what, total / _SCHEMA_LIMIT))
 
 
-def _places(place: _Place) -> Iterator[_Place]:
+def _places(place: _SchemaLocation) -> Iterator[_SchemaLocation]:
     yield place
     schema, path = place.schema, place.path
     for name, one in (schema.get("properties") or {}).items():
@@ -54,7 +54,7 @@ def _places(place: _Place) -> Iterator[_Place]:
             count = None if place.occurrences is None or bound not in schema else place.occurrences * schema[bound]
             is_keyed = key != "items" or schema.get("x-kubernetes-list-type") == "map"
             uncorrelated = place.uncorrelated or (None if is_keyed else path)
-            yield from _places(_Place(schema[key], path.child(key), count, uncorrelated))
+            yield from _places(_SchemaLocation(schema[key], path.child(key), count, uncorrelated))
 
 
 def _check_form(raw: Schema, schema: Schema, path: Path) -> Iterator[FieldError]:
@@ -74,7 +74,7 @@ def _check_form(raw: Schema, schema: Schema, path: Path) -> Iterator[FieldError]
 
 
 def _check_expressions(
-    raw: Schema, held: Type, place: _Place, path: Path, costs: list[tuple[str, Path, int]]
+    raw: Schema, held: Type, place: _SchemaLocation, path: Path, costs: list[tuple[str, Path, int]]
 ) -> Iterator[FieldError]:
     """Validate a rule's expressions, and add their estimated costs to ``costs``."""
     try:

@@ -77,15 +77,15 @@ def compile_rule(raw: Schema, held: Type) -> Rule:
 
 
 @dataclass(slots=True)
-class Node:
+class RuleNode:
     """A schema node that has validation rules, or has descendants with rules."""
 
     rules: list[Rule]
     schema: Schema
-    properties: dict[str, "Node"] = attribute(default_factory=dict)
-    each: "Node | None" = None
+    properties: dict[str, "RuleNode"] = attribute(default_factory=dict)
+    each: "RuleNode | None" = None
     """The rules for every list item or map value."""
-    others: list["Node"] = attribute(default_factory=list)
+    others: list["RuleNode"] = attribute(default_factory=list)
     """The rules of ``allOf``, for the same value."""
     faults: list[str] = attribute(default_factory=list)
     """Compile errors. They occur only in CRDs stored before rules were validated."""
@@ -95,10 +95,10 @@ class Node:
         return not (self.rules or self.faults or self.properties or self.each or self.others)
 
 
-def compile_rules(schema: Schema, *, is_root: bool = True, carrier: Schema | None = None) -> Node | None:
+def compile_rules(schema: Schema, *, is_root: bool = True, carrier: Schema | None = None) -> RuleNode | None:
     """Compile a schema's rules; None if it has none. ``carrier`` supplies the types for an ``allOf`` branch."""
     typed = carrier if carrier is not None else schema
-    node = Node([], typed)
+    node = RuleNode([], typed)
     if schema.get(RULES) and (held := type_of_schema(typed, is_root=is_root)) is not None:
         for raw in schema[RULES]:
             try:
@@ -120,11 +120,11 @@ def compile_rules(schema: Schema, *, is_root: bool = True, carrier: Schema | Non
     return None if node.is_empty else node
 
 
-def _below(schema: Schema, typed: Schema) -> Node | None:
+def _below(schema: Schema, typed: Schema) -> RuleNode | None:
     return compile_rules(schema, is_root=bool(typed.get("x-kubernetes-embedded-resource")), carrier=typed)
 
 
-def check(root: Node, new: Any, old: Any, errors: list[FieldError]) -> list[FieldError]:
+def check(root: RuleNode, new: Any, old: Any, errors: list[FieldError]) -> list[FieldError]:
     """Evaluate the rules against a custom resource; ``errors`` are the schema errors found so far.
 
     Violations in values that an update leaves unchanged are ratcheted.
@@ -134,7 +134,7 @@ def check(root: Node, new: Any, old: Any, errors: list[FieldError]) -> list[Fiel
     return list(_Check(Budget(OBJECT_BUDGET)).run(root, new, ABSENT if old is None else old, Path(), is_same=False))
 
 
-class _Exhausted(Exception):  # noqa: N818 - it ends a check, and is no error
+class _BudgetExhausted(Exception):  # noqa: N818 - it ends a check, and is no error
     """The object's CEL cost budget is exhausted."""
 
 
@@ -142,13 +142,13 @@ class _Check:
     def __init__(self, budget: Budget) -> None:
         self._budget = budget
 
-    def run(self, root: Node, new: Any, old: Any, path: Path, *, is_same: bool) -> Iterator[FieldError]:
+    def run(self, root: RuleNode, new: Any, old: Any, path: Path, *, is_same: bool) -> Iterator[FieldError]:
         try:
             yield from self._node(root, new, old, path, is_same=is_same)
-        except _Exhausted:
+        except _BudgetExhausted:
             return
 
-    def _node(self, node: Node, value: Any, old: Any, path: Path, *, is_same: bool) -> Iterator[FieldError]:
+    def _node(self, node: RuleNode, value: Any, old: Any, path: Path, *, is_same: bool) -> Iterator[FieldError]:
         if value is None:
             return
         if old is None:
@@ -190,7 +190,7 @@ class _Check:
                 f"{rule.shown}"
             )
             yield field.invalid(path, kind, text)
-            raise _Exhausted from error
+            raise _BudgetExhausted from error
         except EvaluationError as error:
             mismatch = f"'{error}': call arguments did not match a supported operator, function or macro signature for"
             text = mismatch if str(error).startswith("no such overload") else f"{error} evaluating"

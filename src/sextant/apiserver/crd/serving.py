@@ -17,7 +17,7 @@ from sextant.apiserver.crd import definition
 from sextant.apiserver.crd.columns import CustomColumns
 from sextant.apiserver.crd.conversion import WebhookConverter
 from sextant.apiserver.crd.ratcheting import ratcheted
-from sextant.apiserver.crd.rules import Node, check, compile_rules
+from sextant.apiserver.crd.rules import RuleNode, check, compile_rules
 from sextant.apiserver.objects.builder import ResourceBuilder
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.webhooks.calls import WebhookCalls
@@ -54,7 +54,7 @@ class CompiledVersion:
     def __init__(self, version: JSONObject) -> None:
         self._text = orjson.dumps(definition.schema_of(version))
         self._compiled: Schema | None = None
-        self._rules: Node | None = None
+        self._rules: RuleNode | None = None
         self._has_rules = True
 
     @property

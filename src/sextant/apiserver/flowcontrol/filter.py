@@ -5,9 +5,9 @@ import logging
 from functools import partial
 
 from sextant.apimachinery import meta, status
-from sextant.apiserver.admission.config_cache import Followed
+from sextant.apiserver.admission.config_cache import ConfigCache
 from sextant.apiserver.flowcontrol.matching import matches
-from sextant.apiserver.flowcontrol.seats import RejectedError, Seats
+from sextant.apiserver.flowcontrol.seats import RejectedError, SeatAllocator
 from sextant.apiserver.objects.contract import WatchEvent
 from sextant.apiserver.request.chain import LONG_SUBRESOURCES
 from sextant.apiserver.request.context import ApiHandler, RequestContext
@@ -35,8 +35,8 @@ class FlowControl:
 
     def __init__(self, server: ApiServer, seats: int) -> None:
         self._server = server
-        self._seats = Seats(seats, server.clock)
-        self._schemas, self._levels = Followed(), Followed()
+        self._seats = SeatAllocator(seats, server.clock)
+        self._schemas, self._levels = ConfigCache(), ConfigCache()
         self._level_uids: dict[str, str] = {}
         self._in_force: list[JSONObject] = []
         self._changed = asyncio.Event()
@@ -47,7 +47,7 @@ class FlowControl:
         self._server.routes.middlewares.append(lambda handler: partial(self._handle, handler))
         self._server.spawn(self._report(), "status of flow schemas")
 
-    def _observe(self, followed: Followed, event: WatchEvent) -> None:
+    def _observe(self, followed: ConfigCache, event: WatchEvent) -> None:
         followed.observe(event)
         levels = [level for level in self._levels.all() if level.get("spec")]
         self._seats.configure({meta.name(level): level["spec"] for level in levels})

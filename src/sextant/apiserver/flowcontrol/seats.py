@@ -24,7 +24,7 @@ class RejectedError(SextantError):
 
 
 @dataclass(slots=True)
-class Level:
+class PriorityLevel:
     """A priority level. ``reserved`` seats are never lent; ``queues`` holds the non-empty queues in serving order."""
 
     nominal: float = math.inf
@@ -35,9 +35,9 @@ class Level:
     queues: dict[int, deque[asyncio.Future[None]]] = field(default_factory=dict)
 
 
-class Seats:
+class SeatAllocator:
     def __init__(self, total: int, clock: Clock) -> None:
-        self.levels: dict[str, Level] = {}
+        self.levels: dict[str, PriorityLevel] = {}
         self._total = total
         self._clock = clock
 
@@ -45,7 +45,7 @@ class Seats:
         """Apply the specs of all PriorityLevelConfigurations. Running and queued requests are unaffected."""
         parts = {name: spec.get("limited") or spec.get("exempt") or {} for name, spec in specs.items()}
         shares = sum(part.get("nominalConcurrencyShares", 0) for part in parts.values()) or 1
-        self.levels = {name: self.levels.get(name) or Level() for name in specs}
+        self.levels = {name: self.levels.get(name) or PriorityLevel() for name in specs}
         for name, level in self.levels.items():
             part = parts[name]
             nominal = math.ceil(self._total * part.get("nominalConcurrencyShares", 0) / shares)
@@ -56,7 +56,7 @@ class Seats:
             level.queuing = (part.get("limitResponse") or {}).get("queuing")
         self._dispatch(*self.levels.values())
 
-    async def take(self, level: Level, flow: str) -> None:
+    async def take(self, level: PriorityLevel, flow: str) -> None:
         """Wait for a seat, which the caller must ``release``.
 
         Raises:
@@ -80,11 +80,11 @@ class Seats:
         except TimeoutError:
             raise RejectedError("time-out") from None
 
-    def release(self, level: Level) -> None:
+    def release(self, level: PriorityLevel) -> None:
         level.taken -= 1
         self._dispatch(level, *self.levels.values())
 
-    async def _wait(self, level: Level, number: int) -> None:
+    async def _wait(self, level: PriorityLevel, number: int) -> None:
         seated: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         level.queues.setdefault(number, deque()).append(seated)
         try:
@@ -98,7 +98,7 @@ class Seats:
                     del level.queues[number]
             raise
 
-    def _has_room(self, level: Level) -> bool:
+    def _has_room(self, level: PriorityLevel) -> bool:
         if level.taken < level.nominal:
             return True
         return (
@@ -106,7 +106,7 @@ class Seats:
             and sum(max(level.taken, level.reserved) for level in self.levels.values()) < self._total
         )
 
-    def _dispatch(self, *levels: Level) -> None:
+    def _dispatch(self, *levels: PriorityLevel) -> None:
         for level in levels:
             while level.queues and self._has_room(level):
                 number = next(iter(level.queues))

@@ -8,7 +8,7 @@ from sextant.foundation.clock import Clock
 TURN_SECONDS: Final = 0.01
 
 
-class Turns:
+class TimeSlice:
     """A time slice. ``await turns.next()`` in a loop yields to the event loop once the slice is used up."""
 
     def __init__(self, clock: Clock) -> None:

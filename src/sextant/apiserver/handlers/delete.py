@@ -3,10 +3,10 @@
 import orjson
 
 from sextant.apimachinery import meta, status
-from sextant.apiserver.handlers.cooperative import Turns
+from sextant.apiserver.handlers.cooperative import TimeSlice
 from sextant.apiserver.handlers.options import Environment, delete_options, list_options
 from sextant.apiserver.handlers.read import transformed, transformed_list
-from sextant.apiserver.objects.contract import DeleteOptions, Written
+from sextant.apiserver.objects.contract import DeleteOptions, WriteResult
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.negotiation import form_of, object_reply
@@ -48,7 +48,7 @@ async def delete_collection(ctx: RequestContext, registered: RegisteredResource,
     options = await delete_options(ctx, registered, environment)
     listed = await registered.store.list_stored(ctx.info.namespace, list_options(ctx))
     deleted: list[JSONObject] = []
-    turns = Turns(ctx.clock)
+    turns = TimeSlice(ctx.clock)
     for item in listed.items:
         await turns.next()
         found = orjson.loads(item.json(registered.api_version))
@@ -58,7 +58,7 @@ async def delete_collection(ctx: RequestContext, registered: RegisteredResource,
     return await transformed_list(ctx, registered, deleted, listed.metadata(), accepted)
 
 
-async def _delete_one(registered: RegisteredResource, found: JSONObject, options: DeleteOptions) -> Written | None:
+async def _delete_one(registered: RegisteredResource, found: JSONObject, options: DeleteOptions) -> WriteResult | None:
     try:
         return await registered.store.delete(meta.namespace(found), meta.name(found), options)
     except status.StatusError as exc:

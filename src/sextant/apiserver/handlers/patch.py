@@ -23,7 +23,15 @@ from sextant.apiserver.handlers.write import check_name
 from sextant.apiserver.objects.contract import Transform
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
-from sextant.apiserver.request.body import clean, complain, content_type, expect_kind, fill_defaults, parse, read_body
+from sextant.apiserver.request.body import (
+    apply_field_validation,
+    clean,
+    content_type,
+    expect_kind,
+    fill_defaults,
+    parse,
+    read_body,
+)
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.negotiation import form_of
 from sextant.apiserver.request.path import is_true
@@ -104,7 +112,7 @@ def _parse(media_type: str, body: bytes, registered: RegisteredResource) -> Patc
 
 def _checked(patched: Any, body: bytes) -> JSONObject:
     if not isinstance(patched, dict) or not isinstance(patched.get("metadata"), dict):
-        raise patch_errors.unusable(
+        raise patch_errors.invalid_result_error(
             body.decode(errors="replace"), "the patched document is not an object with metadata"
         )
     return patched
@@ -118,15 +126,15 @@ def _patching(
         try:
             new = apply_patch(old)
         except PatchError as exc:
-            raise patch_errors.inapplicable(exc) from exc
+            raise patch_errors.json_patch_error(exc) from exc
         expect_kind(new, registered.api_version, registered.resource.kind, default=False)
         unknown, errors = clean(new, registered)
         if errors:
             if media_type == STRATEGIC_PATCH:
                 shown = patch_errors.go_format(orjson.loads(body))
-                raise patch_errors.unusable(shown, patch_errors.conversion_text(errors[0]))
-            raise patch_errors.unusable(orjson.dumps(new).decode(), errors[0].message)
-        complain(ctx, [f'unknown field "{path}"' for path in unknown])
+                raise patch_errors.invalid_result_error(shown, patch_errors.conversion_text(errors[0]))
+            raise patch_errors.invalid_result_error(orjson.dumps(new).decode(), errors[0].message)
+        apply_field_validation(ctx, [f'unknown field "{path}"' for path in unknown])
         fill_defaults(new, registered)
         check_name(new, ctx.info.name)
         return new
@@ -186,13 +194,15 @@ def _applied_document(
     if errors:
         raise status.bad_request(f"failed to create typed patch object: {errors[0].message}")
     told = [] if is_strict else [f'unknown field "{path}"' for path in unknown]
-    complain(ctx, [*told, *(f'duplicate field "{path}"' for path in duplicates)])
+    apply_field_validation(ctx, [*told, *(f'duplicate field "{path}"' for path in duplicates)])
     metadata.setdefault("name", ctx.info.name)
     if registered.resource.namespaced:
         metadata.setdefault("namespace", ctx.info.namespace)
     if unknown and is_strict:
         # Whoever applies would own these fields, so it is the tracking of owners that refuses them.
-        raise managedfields.misfit(applied, TypedError([f".{path}: field not declared in schema" for path in unknown]))
+        raise managedfields.schema_mismatch_error(
+            applied, TypedError([f".{path}: field not declared in schema" for path in unknown])
+        )
     check_name(applied, ctx.info.name)
     _keep_writable(applied, registered, ctx.info.subresource)
     return applied

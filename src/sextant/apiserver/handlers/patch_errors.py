@@ -17,7 +17,7 @@ def not_an_object(document: Any) -> status.StatusError:
     )
 
 
-def inapplicable(error: PatchError) -> status.StatusError:
+def json_patch_error(error: PatchError) -> status.StatusError:
     """Return upstream's generic error for a failed JSON patch, which gives no details."""
     if error.kind is PatchKind.FAILED:
         return status.failure(422, "Invalid", "the server rejected our request due to an error in our request")
@@ -26,7 +26,7 @@ def inapplicable(error: PatchError) -> status.StatusError:
     return status.bad_request(str(error))
 
 
-def unusable(shown: str, problem: str) -> status.StatusError:
+def invalid_result_error(shown: str, problem: str) -> status.StatusError:
     """Return the error for a patch result that does not decode as the kind.
 
     ``shown`` is the result, or the patch itself for a strategic merge patch.

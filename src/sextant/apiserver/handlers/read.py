@@ -3,14 +3,14 @@
 import orjson
 
 from sextant.apimachinery import meta, status
-from sextant.apiserver.cache.reader import Listed
-from sextant.apiserver.handlers.cooperative import Turns
+from sextant.apiserver.cache.reader import ListResult
+from sextant.apiserver.handlers.cooperative import TimeSlice
 from sextant.apiserver.handlers.encoders import META_VERSION, TableEncoder
 from sextant.apiserver.handlers.options import list_options
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import without_type
 from sextant.apiserver.request.context import RequestContext
-from sextant.apiserver.request.negotiation import JSON, PROTOBUF, Accepted, document_reply, form_of, wants_pretty
+from sextant.apiserver.request.negotiation import JSON, PROTOBUF, ResponseFormat, document_reply, form_of, wants_pretty
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
 
@@ -42,7 +42,7 @@ async def list_(ctx: RequestContext, registered: RegisteredResource) -> Response
     return await transformed_list(ctx, registered, items, listed.metadata(), accepted)
 
 
-def list_bytes(registered: RegisteredResource, listed: Listed, *, is_bare: bool = False) -> bytes:
+def list_bytes(registered: RegisteredResource, listed: ListResult, *, is_bare: bool = False) -> bytes:
     """The List document, joined from the items' own bytes; bare items name no apiVersion and kind."""
     head = {
         "kind": registered.resource.list_kind,
@@ -59,7 +59,7 @@ def _joined(head: JSONObject, items: list[bytes]) -> bytes:
 
 
 def transformed(
-    ctx: RequestContext, registered: RegisteredResource, obj: JSONObject, accepted: Accepted, code: int = 200
+    ctx: RequestContext, registered: RegisteredResource, obj: JSONObject, accepted: ResponseFormat, code: int = 200
 ) -> Response:
     """Respond with one object in the negotiated format."""
     if accepted.transform == "Table":
@@ -78,7 +78,7 @@ async def transformed_list(
     registered: RegisteredResource,
     items: list[JSONObject],
     list_metadata: JSONObject,
-    accepted: Accepted,
+    accepted: ResponseFormat,
 ) -> Response:
     document: JSONObject
     if accepted.transform == "Table":
@@ -98,7 +98,7 @@ def _table(
     registered: RegisteredResource,
     items: list[JSONObject],
     list_metadata: JSONObject,
-    accepted: Accepted,
+    accepted: ResponseFormat,
 ) -> JSONObject:
     encoder = TableEncoder(registered, include_object(ctx), ctx.clock.now)
     table = encoder.table(items, list_metadata)
@@ -111,11 +111,11 @@ async def _long_table(
     registered: RegisteredResource,
     items: list[JSONObject],
     list_metadata: JSONObject,
-    accepted: Accepted,
+    accepted: ResponseFormat,
 ) -> JSONObject:
     """Build a Table of any size, yielding to the event loop between chunks of rows."""
     table = _table(ctx, registered, items[:ROWS_AT_ONCE], list_metadata, accepted)
-    turns = Turns(ctx.clock)
+    turns = TimeSlice(ctx.clock)
     for start in range(ROWS_AT_ONCE, len(items), ROWS_AT_ONCE):
         await turns.next()
         piece = _table(ctx, registered, items[start : start + ROWS_AT_ONCE], list_metadata, accepted)
@@ -136,5 +136,5 @@ def include_object(ctx: RequestContext) -> str:
     return wanted
 
 
-def _is_plain(ctx: RequestContext, accepted: Accepted) -> bool:
+def _is_plain(ctx: RequestContext, accepted: ResponseFormat) -> bool:
     return accepted.media_type == JSON and not accepted.transform and not wants_pretty(ctx)

@@ -10,7 +10,7 @@ from sextant.apiserver.handlers.options import list_options
 from sextant.apiserver.handlers.read import include_object
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.context import RequestContext
-from sextant.apiserver.request.negotiation import JSON, PROTOBUF, Accepted, form_of
+from sextant.apiserver.request.negotiation import JSON, PROTOBUF, ResponseFormat, form_of
 from sextant.wire.http.messages import BodyStream, StreamingResponse
 
 # Without timeoutSeconds a watch ends after this long, spread so that clients do not all come back at once.
@@ -21,7 +21,7 @@ async def watch(ctx: RequestContext, registered: RegisteredResource) -> Streamin
     """Serve a watch; a resourceVersion that is too old is answered inside the stream, as upstream does."""
     accepted = form_of(ctx, registered)
     if accepted.media_type != PROTOBUF:
-        accepted = Accepted(JSON, accepted.transform, accepted.version)
+        accepted = ResponseFormat(JSON, accepted.transform, accepted.version)
     encoder = _encoder(ctx, registered, accepted)
     options = list_options(ctx)
     check_watch(options)
@@ -59,7 +59,7 @@ async def watch(ctx: RequestContext, registered: RegisteredResource) -> Streamin
     return StreamingResponse(start, 200, [("content-type", _content_type(accepted))])
 
 
-def _encoder(ctx: RequestContext, registered: RegisteredResource, accepted: Accepted) -> Encoder:
+def _encoder(ctx: RequestContext, registered: RegisteredResource, accepted: ResponseFormat) -> Encoder:
     if accepted.media_type == PROTOBUF:
         return ProtobufEncoder(registered, partial=bool(accepted.transform))
     if accepted.transform == "Table":
@@ -69,5 +69,5 @@ def _encoder(ctx: RequestContext, registered: RegisteredResource, accepted: Acce
     return ObjectEncoder(registered)
 
 
-def _content_type(accepted: Accepted) -> str:
-    return JSON if accepted == Accepted() else f"{accepted.content_type};stream=watch"
+def _content_type(accepted: ResponseFormat) -> str:
+    return JSON if accepted == ResponseFormat() else f"{accepted.content_type};stream=watch"

@@ -11,7 +11,7 @@ from sextant.api.strategies import Strategy
 from sextant.apimachinery.gvk import GroupVersionKind
 from sextant.apimachinery.schema import Schema, compile_schema
 from sextant.apimachinery.table import TableColumn
-from sextant.apiserver.cache.collection import KindStorage, Spawn
+from sextant.apiserver.cache.collection import ResourceStorage, Spawn
 from sextant.apiserver.cache.watchers import WatchTimers
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.objects.verbs import NO_HOOKS, Expressions, GenericStore, KindRules, WriteHooks
@@ -46,16 +46,16 @@ class ResourceBuilder:
         self._spawn = spawn
         self._rng = rng
         self._encryption = encryption
-        self.kinds: dict[bytes, KindStorage] = {}
+        self.kinds: dict[bytes, ResourceStorage] = {}
         self.hooks: dict[tuple[str, str], WriteHooks] = {}
 
-    def storage(self, group: str, plural: str, storage_version: str, *, built_in: bool) -> KindStorage:
+    def storage(self, group: str, plural: str, storage_version: str, *, built_in: bool) -> ResourceStorage:
         """The storage that all versions of a resource share."""
         prefix = resource_prefix(group, plural, built_in=built_in)
         kind = self.kinds.get(prefix)
         if kind is None:
             ciphers = self._encryption.ciphers_of(group, plural) if self._encryption else []
-            kind = self.kinds[prefix] = KindStorage(
+            kind = self.kinds[prefix] = ResourceStorage(
                 EncryptedBackend(self._engine, ciphers) if ciphers else self._engine,
                 prefix,
                 storage_version,

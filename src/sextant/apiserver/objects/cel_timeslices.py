@@ -19,7 +19,7 @@ class _Abandoned(BaseException):
     """Aborts an evaluation attempt, bypassing its error handlers."""
 
 
-async def paced(work: Callable[[], Result]) -> Result:
+async def run_in_slices(work: Callable[[], Result]) -> Result:
     """Run ``work`` in time slices and return its result.
 
     ``work`` must be safe to start twice, because the first attempt is aborted after one slice.

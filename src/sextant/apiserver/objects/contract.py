@@ -58,7 +58,7 @@ class DeleteOptions:
 
 
 @dataclass(frozen=True, slots=True)
-class Written:
+class WriteResult:
     """The result of a write: the stored object.
 
     ``created`` is set if an update created it, ``gone`` if the write removed it.
@@ -114,7 +114,7 @@ class ResourceStore(Protocol):
         subresource: str = "",
         allow_create: bool = False,
         options: WriteOptions = ...,
-    ) -> Written:
+    ) -> WriteResult:
         """Read, transform and write back an object, rerunning ``transform`` after a concurrent write.
 
         A resourceVersion in the transformed object that is not the live one is a conflict; an unchanged object is not
@@ -122,7 +122,7 @@ class ResourceStore(Protocol):
         """
         ...
 
-    async def delete(self, namespace: str, name: str, options: DeleteOptions = ...) -> Written:
+    async def delete(self, namespace: str, name: str, options: DeleteOptions = ...) -> WriteResult:
         """Delete at once, or mark as being deleted where finalizers or a grace period ask for it (``gone`` is False)."""
         ...
 

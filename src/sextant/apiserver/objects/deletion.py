@@ -18,15 +18,15 @@ _DEFAULT_POD_GRACE_SECONDS = 30
 _LAST_SECOND = 253402300799  # of the year 9999
 
 
-class Outcome(Enum):
+class DeletionAction(Enum):
     REMOVE = "remove now"
     MARK = "write the marked object"
     NOTHING = "already being deleted"
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
-    outcome: Outcome
+class DeletionDecision:
+    outcome: DeletionAction
     object: JSONObject
 
 
@@ -63,7 +63,7 @@ def check_preconditions(obj: JSONObject, options: DeleteOptions, resource: Group
         raise status.conflict(resource, meta.name(obj), text)
 
 
-def decide(obj: JSONObject, options: DeleteOptions, group_kind: GroupKind, now: float) -> Verdict:
+def decide(obj: JSONObject, options: DeleteOptions, group_kind: GroupKind, now: float) -> DeletionDecision:
     """Decide how to delete ``obj``. If it must be marked for deletion, it is modified in place."""
     finalizers_changed = _set_propagation_finalizers(obj, options)
     grace = _grace_period(obj, options, group_kind)
@@ -71,8 +71,8 @@ def decide(obj: JSONObject, options: DeleteOptions, group_kind: GroupKind, now: 
         return _again(obj, grace, group_kind, now, finalizers_changed=finalizers_changed)
     if grace or blockers(obj, group_kind):
         _mark(obj, grace, group_kind, now)
-        return Verdict(Outcome.MARK, obj)
-    return Verdict(Outcome.REMOVE, obj)
+        return DeletionDecision(DeletionAction.MARK, obj)
+    return DeletionDecision(DeletionAction.REMOVE, obj)
 
 
 def blockers(obj: JSONObject, group_kind: GroupKind) -> list[str]:
@@ -90,7 +90,9 @@ def is_finished(obj: JSONObject, group_kind: GroupKind) -> bool:
     return not obj["metadata"].get("deletionGracePeriodSeconds")
 
 
-def _again(obj: JSONObject, grace: int, group_kind: GroupKind, now: float, *, finalizers_changed: bool) -> Verdict:
+def _again(
+    obj: JSONObject, grace: int, group_kind: GroupKind, now: float, *, finalizers_changed: bool
+) -> DeletionDecision:
     metadata = obj["metadata"]
     present = metadata.get("deletionGracePeriodSeconds") or 0
     shortened = grace < present
@@ -100,10 +102,10 @@ def _again(obj: JSONObject, grace: int, group_kind: GroupKind, now: float, *, fi
         metadata["deletionTimestamp"] = _time(max(requested + grace, now if grace else requested))
         metadata["deletionGracePeriodSeconds"] = grace
     if blockers(obj, group_kind):
-        return Verdict(Outcome.MARK if shortened or finalizers_changed else Outcome.NOTHING, obj)
+        return DeletionDecision(DeletionAction.MARK if shortened or finalizers_changed else DeletionAction.NOTHING, obj)
     if grace:
-        return Verdict(Outcome.MARK if shortened or finalizers_changed else Outcome.NOTHING, obj)
-    return Verdict(Outcome.REMOVE, obj)
+        return DeletionDecision(DeletionAction.MARK if shortened or finalizers_changed else DeletionAction.NOTHING, obj)
+    return DeletionDecision(DeletionAction.REMOVE, obj)
 
 
 def _mark(obj: JSONObject, grace: int, group_kind: GroupKind, now: float) -> None:

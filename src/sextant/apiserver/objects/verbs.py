@@ -18,12 +18,12 @@ from sextant.apimachinery.gvk import GroupKind, GroupResource
 from sextant.apimachinery.managedfields import track_update
 from sextant.apimachinery.names import generate_name
 from sextant.apiserver.cache.cacher import Change
-from sextant.apiserver.cache.collection import KindStorage
+from sextant.apiserver.cache.collection import ResourceStorage
 from sextant.apiserver.cache.listing import ListOptions, ListPlan, parse_revision, plan_list
-from sextant.apiserver.cache.reader import Listed, Reader
+from sextant.apiserver.cache.reader import ListReader, ListResult
 from sextant.apiserver.objects import deletion
 from sextant.apiserver.objects import metadata as objectmeta
-from sextant.apiserver.objects.cel_timeslices import paced
+from sextant.apiserver.objects.cel_timeslices import run_in_slices
 from sextant.apiserver.objects.contract import (
     DeleteOptions,
     Observer,
@@ -31,7 +31,7 @@ from sextant.apiserver.objects.contract import (
     Transform,
     WatchEvent,
     WriteOptions,
-    Written,
+    WriteResult,
 )
 from sextant.apiserver.persistence.encoded import Stored, copy
 from sextant.apiserver.persistence.versionview import VersionView
@@ -96,17 +96,17 @@ class KindRules:
 
 
 class GenericStore:
-    """The ResourceStore implementation, backed by a ``KindStorage``."""
+    """The ResourceStore implementation, backed by a ``ResourceStorage``."""
 
     def __init__(
-        self, rules: KindRules, kind: KindStorage, view: VersionView, clock: Clock, rng: random.Random
+        self, rules: KindRules, kind: ResourceStorage, view: VersionView, clock: Clock, rng: random.Random
     ) -> None:
         self.rules = rules
         self.kind = kind
         self.view = view
         self._clock = clock
         self.rng = rng
-        self.reader = Reader(kind, view, rules.strategy.field_values, namespaced=rules.resource.namespaced)
+        self.reader = ListReader(kind, view, rules.strategy.field_values, namespaced=rules.resource.namespaced)
         kind.views.append(view)
 
     # --------------------------------------------------------------------------------------------------------- reading
@@ -129,7 +129,7 @@ class GenericStore:
     def plan(self, options: ListOptions) -> ListPlan:
         return plan_list(options, self.rules.resource.field_selectors)
 
-    async def list_stored(self, namespace: str, options: ListOptions = _DEFAULT_LIST) -> Listed:
+    async def list_stored(self, namespace: str, options: ListOptions = _DEFAULT_LIST) -> ListResult:
         return await self.reader.list(namespace, self.plan(options))
 
     async def list(self, namespace: str = "", options: ListOptions = _DEFAULT_LIST) -> JSONObject:
@@ -212,7 +212,7 @@ class GenericStore:
         subresource: str = "",
         allow_create: bool = False,
         options: WriteOptions = _DEFAULT_WRITE,
-    ) -> Written:
+    ) -> WriteResult:
         key = self.kind.objects.key(namespace, name)
         for _ in range(_WRITE_ATTEMPTS):
             found = await self.kind.objects.get(key)
@@ -227,15 +227,15 @@ class GenericStore:
 
     async def _upsert(
         self, namespace: str, name: str, transform: Transform, options: WriteOptions, *, allow_create: bool
-    ) -> Written:
+    ) -> WriteResult:
         if not allow_create:
             raise status.not_found(self.rules.group_resource, name)
         obj = await transform(None)
-        return Written(await self.create(obj, namespace=namespace, options=options), created=True)
+        return WriteResult(await self.create(obj, namespace=namespace, options=options), created=True)
 
     async def _replace(
         self, found: Stored, old: JSONObject, new: JSONObject, subresource: str, options: WriteOptions
-    ) -> Written | None:
+    ) -> WriteResult | None:
         """Try to write an update once. Returns None if a concurrent write won."""
         rules, start = self.rules, self._clock.now()
         self._check_version(new, old)
@@ -259,27 +259,27 @@ class GenericStore:
             tracing.record_write(self._clock, start, new, old)
         return written
 
-    async def _store(self, found: Stored, new: JSONObject, options: WriteOptions) -> Written | None:
+    async def _store(self, found: Stored, new: JSONObject, options: WriteOptions) -> WriteResult | None:
         if deletion.is_finished(new, self.rules.group_kind):
             return await self._remove(found, new, dry_run=options.dry_run)
         value = await self.view.dump(new, self.kind.storage_version)
         revision: int | None = found.revision
         is_same = value == found.value or _says_the_same(value, found.value)
         if is_same and not await self.kind.objects.is_stale(found.key):
-            return Written(await self.view.load(found))
+            return WriteResult(await self.view.load(found))
         if not options.dry_run:
             revision = await self.kind.objects.replace(found.key, value, found.revision)
         if revision is None:
             return None
         new["metadata"]["resourceVersion"] = str(revision)
-        return Written(new)
+        return WriteResult(new)
 
-    async def _remove(self, found: Stored, obj: JSONObject, *, dry_run: bool) -> Written | None:
+    async def _remove(self, found: Stored, obj: JSONObject, *, dry_run: bool) -> WriteResult | None:
         revision = found.revision if dry_run else await self.kind.objects.remove(found.key, found.revision)
         if revision is None:
             return None
         obj["metadata"]["resourceVersion"] = str(revision)
-        return Written(obj, gone=True)
+        return WriteResult(obj, gone=True)
 
     def _check_version(self, new: JSONObject, old: JSONObject) -> None:
         objectmeta.check_identity(new, old, self.rules.group_resource)
@@ -322,7 +322,7 @@ class GenericStore:
             self.rules.strategy.prepare_update(new, old)
 
     # -------------------------------------------------------------------------------------------------------- deleting
-    async def delete(self, namespace: str, name: str, options: DeleteOptions = _DEFAULT_DELETE) -> Written:
+    async def delete(self, namespace: str, name: str, options: DeleteOptions = _DEFAULT_DELETE) -> WriteResult:
         deletion.check_options(options)
         key = self.kind.objects.key(namespace, name)
         for _ in range(_WRITE_ATTEMPTS):
@@ -334,14 +334,14 @@ class GenericStore:
                 return written
         raise status.conflict(self.rules.group_resource, name, objectmeta.CONFLICT)
 
-    async def _delete_once(self, found: Stored, options: DeleteOptions) -> Written | None:
+    async def _delete_once(self, found: Stored, options: DeleteOptions) -> WriteResult | None:
         old = await self.view.load(found)
         deletion.check_preconditions(old, options, self.rules.group_resource)
         await options.admission.validate(None, old)
         verdict = deletion.decide(copy(old), options, self.rules.group_kind, self._clock.now())
-        if verdict.outcome is deletion.Outcome.NOTHING:
-            return Written(old)
-        if verdict.outcome is deletion.Outcome.MARK:
+        if verdict.outcome is deletion.DeletionAction.NOTHING:
+            return WriteResult(old)
+        if verdict.outcome is deletion.DeletionAction.MARK:
             return await self._store(found, verdict.object, WriteOptions(dry_run=options.dry_run))
         removed = await self._remove(found, verdict.object, dry_run=options.dry_run)
         if removed is not None and not options.dry_run:
@@ -365,7 +365,7 @@ class GenericStore:
 
     async def _validate(self, new: JSONObject, old: JSONObject | None, subresource: str) -> None:
         check = partial(_violations, self.rules, new, old, subresource)
-        errors = check() if self.rules.expressions is None else await paced(check)
+        errors = check() if self.rules.expressions is None else await run_in_slices(check)
         if errors:
             raise status.invalid(self.rules.group_kind, meta.name(new), errors)
 

@@ -5,7 +5,7 @@ from typing import Any
 
 from sextant.api import schemas
 from sextant.api.kinds import Resource, catalog
-from sextant.apiserver.openapi.operations import META, Described
+from sextant.apiserver.openapi.operations import META, DescribedResource
 from sextant.foundation.jsonio import JSONObject
 
 # The structural schema of a custom resource's version, None for built-in kinds.
@@ -17,14 +17,16 @@ _GVK = "x-kubernetes-group-version-kind"
 _NOT_IN_V2 = frozenset({"oneOf", "anyOf", "allOf", "not", "nullable", "x-kubernetes-validations"})
 
 
-def describe(resource: Resource, custom: JSONObject | None) -> Described:
+def describe(resource: Resource, custom: JSONObject | None) -> DescribedResource:
     """Pair a resource with the names of its OpenAPI definitions."""
     if custom is None:
         names = {entry.name: entry.schema for entry in resource.subresources if entry.schema}
-        return Described(resource, resource.schema, f"{resource.schema}List", strategic=True, subresource_schemas=names)
+        return DescribedResource(
+            resource, resource.schema, f"{resource.schema}List", strategic=True, subresource_schemas=names
+        )
     name = custom_name(resource)
     subresources = {entry.name: _SCALE if entry.kind == "Scale" else name for entry in resource.subresources}
-    return Described(resource, name, f"{name}List", strategic=False, subresource_schemas=subresources)
+    return DescribedResource(resource, name, f"{name}List", strategic=False, subresource_schemas=subresources)
 
 
 def custom_name(resource: Resource) -> str:
@@ -32,7 +34,7 @@ def custom_name(resource: Resource) -> str:
     return ".".join((*reversed(resource.group.split(".")), resource.version, resource.kind))
 
 
-def definitions_v3(described: Iterable[Described], custom_schema: CustomSchema) -> dict[str, Any]:
+def definitions_v3(described: Iterable[DescribedResource], custom_schema: CustomSchema) -> dict[str, Any]:
     """All definitions the operations of these resources need."""
     described = list(described)
     names = {name for entry in described for name in entry.definitions()}
@@ -45,7 +47,7 @@ def definitions_v3(described: Iterable[Described], custom_schema: CustomSchema) 
     return _with_kinds(found, described)
 
 
-def definitions_v2(described: Iterable[Described], custom_schema: CustomSchema) -> dict[str, Any]:
+def definitions_v2(described: Iterable[DescribedResource], custom_schema: CustomSchema) -> dict[str, Any]:
     described = list(described)
     names = {name for entry in described for name in entry.definitions()}
     found = schemas.openapi_v2_definitions(sorted((names & _built_in()) | {f"{META}.ObjectMeta", f"{META}.ListMeta"}))
@@ -63,7 +65,7 @@ def _built_in() -> set[str]:
     return set(schemas.names())
 
 
-def _with_kinds(found: dict[str, Any], described: Iterable[Described]) -> dict[str, Any]:
+def _with_kinds(found: dict[str, Any], described: Iterable[DescribedResource]) -> dict[str, Any]:
     """Add x-kubernetes-group-version-kind to the definitions, by which clients look them up."""
     kinds: dict[str, list[JSONObject]] = {}
     for entry in described:
@@ -83,7 +85,7 @@ def _kind(group: str, version: str, kind: str) -> JSONObject:
     return {"group": group, "version": version, "kind": kind}
 
 
-def _custom_definitions(described: Described, custom: JSONObject, prefix: str, *, wrap: bool) -> dict[str, Any]:
+def _custom_definitions(described: DescribedResource, custom: JSONObject, prefix: str, *, wrap: bool) -> dict[str, Any]:
     pod = catalog().by_gvk("", "v1", "Pod")
     texts = schemas.descriptions(pod.schema) if pod else {}
     standing = {key: {"type": "string", "description": texts.get(key, "")} for key in ("apiVersion", "kind")}

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from sextant.apiserver.openapi.definitions import CustomSchema, definitions_v2, definitions_v3
-from sextant.apiserver.openapi.operations import Described, Operation, Parameter, operations
+from sextant.apiserver.openapi.operations import DescribedResource, Operation, Parameter, operations
 from sextant.foundation.jsonio import JSONObject
 
 _JSON_TYPES = ("application/json", "application/yaml")
@@ -12,7 +12,7 @@ _REASONS = {200: "OK", 201: "Created", 202: "Accepted"}
 _SECURITY = {"BearerToken": {"type": "apiKey", "name": "authorization", "in": "header"}}
 
 
-def document_v3(described: Iterable[Described], custom_schema: CustomSchema, version: str) -> JSONObject:
+def document_v3(described: Iterable[DescribedResource], custom_schema: CustomSchema, version: str) -> JSONObject:
     """Render the OpenAPI v3 document of one group version."""
     entries = list(described)
     return {
@@ -23,7 +23,7 @@ def document_v3(described: Iterable[Described], custom_schema: CustomSchema, ver
     }
 
 
-def document_v2(described: Iterable[Described], custom_schema: CustomSchema, version: str) -> JSONObject:
+def document_v2(described: Iterable[DescribedResource], custom_schema: CustomSchema, version: str) -> JSONObject:
     """Render the OpenAPI v2 document of all resources."""
     entries = list(described)
     return {
@@ -36,7 +36,7 @@ def document_v2(described: Iterable[Described], custom_schema: CustomSchema, ver
     }
 
 
-def _paths(entries: Iterable[Described], operation: Any, parameter: Any) -> JSONObject:
+def _paths(entries: Iterable[DescribedResource], operation: Any, parameter: Any) -> JSONObject:
     paths: JSONObject = {}
     for entry in entries:
         for item in operations(entry):

@@ -70,7 +70,7 @@ class Operation:
 
 
 @dataclass(frozen=True, slots=True)
-class Described:
+class DescribedResource:
     """A resource with the names of its definitions. ``strategic``: it takes strategic merge patches."""
 
     resource: Resource
@@ -87,13 +87,13 @@ class Described:
         return {name for name in names if name}
 
 
-def operations(described: Described) -> Iterator[Operation]:
+def operations(described: DescribedResource) -> Iterator[Operation]:
     """Every operation of a resource and its subresources."""
     resource = described.resource
     collection = _collection_path(resource)
     yield from _collection_operations(described, collection)
     if resource.namespaced and "list" in resource.verbs:
-        everywhere = _Maker(described, f"{_prefix(resource)}/{resource.plural}", suffix="ForAllNamespaces")
+        everywhere = _OperationBuilder(described, f"{_prefix(resource)}/{resource.plural}", suffix="ForAllNamespaces")
         yield everywhere.make("get", "list", "list", _LIST, result=described.list_schema)
     yield from _item_operations(described, f"{collection}/{{name}}")
     for subresource in resource.subresources:
@@ -113,8 +113,8 @@ def _collection_path(resource: Resource) -> str:
     return f"{_prefix(resource)}{namespaced}/{resource.plural}"
 
 
-def _collection_operations(described: Described, path: str) -> Iterator[Operation]:
-    maker, verbs = _Maker(described, path), described.resource.verbs
+def _collection_operations(described: DescribedResource, path: str) -> Iterator[Operation]:
+    maker, verbs = _OperationBuilder(described, path), described.resource.verbs
     if "list" in verbs:
         yield maker.make("get", "list", "list", _LIST, result=described.list_schema)
     if "create" in verbs:
@@ -132,8 +132,8 @@ def _collection_operations(described: Described, path: str) -> Iterator[Operatio
         )
 
 
-def _item_operations(described: Described, path: str) -> Iterator[Operation]:
-    maker, verbs, schema = _Maker(described, path), described.resource.verbs, described.schema
+def _item_operations(described: DescribedResource, path: str) -> Iterator[Operation]:
+    maker, verbs, schema = _OperationBuilder(described, path), described.resource.verbs, described.schema
     if "get" in verbs:
         yield maker.make("get", "get", "read", ("pretty",), result=schema)
     if "update" in verbs:
@@ -152,9 +152,9 @@ def _item_operations(described: Described, path: str) -> Iterator[Operation]:
         )
 
 
-def _subresource_operations(described: Described, subresource: Subresource, path: str) -> Iterator[Operation]:
+def _subresource_operations(described: DescribedResource, subresource: Subresource, path: str) -> Iterator[Operation]:
     schema = described.subresource_schemas.get(subresource.name, "")
-    maker = _Maker(described, path, subresource)
+    maker = _OperationBuilder(described, path, subresource)
     if not schema:
         methods = {"get": "get", "create": "post", "update": "put", "delete": "delete"}
         for verb in (verb for verb in methods if verb in subresource.verbs):
@@ -170,11 +170,11 @@ def _subresource_operations(described: Described, subresource: Subresource, path
         yield maker.patch(schema)
 
 
-class _Maker:
+class _OperationBuilder:
     """Builds the OpenAPI operations of one path."""
 
     def __init__(
-        self, described: Described, path: str, subresource: Subresource | None = None, suffix: str = ""
+        self, described: DescribedResource, path: str, subresource: Subresource | None = None, suffix: str = ""
     ) -> None:
         resource = described.resource
         self._described = described

@@ -9,7 +9,7 @@ import msgspec
 
 from sextant.apimachinery import field, meta, status
 from sextant.apimachinery.gvk import GroupKind
-from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.listers import LiveObjects
 from sextant.apiserver.configfiles import ConfigFile, Section, read_section
 from sextant.apiserver.podsecurity.pod import Pod, Violation, at, plural
@@ -59,7 +59,7 @@ class Standard(NamedTuple):
         )
 
 
-class PodSecurity(PassivePlugin):
+class PodSecurity(BasePlugin):
     """The PodSecurity admission plug-in. ``settings`` is a PodSecurityConfiguration."""
 
     name = "PodSecurity"

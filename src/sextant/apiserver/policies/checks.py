@@ -5,10 +5,10 @@ from collections.abc import Callable, Iterator
 from sextant.apimachinery import field, status
 from sextant.apimachinery.cel import CompileError, Program
 from sextant.apimachinery.gvk import GroupKind
-from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.expressions import condition
 from sextant.apiserver.admission.matching import GROUP
-from sextant.apiserver.policies.compiled import MUTATION, Compiled
+from sextant.apiserver.policies.compiled import MUTATION, CompiledPolicy
 from sextant.foundation.jsonio import JSONObject
 
 # The lists that hold expressions, the expression's path in an item, and its type ("" for any).
@@ -23,7 +23,7 @@ _PLACES = (
 )
 
 
-class ExpressionChecks(PassivePlugin):
+class ExpressionChecks(BasePlugin):
     """Rejects invalid CEL expressions. Already stored ones are allowed, so their object can be updated and deleted."""
 
     name = "ExpressionChecks"
@@ -41,7 +41,7 @@ def _errors(obj: JSONObject) -> Iterator[field.FieldError]:
     for position, hook in enumerate(obj.get("webhooks") or ()):
         yield from _check(hook, f"webhooks[{position}]", condition)
     if obj.get("kind", "").endswith("Policy") and obj.get("spec"):
-        policy = Compiled(obj, MUTATION if obj["kind"].startswith("Mutating") else {})
+        policy = CompiledPolicy(obj, MUTATION if obj["kind"].startswith("Mutating") else {})
         yield from _check(policy.spec, "spec", policy.program)
 
 

@@ -18,7 +18,7 @@ _PATCH: Final = object_of("JSONPatch", {"op": STRING, "path": STRING, "from": ST
 MUTATION: Final[Mapping[str, Type]] = {"JSONPatch": Type("type", (_PATCH,)), "Object": Type("type")}
 
 
-class Compiled:
+class CompiledPolicy:
     """A compiled policy. An expression that does not compile raises when used, which counts as a policy failure."""
 
     def __init__(self, policy: JSONObject, more: Mapping[str, Type]) -> None:
@@ -84,21 +84,21 @@ def _value(name: str, program: Program | CompileError, values: Mapping[str, Any]
         raise type(error)(f'composited variable "{name}" fails to evaluate: {error}') from error
 
 
-class Policies:
+class PolicyCache:
     """Cache of compiled policies. A policy is recompiled when it changes."""
 
     def __init__(self, more: Mapping[str, Type] | None = None) -> None:
         self._more = more or {}
-        self._known: dict[str, Compiled] = {}
+        self._known: dict[str, CompiledPolicy] = {}
 
-    def of(self, policy: JSONObject) -> Compiled:
+    def of(self, policy: JSONObject) -> CompiledPolicy:
         known = self._known.get(meta.name(policy))
         if known is None or known.policy is not policy:
-            known = self._known[meta.name(policy)] = Compiled(policy, self._more)
+            known = self._known[meta.name(policy)] = CompiledPolicy(policy, self._more)
         return known
 
 
-def worded(program: Program | None, values: Mapping[str, Any], budget: Budget) -> str:
+def evaluate_message(program: Program | None, values: Mapping[str, Any], budget: Budget) -> str:
     """Evaluate a messageExpression. Returns "" if it yields no usable message."""
     if program is None:
         return ""

@@ -8,21 +8,21 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.labels import SelectorError
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.admission.chain import AdmissionRequest
-from sextant.apiserver.admission.config_cache import Followed
-from sextant.apiserver.admission.expressions import Conditions, variables_of
+from sextant.apiserver.admission.config_cache import ConfigCache
+from sextant.apiserver.admission.expressions import MatchConditions, variables_of
 from sextant.apiserver.admission.matching import Matcher
 from sextant.apiserver.admission.versions import Versions
 from sextant.apiserver.objects.resources import RegisteredResource
-from sextant.apiserver.policies.compiled import Compiled, Policies
+from sextant.apiserver.policies.compiled import CompiledPolicy, PolicyCache
 from sextant.apiserver.policies.parameters import ConfigurationError, Parameters
 from sextant.apiserver.request.authorization import Authorizer
 from sextant.foundation.jsonio import JSONObject
 
 
-class Asked(NamedTuple):
+class PolicyInvocation(NamedTuple):
     """One policy invocation: a policy, a binding and a parameter, or the error that prevents it."""
 
-    policy: Compiled
+    policy: CompiledPolicy
     binding: JSONObject | None
     registered: RegisteredResource
     parameter: JSONObject | None = None
@@ -33,13 +33,15 @@ class Asked(NamedTuple):
 class Asking:
     """The dispatcher shared by validating and mutating admission policies."""
 
-    configured: Mapping[str, Followed]
+    configured: Mapping[str, ConfigCache]
     matcher: Matcher
     versions: Versions
     parameters: Parameters
     authorizer: Authorizer
 
-    async def about(self, request: AdmissionRequest, kind: str, policies: Policies) -> AsyncIterator[Asked]:
+    async def about(
+        self, request: AdmissionRequest, kind: str, policies: PolicyCache
+    ) -> AsyncIterator[PolicyInvocation]:
         """Yield the policy invocations for a request, sorted by name. ``kind`` is "validating" or "mutating"."""
         bindings: dict[str, list[JSONObject]] = {}
         for binding in self.configured[f"{kind}admissionpolicybindings"].all():
@@ -53,7 +55,7 @@ class Asking:
             try:
                 seen = await self._seen(constraints, request)
             except (StatusError, SelectorError) as error:
-                yield Asked(policy, None, request.registered, problem=f"failed to configure policy: {error}")
+                yield PolicyInvocation(policy, None, request.registered, problem=f"failed to configure policy: {error}")
                 continue
             if seen is None:
                 continue
@@ -65,18 +67,18 @@ class Asking:
         return await self.matcher.match(constraints, request, "resourceRules")
 
     async def _bound(
-        self, policy: Compiled, binding: JSONObject, seen: RegisteredResource, request: AdmissionRequest
-    ) -> AsyncIterator[Asked]:
+        self, policy: CompiledPolicy, binding: JSONObject, seen: RegisteredResource, request: AdmissionRequest
+    ) -> AsyncIterator[PolicyInvocation]:
         narrowed = binding["spec"].get("matchResources")
         try:
             if narrowed and not await self._is_within(narrowed, request):
                 return
             found = await self.parameters.of(policy.policy, binding, request.namespace)
         except (ConfigurationError, StatusError, SelectorError) as error:
-            yield Asked(policy, binding, seen, problem=f"failed to configure binding: {error}")
+            yield PolicyInvocation(policy, binding, seen, problem=f"failed to configure binding: {error}")
             return
         for parameter in found:
-            yield Asked(policy, binding, seen, parameter)
+            yield PolicyInvocation(policy, binding, seen, parameter)
 
     async def _is_within(self, narrowed: JSONObject, request: AdmissionRequest) -> bool:
         """Whether a binding matches the request. A binding without rules matches whatever its policy matches."""
@@ -84,7 +86,9 @@ class Asking:
         rules: Sequence[JSONObject] = narrowed.get("resourceRules") or [everything]
         return await self.matcher.match({**narrowed, "resourceRules": rules}, request, "resourceRules") is not None
 
-    async def values(self, asked: Asked, request: AdmissionRequest, new: JSONObject | None) -> dict[str, Any]:
+    async def values(
+        self, asked: PolicyInvocation, request: AdmissionRequest, new: JSONObject | None
+    ) -> dict[str, Any]:
         """Return the CEL variables of an invocation. ``new`` is in the version that the policy matched."""
         old = await self.versions.convert(request.old, request.registered, asked.registered)
         found = variables_of(request, asked.registered, new, old, self.authorizer)
@@ -96,11 +100,11 @@ class Asking:
         return found | {"namespaceObject": namespace, "params": asked.parameter}
 
 
-def applies(policy: Compiled, values: Mapping[str, Any]) -> bool:
+def applies(policy: CompiledPolicy, values: Mapping[str, Any]) -> bool:
     """Whether a policy's match conditions are true.
 
     Raises:
         EvaluationError: they cannot be evaluated.
 
     """
-    return Conditions.of(policy.spec).hold(values, policy.program)
+    return MatchConditions.of(policy.spec).hold(values, policy.program)

@@ -16,7 +16,7 @@ from sextant.apiserver.objects.contract import ResourceStore, WatchEvent
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.openapi.definitions import CustomSchema
 from sextant.apiserver.openapi.operations import META
-from sextant.apiserver.policies.compiled import Compiled
+from sextant.apiserver.policies.compiled import CompiledPolicy
 from sextant.foundation.jsonio import JSONObject
 from sextant.store.engine import StoreError
 
@@ -53,7 +53,9 @@ class TypeChecking:
         assert policy is not None
         texts: dict[str, str] = {}
         for kind in itertools.islice(self._kinds(policy.get("spec") or {}), _KINDS_CHECKED):
-            for place, error in _mismatches(Compiled(policy, dict.fromkeys(("object", "oldObject"), self._type(kind)))):
+            for place, error in _mismatches(
+                CompiledPolicy(policy, dict.fromkeys(("object", "oldObject"), self._type(kind)))
+            ):
                 resource = kind.resource
                 texts[place] = (
                     f"{texts.get(place, '')}{resource.group}/{resource.version}, Kind={resource.kind}: {error}\n"
@@ -79,7 +81,7 @@ class TypeChecking:
         return type_of_schema(_inlined({**schema, "properties": properties}, ()))
 
 
-def _mismatches(policy: Compiled) -> Iterator[tuple[str, CompileError]]:
+def _mismatches(policy: CompiledPolicy) -> Iterator[tuple[str, CompileError]]:
     for position, rule in enumerate(policy.spec.get("validations") or ()):
         for key in filter(rule.get, ("expression", "messageExpression")):
             try:

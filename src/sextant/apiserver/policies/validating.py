@@ -8,18 +8,18 @@ import orjson
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.cel import Budget, CompileError, EvaluationError
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.matching import is_exempt
-from sextant.apiserver.objects.cel_timeslices import paced
-from sextant.apiserver.policies.compiled import BUDGET, Compiled, Policies, worded
-from sextant.apiserver.policies.dispatcher import Asked, Asking, applies
+from sextant.apiserver.objects.cel_timeslices import run_in_slices
+from sextant.apiserver.policies.compiled import BUDGET, CompiledPolicy, PolicyCache, evaluate_message
+from sextant.apiserver.policies.dispatcher import Asking, PolicyInvocation, applies
 
 _FAILURE: Final = "validation.policy.admission.k8s.io/validation_failure"
 _LONGEST_ANNOTATION: Final = 10 * 1024
 _CODES: Final = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge": 413, "Invalid": 422}
 
 
-class Finding(NamedTuple):
+class PolicyViolation(NamedTuple):
     """A failed validation of a policy."""
 
     message: str
@@ -27,14 +27,14 @@ class Finding(NamedTuple):
     position: int = 0
 
 
-class ValidatingPolicies(PassivePlugin):
+class ValidatingPolicies(BasePlugin):
     """Evaluates all matching validating policies and reports the first denial."""
 
     name = "ValidatingAdmissionPolicy"
 
     def __init__(self, asking: Asking) -> None:
         self._asking = asking
-        self._policies = Policies()
+        self._policies = PolicyCache()
 
     async def validate(self, request: AdmissionRequest) -> None:
         if is_exempt(request):
@@ -64,27 +64,29 @@ class ValidatingPolicies(PassivePlugin):
         if refusal is not None:
             raise refusal
 
-    async def _findings(self, asked: Asked, request: AdmissionRequest) -> list[Finding]:
+    async def _findings(self, asked: PolicyInvocation, request: AdmissionRequest) -> list[PolicyViolation]:
         policy = asked.policy
         if asked.problem:
-            return [Finding(asked.problem)] if policy.is_needed else []
+            return [PolicyViolation(asked.problem)] if policy.is_needed else []
         new = await self._asking.versions.convert(request.new, request.registered, asked.registered)
         variables = await self._asking.values(asked, request, new)
-        return await paced(lambda: _judged(policy, variables, request.audit_annotations))
+        return await run_in_slices(lambda: _judged(policy, variables, request.audit_annotations))
 
 
-def _judged(policy: Compiled, variables: dict[str, Any], notes: dict[str, str]) -> list[Finding]:
+def _judged(policy: CompiledPolicy, variables: dict[str, Any], notes: dict[str, str]) -> list[PolicyViolation]:
     budget = Budget(BUDGET)
     values = policy.values(variables, budget)
     try:
         if not applies(policy, values):
             return []
     except (EvaluationError, CompileError) as error:
-        return [Finding(str(error))] if policy.is_needed else []
+        return [PolicyViolation(str(error))] if policy.is_needed else []
     return [*_broken(policy, values, budget), *_annotate(policy, values, budget, notes)]
 
 
-def _annotate(policy: Compiled, values: dict[str, Any], budget: Budget, notes: dict[str, str]) -> Iterator[Finding]:
+def _annotate(
+    policy: CompiledPolicy, values: dict[str, Any], budget: Budget, notes: dict[str, str]
+) -> Iterator[PolicyViolation]:
     """Add the policy's audit annotations to ``notes``; yield those that fail."""
     for audit_annotation in policy.spec.get("auditAnnotations") or []:
         source, key = audit_annotation.get("valueExpression", ""), f"{policy.name}/{audit_annotation.get('key')}"
@@ -92,30 +94,30 @@ def _annotate(policy: Compiled, values: dict[str, Any], budget: Budget, notes: d
             value = policy.program(source).evaluate(values, budget)
         except (EvaluationError, CompileError) as error:
             if policy.is_needed:
-                yield Finding(f"expression '{source}' resulted in error: {error}")
+                yield PolicyViolation(f"expression '{source}' resulted in error: {error}")
             continue
         text = value.strip()[:_LONGEST_ANNOTATION] if isinstance(value, str) else ""
         if text and f", {text}, " not in f", {notes.get(key, '')}, ":
             notes[key] = f"{notes[key]}, {text}" if key in notes else text
 
 
-def _broken(policy: Compiled, values: dict[str, Any], budget: Budget) -> Iterator[Finding]:
+def _broken(policy: CompiledPolicy, values: dict[str, Any], budget: Budget) -> Iterator[PolicyViolation]:
     for position, rule in enumerate(policy.spec.get("validations") or []):
         source = str(rule["expression"])
         try:
             if policy.program(source).evaluate(values, budget, must_hold=policy.is_needed) is True:
                 continue
             wording = rule.get("messageExpression")
-            text = worded(policy.program(str(wording)), values, budget) if wording else ""
+            text = evaluate_message(policy.program(str(wording)), values, budget) if wording else ""
         except (EvaluationError, CompileError) as error:
             if policy.is_needed:
-                yield Finding(f"expression '{source}' resulted in error: {error}", position=position)
+                yield PolicyViolation(f"expression '{source}' resulted in error: {error}", position=position)
             continue
         text = text or str(rule.get("message") or "").strip() or f"failed expression: {source.strip()}"
-        yield Finding(text, str(rule.get("reason") or "Invalid"), position)
+        yield PolicyViolation(text, str(rule.get("reason") or "Invalid"), position)
 
 
-def _refusal(asked: Asked, finding: Finding, request: AdmissionRequest) -> StatusError:
+def _refusal(asked: PolicyInvocation, finding: PolicyViolation, request: AdmissionRequest) -> StatusError:
     binding = f" with binding '{meta.name(asked.binding)}'" if asked.binding else ""
     text = f"ValidatingAdmissionPolicy '{asked.policy.name}'{binding} denied request: {finding.message}"
     error = status.forbidden(request.group_resource, request.name, text)

@@ -45,7 +45,7 @@ _TAG = re.compile(r"""<([A-Za-z][A-Za-z0-9]{0,15})((?:[^>"']|"[^"]{0,4096}"|'[^'
 _ATTRIBUTE = re.compile(r"""(\s)([A-Za-z-]{1,32})(\s*=\s*)("[^"]*"|'[^']*'|[^\s"'>]+)""")
 
 
-class ProxiedLinks:
+class LinkRewriter:
     """Rewrites links for one backend.
 
     ``prefix`` is the proxy path; ``hosts`` are its address and the requested host.

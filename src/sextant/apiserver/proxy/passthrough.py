@@ -7,7 +7,7 @@ from typing import Protocol
 from urllib.parse import urlsplit
 
 from sextant.apimachinery.status import StatusError, bad_request, failure, internal
-from sextant.apiserver.proxy.link_rewriter import MAX_PAGE_BYTES, ProxiedLinks, unzipped
+from sextant.apiserver.proxy.link_rewriter import MAX_PAGE_BYTES, LinkRewriter, unzipped
 from sextant.apiserver.request.body import read_body
 from sextant.apiserver.request.context import RequestContext
 from sextant.foundation.errors import SextantError
@@ -79,7 +79,7 @@ async def forward_upgrade(context: RequestContext, upstream: Upstream, target: s
     try:
         answer, far = await upstream.transport.upgrade(request.method, target, headers=fields)
     except UpgradeRefusedError as error:
-        raise answered(error.response.status, error.response.body) from error
+        raise error_from_upstream(error.response.status, error.response.body) from error
     except (TransportError, TimeoutError, OSError) as error:
         raise unreachable(upstream, target, error) from error
     kept = [(name, value) for name, value in answer if name not in _HOP_BY_HOP or name == "upgrade"]
@@ -146,7 +146,7 @@ async def forward(
         await stream.close()  # a client would follow it with its credentials
         raise failure(502, "InternalError", "the backend attempted to redirect this request, which is not permitted")
     if checked and stream.status >= 400:
-        raise answered(stream.status, await _error_text(stream))
+        raise error_from_upstream(stream.status, await _error_text(stream))
     headers = [(name, value) for name, value in stream.headers if name not in _HOP_BY_HOP]
     return Response(stream.status, headers, _pieces(stream))
 
@@ -156,7 +156,7 @@ async def forward_page(context: RequestContext, upstream: Upstream, target: str,
     reply = await forward(context, upstream, target)
     assert isinstance(reply, Response)
     hosts = frozenset({urlsplit(upstream.url).netloc, context.request.headers.get("host")})
-    links = ProxiedLinks(prefix, hosts)
+    links = LinkRewriter(prefix, hosts)
     reply.headers = [(key, links.rewritten(value) if key == "location" else value) for key, value in reply.headers]
     headers = dict(reply.headers)
     is_page = headers.get("content-type", "").partition(";")[0].strip() == "text/html"
@@ -165,7 +165,7 @@ async def forward_page(context: RequestContext, upstream: Upstream, target: str,
     return reply
 
 
-async def _rewrite_page(reply: Response, links: ProxiedLinks, encoding: str) -> None:
+async def _rewrite_page(reply: Response, links: LinkRewriter, encoding: str) -> None:
     """Rewrite a page's links in place. Oversized pages and unknown content encodings are left unchanged."""
     assert not isinstance(reply.body, bytes)
     source = aiter(reply.body)
@@ -205,7 +205,7 @@ async def _error_text(stream: ClientStream) -> bytes:
     return text[:_MAX_ERROR_TEXT]
 
 
-def answered(code: int, body: bytes) -> StatusError:
+def error_from_upstream(code: int, body: bytes) -> StatusError:
     """Convert a kubelet's error response to a StatusError."""
     text = body.decode(errors="replace").strip() or f"the server responded with the status code {code}"
     if code == 400:

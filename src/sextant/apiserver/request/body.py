@@ -103,7 +103,7 @@ async def read_resource(ctx: RequestContext, registered: RegisteredResource) -> 
     unknown, errors = clean(obj, registered)
     if errors:
         raise status.bad_request(prefix + errors[0].message)
-    complain(ctx, [*(f'unknown field "{path}"' for path in unknown), *complaints], prefix)
+    apply_field_validation(ctx, [*(f'unknown field "{path}"' for path in unknown), *complaints], prefix)
     return obj
 
 
@@ -142,7 +142,7 @@ def _clean_custom(obj: JSONObject, schema: Schema) -> tuple[list[str], list[Deco
     return [*(f"metadata.{path}" for path in unknown), *schema.prune(obj)], errors
 
 
-def complain(ctx: RequestContext, complaints: list[str], prefix: str = "") -> None:
+def apply_field_validation(ctx: RequestContext, complaints: list[str], prefix: str = "") -> None:
     """Act on unknown and duplicate fields as the ``fieldValidation`` parameter says; Warn is the default.
 
     Raises:

@@ -35,7 +35,7 @@ class MediaRange:
 
 
 @dataclass(frozen=True, slots=True)
-class Accepted:
+class ResponseFormat:
     """The negotiated response format.
 
     ``transform`` is "", "Table", "PartialObjectMetadata" or "PartialObjectMetadataList".
@@ -51,7 +51,7 @@ class Accepted:
             return self.media_type
         return f"{self.media_type};as={self.transform};g=meta.k8s.io;v={self.version}"
 
-    def is_like(self, other: "Accepted") -> bool:
+    def is_like(self, other: "ResponseFormat") -> bool:
         """Whether both formats ask for the same transform of the document."""
         return (self.transform, self.version) == (other.transform, other.version)
 
@@ -62,7 +62,7 @@ def parse_accept(header: str) -> list[MediaRange]:
     return sorted(clauses, key=lambda clause: -clause.quality)
 
 
-def negotiate(header: str, *, transforms: bool = False, protobuf: bool = True) -> Accepted:
+def negotiate(header: str, *, transforms: bool = False, protobuf: bool = True) -> ResponseFormat:
     """Negotiate the response format.
 
     ``transforms`` allows tables and partial metadata; ``protobuf`` allows protobuf for the whole document. Objects are
@@ -74,8 +74,8 @@ def negotiate(header: str, *, transforms: bool = False, protobuf: bool = True) -
     """
     clauses = parse_accept(header)
     if not clauses:
-        return Accepted()
-    chosen: Accepted | None = None
+        return ResponseFormat()
+    chosen: ResponseFormat | None = None
     quality = 0.0
     for clause in clauses:
         if clause.quality <= 0 or (chosen is not None and clause.quality < quality):
@@ -92,7 +92,7 @@ def negotiate(header: str, *, transforms: bool = False, protobuf: bool = True) -
     return chosen
 
 
-def form_of(ctx: RequestContext, registered: RegisteredResource) -> Accepted:
+def form_of(ctx: RequestContext, registered: RegisteredResource) -> ResponseFormat:
     """Negotiate the response format for the objects of a resource.
 
     Raises:
@@ -108,7 +108,7 @@ def object_reply(ctx: RequestContext, obj: JSONObject, code: int = 200) -> Respo
     return document_reply(ctx, obj, accepted, code)
 
 
-def document_reply(ctx: RequestContext, obj: JSONObject, accepted: Accepted, code: int = 200) -> Response:
+def document_reply(ctx: RequestContext, obj: JSONObject, accepted: ResponseFormat, code: int = 200) -> Response:
     """Respond with a document in an already negotiated format."""
     if accepted.media_type == PROTOBUF:
         return Response(code, [("content-type", accepted.content_type)], encode_envelope(obj))
@@ -123,7 +123,7 @@ def status_reply(ctx: RequestContext, error: status.StatusError) -> Response:
     try:
         reply = object_reply(ctx, error.status, error.code)
     except status.StatusError:
-        reply = document_reply(ctx, error.status, Accepted(), error.code)
+        reply = document_reply(ctx, error.status, ResponseFormat(), error.code)
     if error.retry_after_seconds:
         reply.headers.append(("retry-after", str(error.retry_after_seconds)))
     return reply
@@ -169,7 +169,7 @@ def _quality(text: str) -> float:
         return 1.0
 
 
-def _offer(clause: MediaRange, *, transforms: bool, protobuf: bool) -> Accepted | None:
+def _offer(clause: MediaRange, *, transforms: bool, protobuf: bool) -> ResponseFormat | None:
     offered = next((name for name in OFFERED if _covers(clause.type, name)), None)
     if offered is None:
         return None
@@ -177,10 +177,10 @@ def _offer(clause: MediaRange, *, transforms: bool, protobuf: bool) -> Accepted 
     if offered == PROTOBUF and not (transform in _PARTIAL or (protobuf and not transform)):
         return None
     if not transform:
-        return Accepted(offered)
+        return ResponseFormat(offered)
     version = clause.parameters.get("v", "")
     known = transform in _TRANSFORMS and clause.parameters.get("g") == "meta.k8s.io" and version in _META_VERSIONS
-    return Accepted(offered, transform, version) if known and transforms else None
+    return ResponseFormat(offered, transform, version) if known and transforms else None
 
 
 def _covers(wanted: str, offered: str) -> bool:

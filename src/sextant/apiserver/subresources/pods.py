@@ -135,7 +135,7 @@ class PodSubresources:
 
         async def transform(budget: JSONObject | None) -> JSONObject:
             assert budget is not None
-            return charged(budget, meta.name(pod), now)
+            return decrement_budget(budget, meta.name(pod), now)
 
         await budgets.store.update(
             namespace,
@@ -235,7 +235,7 @@ def _is_spared(budget: JSONObject, pod: JSONObject) -> bool:
     return wanted > 0 and int(status.get("currentHealthy") or 0) >= wanted
 
 
-def charged(budget: JSONObject, pod_name: str, now: str) -> JSONObject:
+def decrement_budget(budget: JSONObject, pod_name: str, now: str) -> JSONObject:
     """Return the budget with one fewer disruption allowed.
 
     Raises:

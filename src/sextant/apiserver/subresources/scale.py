@@ -22,7 +22,7 @@ from sextant.apiserver.admission.chain import UPDATE
 from sextant.apiserver.handlers import patch, write
 from sextant.apiserver.handlers.options import Environment
 from sextant.apiserver.handlers.read import transformed
-from sextant.apiserver.objects.contract import ADMIT_NOTHING, Transform, WriteOptions, Written
+from sextant.apiserver.objects.contract import ADMIT_NOTHING, Transform, WriteOptions, WriteResult
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.objects.verbs import GenericStore
 from sextant.apiserver.request.context import RequestContext
@@ -112,7 +112,7 @@ class ScaleStore:
         subresource: str = "",  # noqa: ARG002 - it is the scale, whatever the caller calls it
         allow_create: bool = False,  # noqa: ARG002 - a scale never creates its parent
         options: WriteOptions,
-    ) -> Written:
+    ) -> WriteResult:
         hooks = self._environment.admission.hooks(self._context, self._parent, dry_run=options.dry_run)
 
         async def scaled(parent: JSONObject | None) -> JSONObject:
@@ -129,7 +129,7 @@ class ScaleStore:
             subresource="scale",
             options=replace(options, admission=ADMIT_NOTHING, field_manager=manager),
         )
-        return Written(scale_of(written.object, self._paths), gone=written.gone)
+        return WriteResult(scale_of(written.object, self._paths), gone=written.gone)
 
 
 def scale_of(parent: JSONObject, paths: ScalePaths) -> JSONObject:

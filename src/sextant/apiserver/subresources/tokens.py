@@ -6,7 +6,7 @@ from sextant.apimachinery.field import invalid as invalid_value
 from sextant.apimachinery.gvk import GroupKind, GroupResource
 from sextant.apimachinery.status import bad_request, conflict, forbidden, invalid, method_not_supported, not_found
 from sextant.apiserver.admission.chain import CREATE, AdmissionChain
-from sextant.apiserver.authn.serviceaccount import Reference, TokenIssuer, TokenOrder
+from sextant.apiserver.authn.serviceaccount import BoundObjectReference, TokenIssuer, TokenSpec
 from sextant.apiserver.authz.node import node_name
 from sextant.apiserver.handlers.options import is_dry_run
 from sextant.apiserver.objects.lookup import ObjectLookup
@@ -56,9 +56,9 @@ class TokenRequests:
         _check(spec)
         namespace, name = context.info.namespace, context.info.name
         account = await registered.store.get(namespace, name)
-        order = TokenOrder(
+        order = TokenSpec(
             namespace,
-            Reference(name, meta.uid(account)),
+            BoundObjectReference(name, meta.uid(account)),
             tuple(spec["audiences"]),
             int(spec["expirationSeconds"]),
             **await self._bound(context, spec.get("boundObjectRef"), name),
@@ -73,7 +73,9 @@ class TokenRequests:
         asked["status"] = {"token": token, "expirationTimestamp": expires}
         return object_reply(context, asked, 201)
 
-    async def _bound(self, context: RequestContext, reference: JSONObject | None, account: str) -> dict[str, Reference]:
+    async def _bound(
+        self, context: RequestContext, reference: JSONObject | None, account: str
+    ) -> dict[str, BoundObjectReference]:
         node = node_name(context.user.groups, context.user.name)
         if not reference:
             if node:
@@ -93,7 +95,7 @@ class TokenRequests:
                 f"have been deleted and then recreated"
             )
             raise conflict(GroupResource("", _PLURALS[kind]), name, text)
-        bound = {kind.lower(): Reference(name, meta.uid(obj))}
+        bound = {kind.lower(): BoundObjectReference(name, meta.uid(obj))}
         if kind == "Pod":
             bound |= await self._node_of(obj, account)
         if node and (kind != "Pod" or (obj.get("spec") or {}).get("nodeName") != node):
@@ -101,14 +103,14 @@ class TokenRequests:
             raise forbidden(GroupResource("", "serviceaccounts"), account, text)
         return bound
 
-    async def _node_of(self, pod: JSONObject, account: str) -> dict[str, Reference]:
+    async def _node_of(self, pod: JSONObject, account: str) -> dict[str, BoundObjectReference]:
         spec = pod.get("spec") or {}
         if spec.get("serviceAccountName") != account:
             raise bad_request(
                 f"cannot bind token for serviceaccount {account!r} to pod running with different serviceaccount name."
             )
         node = await self._objects.find("", "nodes", "", spec.get("nodeName") or "")
-        return {"node": Reference(meta.name(node), meta.uid(node))} if node is not None else {}
+        return {"node": BoundObjectReference(meta.name(node), meta.uid(node))} if node is not None else {}
 
 
 def _check(spec: JSONObject) -> None:

@@ -11,14 +11,14 @@ from sextant.apimachinery import meta, status
 from sextant.apimachinery.cel import EvaluationError
 from sextant.apimachinery.patch import PatchError
 from sextant.apimachinery.patch import json as json_patch
-from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
-from sextant.apiserver.admission.config_cache import Followed
-from sextant.apiserver.admission.expressions import Conditions, request_document, variables_of
+from sextant.apiserver.admission.chain import AdmissionRequest, BasePlugin
+from sextant.apiserver.admission.config_cache import ConfigCache
+from sextant.apiserver.admission.expressions import MatchConditions, request_document, variables_of
 from sextant.apiserver.admission.matching import Matcher, is_exempt
-from sextant.apiserver.admission.normalization import replaced, shaped
-from sextant.apiserver.admission.reinvocation import Rounds
+from sextant.apiserver.admission.normalization import prune_and_default, replace_object
+from sextant.apiserver.admission.reinvocation import ReinvocationContext
 from sextant.apiserver.admission.versions import Versions
-from sextant.apiserver.objects.cel_timeslices import paced
+from sextant.apiserver.objects.cel_timeslices import run_in_slices
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
 from sextant.apiserver.request.authorization import Authorizer
@@ -29,7 +29,7 @@ from sextant.foundation.jsonio import JSONObject
 _log = logging.getLogger("sextant.apiserver.webhooks")
 
 
-class Hook(NamedTuple):
+class Webhook(NamedTuple):
     """One webhook of a configuration."""
 
     configuration: str
@@ -49,37 +49,41 @@ class Hook(NamedTuple):
 class Webhooks:
     """The dispatcher shared by the mutating and validating webhook plug-ins."""
 
-    configured: Mapping[str, Followed]
+    configured: Mapping[str, ConfigCache]
     matcher: Matcher
     versions: Versions
     calls: WebhookCalls
     authorizer: Authorizer
 
-    def of(self, plural: str) -> Iterator[Hook]:
+    def of(self, plural: str) -> Iterator[Webhook]:
         """Yield the webhooks of one configuration resource, in call order."""
         found = self.configured[plural].all()
-        return (Hook(meta.name(obj), hook) for obj in found for hook in obj.get("webhooks") or [])
+        return (Webhook(meta.name(obj), hook) for obj in found for hook in obj.get("webhooks") or [])
 
-    async def seen_by(self, hook: Hook, request: AdmissionRequest) -> "Seen | None":
+    async def seen_by(self, hook: Webhook, request: AdmissionRequest) -> "VersionedRequest | None":
         """Return the request in the version that ``hook`` matches, or None if it does not match."""
         registered = await self.matcher.match(hook.settings, request)
         if registered is None:
             return None
         new = await self.versions.convert(request.new, request.registered, registered)
         old = await self.versions.convert(request.old, request.registered, registered)
-        seen = Seen(registered, new, old)
-        conditions = Conditions.of(hook.settings)
+        seen = VersionedRequest(registered, new, old)
+        conditions = MatchConditions.of(hook.settings)
         if not conditions.rows:
             return seen
         try:
-            holds = await paced(lambda: conditions.hold(variables_of(request, registered, new, old, self.authorizer)))
+            holds = await run_in_slices(
+                lambda: conditions.hold(variables_of(request, registered, new, old, self.authorizer))
+            )
         except EvaluationError as error:
             if not hook.is_needed:
                 return None
             raise status.forbidden(request.group_resource, request.name, str(error)) from error
         return seen if holds else None
 
-    async def ask(self, hook: Hook, request: AdmissionRequest, seen: "Seen", *, may_patch: bool) -> list[Any]:
+    async def ask(
+        self, hook: Webhook, request: AdmissionRequest, seen: "VersionedRequest", *, may_patch: bool
+    ) -> list[Any]:
         """Call a webhook and return its patch.
 
         Raises:
@@ -102,7 +106,9 @@ class Webhooks:
             raise review.denial(hook.name, answer.result)
         return answer.patch
 
-    async def _answer(self, hook: Hook, request: AdmissionRequest, seen: "Seen", *, may_patch: bool) -> review.Answer:
+    async def _answer(
+        self, hook: Webhook, request: AdmissionRequest, seen: "VersionedRequest", *, may_patch: bool
+    ) -> review.AdmissionResponse:
         document = request_document(request, seen.registered)
         document |= {"object": seen.new, "oldObject": seen.old}
         asked = review.ask(hook.settings, str(uuid.uuid4()), document)
@@ -117,7 +123,7 @@ class Webhooks:
             raise CallError(f"received invalid webhook response: {error}") from error
 
 
-class Seen(NamedTuple):
+class VersionedRequest(NamedTuple):
     """An admission request converted to the version that a webhook matches."""
 
     registered: RegisteredResource
@@ -125,7 +131,7 @@ class Seen(NamedTuple):
     old: JSONObject | None
 
 
-class ValidatingWebhooks(PassivePlugin):
+class ValidatingWebhooks(BasePlugin):
     """Calls all matching validating webhooks concurrently and reports the first denial."""
 
     name = "ValidatingAdmissionWebhook"
@@ -147,7 +153,7 @@ class ValidatingWebhooks(PassivePlugin):
                 raise found
 
 
-class MutatingWebhooks(PassivePlugin):
+class MutatingWebhooks(BasePlugin):
     """Calls mutating webhooks in sequence; each sees the changes of the previous ones."""
 
     name = "MutatingAdmissionWebhook"
@@ -158,7 +164,7 @@ class MutatingWebhooks(PassivePlugin):
     async def mutate(self, request: AdmissionRequest) -> None:
         if not self._webhooks.configured["mutatingwebhookconfigurations"].all() or is_exempt(request):
             return
-        rounds = Rounds.of(self.name, request)
+        rounds = ReinvocationContext.of(self.name, request)
         for hook in self._webhooks.of("mutatingwebhookconfigurations"):
             key = (hook.configuration, hook.name)
             if request.is_repeated and key not in rounds.due:
@@ -172,7 +178,7 @@ class MutatingWebhooks(PassivePlugin):
                 rounds.asked.add(key)
         rounds.end(request)
 
-    async def _apply(self, hook: Hook, request: AdmissionRequest, seen: Seen) -> bool:
+    async def _apply(self, hook: Webhook, request: AdmissionRequest, seen: VersionedRequest) -> bool:
         """Call a webhook and apply its patch; return whether the object changed."""
         operations = await self._webhooks.ask(hook, request, seen, may_patch=True)
         if not operations:
@@ -186,7 +192,7 @@ class MutatingWebhooks(PassivePlugin):
         changed = _patched(seen.new, operations, seen.registered)
         if changed == seen.new:
             return False
-        await replaced(request, changed, seen.registered, self._webhooks.versions)
+        await replace_object(request, changed, seen.registered, self._webhooks.versions)
         return True
 
 
@@ -203,4 +209,4 @@ def _patched(obj: JSONObject, operations: list[Any], registered: RegisteredResou
         raise status.internal(str(error)) from error
     if not isinstance(found, dict):
         raise status.internal("the patch of an admission webhook leaves no object")
-    return shaped(found, registered)
+    return prune_and_default(found, registered)

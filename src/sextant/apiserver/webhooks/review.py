@@ -17,7 +17,7 @@ _GROUP: Final = "admission.k8s.io"
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class AdmissionResponse:
     """A webhook's AdmissionResponse. ``patch`` holds JSON patch operations."""
 
     is_allowed: bool
@@ -64,7 +64,7 @@ def ask(webhook: JSONObject, uid: str, request: JSONObject) -> JSONObject:
     return {"kind": "AdmissionReview", "apiVersion": f"{_GROUP}/{version}", "request": {"uid": uid, **request}}
 
 
-def read(review: JSONObject, asked: JSONObject, *, may_patch: bool) -> Answer:
+def read(review: JSONObject, asked: JSONObject, *, may_patch: bool) -> AdmissionResponse:
     """Parse a webhook's response to the review ``asked``.
 
     Raises:
@@ -80,7 +80,7 @@ def read(review: JSONObject, asked: JSONObject, *, may_patch: bool) -> Answer:
         raise CallError(str(error)) from error
     if asked["apiVersion"] == f"{_GROUP}/v1":
         _check(review, response, asked, may_patch=may_patch)
-    return Answer(
+    return AdmissionResponse(
         is_allowed=response.get("allowed") is True,
         patch=_operations(response["patch"]) if may_patch and response.get("patch") else [],
         warnings=tuple(map(str, response.get("warnings") or ())),

@@ -19,7 +19,7 @@ from sextant.client.cache.factory import InformerFactory
 from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.custom import CustomResource, Definition, definition_of
 from sextant.client.controller.predicates import Predicate, resource_version_changed
-from sextant.client.controller.reconciliation import Context, Surroundings
+from sextant.client.controller.reconciliation import Context, OperatorDependencies
 from sextant.client.controller.runner import Mapper, Result, Runner, TerminalError, controller_key
 from sextant.client.discovery import Discovery
 from sextant.client.endpoint import connect
@@ -162,7 +162,7 @@ class Operator:
     async def _run_installed(self, client: RestClient) -> None:
         informers = InformerFactory(client)
         recorder = EventRecorder(client, self.name)
-        surroundings = Surroundings(self.name, client, informers, Discovery(client), recorder)
+        surroundings = OperatorDependencies(self.name, client, informers, Discovery(client), recorder)
         self.runners = {
             registered.definition.resource.kind: self._runner(registered, surroundings)
             for registered in self._registered
@@ -173,7 +173,7 @@ class Operator:
             for runner in self.runners.values():
                 group.create_task(runner.run(), name=f"{self.name}.{runner.name}")
 
-    def _runner(self, one: _Registered, surroundings: Surroundings) -> Runner:
+    def _runner(self, one: _Registered, surroundings: OperatorDependencies) -> Runner:
         informers = surroundings.informers
         primary = informers.informer(one.definition.resource, self._namespace)
         owned = [informers.informer(resource, self._namespace) for resource in one.owns]
@@ -223,7 +223,7 @@ class _Work:
     """Looks up a work queue key's object and calls the reconcile function with it."""
 
     def __init__(
-        self, one: _Registered, surroundings: Surroundings, primary: SharedInformer, owned: list[SharedInformer]
+        self, one: _Registered, surroundings: OperatorDependencies, primary: SharedInformer, owned: list[SharedInformer]
     ) -> None:
         self._one = one
         self._in = surroundings

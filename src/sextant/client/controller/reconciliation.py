@@ -25,7 +25,7 @@ C = TypeVar("C", bound=CustomResource[Any, Any])
 
 
 @dataclass(slots=True)
-class Surroundings:
+class OperatorDependencies:
     """The dependencies shared by all reconciliations of an operator."""
 
     name: str
@@ -70,7 +70,7 @@ class Context(Generic[C]):
     ``status`` is a copy that may be modified freely. It is written once, at the end, and only if it changed.
     """
 
-    def __init__(self, surroundings: Surroundings, definition: Definition, raw: JSONObject) -> None:
+    def __init__(self, surroundings: OperatorDependencies, definition: Definition, raw: JSONObject) -> None:
         self._in = surroundings
         self._definition = definition
         self._raw = raw

@@ -11,7 +11,7 @@ DOWNSCALE_WINDOW_SECONDS = 300
 LONGEST_PERIOD_SECONDS = 1800
 
 
-class History:
+class ScaleHistory:
     """An autoscaler's recent recommendations and scale events. The initial size counts as a recommendation."""
 
     def __init__(self, uid: str, replicas: int, now: float) -> None:

@@ -9,8 +9,8 @@ from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.resources import HORIZONTALPODAUTOSCALERS, PODS
 from sextant.client.response_status import is_conflict
 from sextant.controllers import conditions
-from sextant.controllers.autoscaling.behavior import History, tolerance_of
-from sextant.controllers.autoscaling.replicas import MetricError, Workload
+from sextant.controllers.autoscaling.behavior import ScaleHistory, tolerance_of
+from sextant.controllers.autoscaling.replicas import MetricError, ReplicaCalculator
 from sextant.controllers.autoscaling.sources import MetricSources, Proposal, resource_of
 from sextant.controllers.autoscaling.targets import TargetSelectors
 from sextant.controllers.context import ControllerContext
@@ -49,7 +49,7 @@ class _BlockedError(Exception):
     """Ends a reconcile without scaling. The arguments are the false condition's type, reason and message."""
 
 
-class _Round:
+class _Reconciliation:
     """The state of one reconcile of an autoscaler, including the resulting status."""
 
     def __init__(self, autoscaler: JSONObject, now: float) -> None:
@@ -77,7 +77,7 @@ class HorizontalAutoscaler:
             context.informers.informer(HORIZONTALPODAUTOSCALERS),
             context.informers.informer(PODS),
         )
-        self._histories: dict[str, History] = {}
+        self._histories: dict[str, ScaleHistory] = {}
         self._selectors = TargetSelectors()
         name = "horizontalpodautoscaler"
         self.runner = Runner(name, self.sync, context.clock, concurrency=context.concurrency(name))
@@ -93,7 +93,7 @@ class HorizontalAutoscaler:
             self._histories.pop(key, None)
             self._selectors.remove(key)
             return None
-        look = _Round(autoscaler, self._clock.now())
+        look = _Reconciliation(autoscaler, self._clock.now())
         try:
             await self._scale(key, look)
         except _BlockedError as blocked:
@@ -108,7 +108,7 @@ class HorizontalAutoscaler:
                 await self._autoscalers.wait_for(written["metadata"]["resourceVersion"])
         return Result(after=PERIOD_SECONDS)
 
-    async def _scale(self, key: str, look: _Round) -> None:
+    async def _scale(self, key: str, look: _Reconciliation) -> None:
         target, uid = look.spec["scaleTargetRef"], look.autoscaler["metadata"]["uid"]
         try:
             path = (await resource_of(target, self._discovery)).path(look.namespace, target["name"], "scale")
@@ -118,7 +118,7 @@ class HorizontalAutoscaler:
         look.note("AbleToScale", "SucceededGetScale")
         current = look.status["currentReplicas"] = scale["spec"].get("replicas", 0)
         if key not in self._histories or self._histories[key].uid != uid:
-            self._histories[key] = History(uid, current, look.now)
+            self._histories[key] = ScaleHistory(uid, current, look.now)
         desired, why = await self._desired(look, scale, current, self._histories[key])
         if desired != current:
             await self._resize(path, desired)
@@ -139,7 +139,9 @@ class HorizontalAutoscaler:
                 raise
             raise _BlockedError("AbleToScale", "FailedUpdateScale", str(error)) from error
 
-    async def _desired(self, look: _Round, scale: JSONObject, current: int, history: History) -> tuple[int, str]:
+    async def _desired(
+        self, look: _Reconciliation, scale: JSONObject, current: int, history: ScaleHistory
+    ) -> tuple[int, str]:
         """Return the desired replica count and the reason. A target scaled to zero by someone else is left alone."""
         least, most = look.spec.get("minReplicas", 1), look.spec["maxReplicas"]
         look.status.pop("currentMetrics", None)
@@ -158,10 +160,10 @@ class HorizontalAutoscaler:
         look.note("ScalingLimited", reason, holds=desired != stable)
         return desired, f"{highest.description} above target" if desired > current else "All metrics below target"
 
-    async def _highest(self, look: _Round, observed: JSONObject, current: int) -> Proposal:
+    async def _highest(self, look: _Reconciliation, observed: JSONObject, current: int) -> Proposal:
         """The proposal with the most replicas. While a metric fails, the others may scale up but not down."""
         selector = observed.get("selector", "")
-        workload = Workload(
+        workload = ReplicaCalculator(
             current, observed.get("replicas", 0), self._own_pods(look, selector), tolerance_of(look.spec), look.now
         )
         sources = MetricSources(self._client, self._discovery, look.namespace, selector)
@@ -181,7 +183,7 @@ class HorizontalAutoscaler:
             self._recorder.warning(look.autoscaler, *failure)
         return highest
 
-    def _own_pods(self, look: _Round, text: str) -> list[JSONObject]:
+    def _own_pods(self, look: _Reconciliation, text: str) -> list[JSONObject]:
         try:
             selector = parse_selector(text)
         except SelectorError as error:

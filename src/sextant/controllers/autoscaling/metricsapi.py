@@ -13,7 +13,7 @@ from sextant.client.endpoint import ApiEndpoint, client_for
 from sextant.client.resources import NODES, PODS
 from sextant.client.rest import RestClient
 from sextant.controllers import conditions
-from sextant.controllers.autoscaling.usage import Counters, Subject, Usage, read_counters, usage_between
+from sextant.controllers.autoscaling.usage import ContainerKey, Counters, Usage, read_counters, usage_between
 from sextant.extension import ApiGroup, Mounted, Object, can_mount
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
@@ -61,7 +61,7 @@ class UsageCollector:
         self._client, self._clock = client, client.clock
         self._lock, self._readers = asyncio.Lock(), asyncio.Semaphore(CONCURRENT_NODES)
         self._read_at = -math.inf
-        self._counters: dict[str, dict[Subject, Counters]] = {}
+        self._counters: dict[str, dict[ContainerKey, Counters]] = {}
         self._nodes: list[NodeMetrics] = []
         self._pods: list[PodMetrics] = []
 
@@ -98,19 +98,19 @@ class UsageCollector:
             self._nodes = [
                 NodeMetrics(usage=own.quantities, **_head(node, own))
                 for name, node in nodes.items()
-                if (own := usage[name].get(Subject()))
+                if (own := usage[name].get(ContainerKey()))
             ]
             self._pods = [
                 sample async for page in self._client.list_pages(PODS) for sample in _of_pods(page["items"], usage)
             ]
             self._counters, self._read_at = after, self._clock.monotonic()
 
-    async def _read_all(self, nodes: Collection[str]) -> dict[str, dict[Subject, Counters]]:
+    async def _read_all(self, nodes: Collection[str]) -> dict[str, dict[ContainerKey, Counters]]:
         async with asyncio.TaskGroup() as group:
             reading = {node: group.create_task(self._read(node)) for node in nodes}
         return {node: task.result() for node, task in reading.items()}
 
-    async def _read(self, node: str) -> dict[Subject, Counters]:
+    async def _read(self, node: str) -> dict[ContainerKey, Counters]:
         try:
             async with self._readers, timeout(self._clock, NODE_SECONDS):
                 reply = await self._client.request(
@@ -122,13 +122,15 @@ class UsageCollector:
         return read_counters(reply.body.decode(errors="replace"), self._clock.now())
 
 
-def _of_pods(pods: Iterable[JSONObject], usage: Mapping[str, Mapping[Subject, Usage | None]]) -> Iterator[PodMetrics]:
+def _of_pods(
+    pods: Iterable[JSONObject], usage: Mapping[str, Mapping[ContainerKey, Usage | None]]
+) -> Iterator[PodMetrics]:
     """Yield pod metrics, only from each pod's own node and only if every reported container has a CPU rate."""
     for pod in pods:
         spec, meta = pod["spec"], pod["metadata"]
         there = usage.get(spec.get("nodeName"), {})
         subjects = (
-            Subject(meta["namespace"], meta["name"], container["name"])
+            ContainerKey(meta["namespace"], meta["name"], container["name"])
             for container in (*spec.get("initContainers", ()), *spec["containers"])
         )
         reported = [subject for subject in subjects if subject in there]

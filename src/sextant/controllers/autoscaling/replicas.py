@@ -38,7 +38,7 @@ class Tolerance(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Workload:
+class ReplicaCalculator:
     """Computes replicas for a scale target. Each method also returns the metric's ``current`` value for the status."""
 
     replicas: int

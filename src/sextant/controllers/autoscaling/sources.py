@@ -12,7 +12,7 @@ from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.resources import ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
-from sextant.controllers.autoscaling.replicas import MetricError, Reading, Workload, milli
+from sextant.controllers.autoscaling.replicas import MetricError, Reading, ReplicaCalculator, milli
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
@@ -34,7 +34,7 @@ class MetricSources:
     def __init__(self, client: RestClient, discovery: Discovery, namespace: str, selector: str) -> None:
         self._client, self._discovery, self._namespace, self._selector = client, discovery, namespace, selector
 
-    async def propose(self, metric: JSONObject, workload: Workload) -> Proposal:
+    async def propose(self, metric: JSONObject, workload: ReplicaCalculator) -> Proposal:
         """Return the replica count that one metric proposes. Raises ``MetricError`` if it has none."""
         kind = metric["type"]
         member = kind[:1].lower() + kind[1:]
@@ -50,7 +50,7 @@ class MetricSources:
         named = {key: value for key, value in source.items() if key != "target"}
         return Proposal(replicas, description, {"type": kind, member: {**named, "current": current}})
 
-    async def _measure(self, kind: str, source: JSONObject, workload: Workload) -> tuple[int, JSONObject]:
+    async def _measure(self, kind: str, source: JSONObject, workload: ReplicaCalculator) -> tuple[int, JSONObject]:
         target = source["target"]
         if kind in ("Resource", "ContainerResource"):
             resource, container = source["name"], source.get("container", "")

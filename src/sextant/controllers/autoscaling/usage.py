@@ -12,7 +12,7 @@ _LABEL = re.compile(r'\b(\w+)="([^"]*)"')
 SHORTEST_WINDOW_SECONDS = 0.5
 
 
-class Subject(NamedTuple):
+class ContainerKey(NamedTuple):
     """Identifies a container, or the node itself if all fields are empty."""
 
     namespace: str = ""
@@ -33,12 +33,12 @@ class Usage(NamedTuple):
     quantities: dict[str, str]
 
 
-def read_counters(text: str, now: float) -> dict[Subject, Counters]:
+def read_counters(text: str, now: float) -> dict[ContainerKey, Counters]:
     """Parse a kubelet's resource metrics. Samples without a timestamp get ``now``."""
-    samples: defaultdict[Subject, dict[str, float]] = defaultdict(dict)
+    samples: defaultdict[ContainerKey, dict[str, float]] = defaultdict(dict)
     for name, pairs, value, stamp in _SAMPLE.findall(text):
         named = dict(_LABEL.findall(pairs))
-        own = samples[Subject(*(named.get(key, "") for key in Subject._fields))]
+        own = samples[ContainerKey(*(named.get(key, "") for key in ContainerKey._fields))]
         own[name.partition("_")[2]] = float(value)
         if name.endswith("_cpu_usage_seconds_total"):
             own["time"] = int(stamp) / 1000 if stamp else now

@@ -15,7 +15,7 @@ from sextant.controllers.cronjob.planning import (
     beyond_history,
     last_success,
     make_job,
-    what_is_due,
+    most_recent_schedule,
 )
 from sextant.controllers.cronjob.schedule import ScheduleError, parse
 from sextant.controllers.job.planning import is_finished
@@ -69,7 +69,7 @@ class CronJobController:
             self._recorder.warning(cron_job, "UnparseableSchedule", f"unparseable schedule: {exc}")
             return 0.0, owned
         now = self._clock.now()
-        due = what_is_due(cron_job, schedule, now)
+        due = most_recent_schedule(cron_job, schedule, now)
         wait = due.next.timestamp() - now if due.next else 0.0
         if due.next is None:
             text = f"invalid schedule: {spec['schedule']} : no day is ever like that"

@@ -19,7 +19,7 @@ TOO_MANY_MISSED = 100
 
 
 @dataclass(frozen=True, slots=True)
-class Due:
+class MissedSchedules:
     """A CronJob's missed runs. ``time`` is the most recent one to start, if any; ``missed`` is their count."""
 
     time: datetime | None
@@ -28,7 +28,7 @@ class Due:
     is_too_late: bool = False
 
 
-def what_is_due(cron_job: JSONObject, schedule: Schedule | Interval, now: float) -> Due:
+def most_recent_schedule(cron_job: JSONObject, schedule: Schedule | Interval, now: float) -> MissedSchedules:
     """Find the most recent missed schedule time. Earlier missed times are not run."""
     moment = datetime.fromtimestamp(now, UTC)
     status, spec = cron_job.get("status") or {}, cron_job["spec"]
@@ -49,14 +49,14 @@ def what_is_due(cron_job: JSONObject, schedule: Schedule | Interval, now: float)
             latest = _last_before(schedule, moment)
             break
     is_too_late = latest is not None and deadline is not None and latest + timedelta(seconds=float(deadline)) < moment
-    return Due(latest, missed, schedule.next_after(moment), is_too_late)
+    return MissedSchedules(latest, missed, schedule.next_after(moment), is_too_late)
 
 
-def _due_by_interval(seconds: int, since: float, now: float, deadline: int | None) -> Due:
+def _due_by_interval(seconds: int, since: float, now: float, deadline: int | None) -> MissedSchedules:
     missed = max(0, int((now - since) // seconds))
     latest = datetime.fromtimestamp(since + missed * seconds, UTC)
     is_too_late = deadline is not None and latest.timestamp() + deadline < now
-    return Due(latest if missed else None, missed, latest + timedelta(seconds=seconds), is_too_late)
+    return MissedSchedules(latest if missed else None, missed, latest + timedelta(seconds=seconds), is_too_late)
 
 
 def _last_before(schedule: Schedule, moment: datetime) -> datetime | None:

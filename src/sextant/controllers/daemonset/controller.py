@@ -9,8 +9,8 @@ from sextant.controllers import pods
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.daemonset.placement import pin, target_node
 from sextant.controllers.daemonset.planning import OUTDATED, Pods, count_node, plan, revisions_in_use, status_of
-from sextant.controllers.history import HASH_LABEL, History, hash_of
-from sextant.controllers.incremental_sums import Tally
+from sextant.controllers.history import HASH_LABEL, ControllerHistory, hash_of
+from sextant.controllers.incremental_sums import IncrementalSum
 from sextant.controllers.ownership import plan_claims
 from sextant.controllers.podcontrol import PodControl, pod_of
 from sextant.controllers.selectors import SelectorIndex, selector_of
@@ -33,8 +33,8 @@ class DaemonSetController:
         self._sets, self._nodes, self._pods = sets.store, nodes.store, pod_informer.store
         self._pods.add_index(_TARGET_INDEX, _by_target)
         self._selectors = SelectorIndex(sets.store)
-        self._tallies: dict[str, Tally[str, str]] = {}  # per set, by the names of nodes
-        self._history = History(context.client, DAEMONSETS, revisions.store)
+        self._tallies: dict[str, IncrementalSum[str, str]] = {}  # per set, by the names of nodes
+        self._history = ControllerHistory(context.client, DAEMONSETS, revisions.store)
         self.runner = Runner("daemonset", self.sync, context.clock, concurrency=context.concurrency("daemonset", 2))
         self._control = PodControl(context, DAEMONSETS, self.runner)
         self.runner.watch(revisions, _set_of)
@@ -69,7 +69,7 @@ class DaemonSetController:
         await self._history.clean_up(daemon_set, {digest, *revisions_in_use(tally.total)})
         return Result(after=pods.seconds_to_available(owned, min_ready, now))
 
-    def _tally(self, key: str, daemon_set: JSONObject, digest: str) -> Tally[str, str]:
+    def _tally(self, key: str, daemon_set: JSONObject, digest: str) -> IncrementalSum[str, str]:
         """Return the set's per-node counts.
 
         For a new or changed set, all nodes and its pods' nodes are marked stale.
@@ -77,10 +77,10 @@ class DaemonSetController:
         basis = (uid(daemon_set), daemon_set["spec"], digest)
         if key not in self._tallies or self._tallies[key].basis != basis:
             targets = map(target_node, self._control.candidates(daemon_set))
-            self._tallies[key] = Tally(basis, [*self._nodes.keys(), *targets])
+            self._tallies[key] = IncrementalSum(basis, [*self._nodes.keys(), *targets])
         return self._tallies[key]
 
-    def _recount(self, tally: Tally[str, str], daemon_set: JSONObject, digest: str, now: float) -> Pods:
+    def _recount(self, tally: IncrementalSum[str, str], daemon_set: JSONObject, digest: str, now: float) -> Pods:
         """Count the stale nodes, and return the set's pods on them."""
         selector = selector_of(daemon_set)
         owned: Pods = []

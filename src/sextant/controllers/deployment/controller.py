@@ -13,7 +13,7 @@ from sextant.client.rest import DeleteOptions
 from sextant.controllers import conditions, pods
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.deployment import progress, revisions, scaling
-from sextant.controllers.ownership import CONTROLLER_INDEX, Claimer, by_controller, candidates
+from sextant.controllers.ownership import CONTROLLER_INDEX, ControllerRefManager, by_controller, candidates
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 
@@ -51,7 +51,7 @@ class DeploymentController:
         self._client = context.client
         self._clock = context.clock
         self._recorder = context.recorder
-        self._claimer = Claimer(context.client, DEPLOYMENTS, REPLICASETS)
+        self._claimer = ControllerRefManager(context.client, DEPLOYMENTS, REPLICASETS)
         deployments = context.informers.informer(DEPLOYMENTS)
         sets, pod_informer = context.informers.informer(REPLICASETS), context.informers.informer(PODS)
         self._deployments, self._sets, self._pods = deployments.store, sets.store, pod_informer.store

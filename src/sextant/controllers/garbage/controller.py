@@ -13,7 +13,7 @@ from sextant.client.response_status import is_conflict, is_not_found
 from sextant.client.rest import DeleteOptions
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.garbage.decisions import OwnerState, judge
-from sextant.controllers.garbage.graph import FOREGROUND, ORPHAN, Attention, Graph, Node, is_foreign
+from sextant.controllers.garbage.graph import FOREGROUND, ORPHAN, Graph, Node, PendingWork, is_foreign
 from sextant.controllers.garbage.monitors import Monitors, wanted_resources
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
@@ -103,7 +103,7 @@ class GarbageCollector:
         if len(self._absent) > 500:
             self._absent.pop(next(iter(self._absent)))
 
-    def _attend(self, attention: Attention) -> None:
+    def _attend(self, attention: PendingWork) -> None:
         self._deleting.enqueue_all(attention.delete)
         self._orphaning.enqueue_all(attention.orphan)
 

@@ -17,7 +17,7 @@ class OwnerState(Enum):
 
 
 @dataclass(slots=True)
-class Verdict:
+class CollectionDecision:
     """The decision for one object: owner references to ``drop``, and the deletion ``propagation`` ("" keeps it)."""
 
     drop: list[str] = field(default_factory=list)
@@ -26,21 +26,21 @@ class Verdict:
 
 def judge(
     references: list[JSONObject], states: dict[str, OwnerState], finalizers: list[str], *, has_dependents: bool
-) -> Verdict:
+) -> CollectionDecision:
     """Decide what to do with an object, given its owner ``references`` and the owners' states by UID."""
     if not references:
-        return Verdict()
+        return CollectionDecision()
     by_state: dict[OwnerState, list[str]] = {state: [] for state in OwnerState}
     for reference in references:
         by_state[states[reference["uid"]]].append(reference["uid"])
     if by_state[OwnerState.SOLID]:
         # One owner that stays is enough to stay; the others need not be remembered.
-        return Verdict(drop=by_state[OwnerState.ABSENT] + by_state[OwnerState.WAITING])
+        return CollectionDecision(drop=by_state[OwnerState.ABSENT] + by_state[OwnerState.WAITING])
     if by_state[OwnerState.WAITING] and has_dependents:
         # The owner waits for this object, so this object must wait for its own dependents.
-        return Verdict(propagation="Foreground")
+        return CollectionDecision(propagation="Foreground")
     if ORPHAN in finalizers:
-        return Verdict(propagation="Orphan")
+        return CollectionDecision(propagation="Orphan")
     if FOREGROUND in finalizers:
-        return Verdict(propagation="Foreground")
-    return Verdict(propagation="Background")
+        return CollectionDecision(propagation="Foreground")
+    return CollectionDecision(propagation="Background")

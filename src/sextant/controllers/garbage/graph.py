@@ -30,7 +30,7 @@ class Node:
 
 
 @dataclass(slots=True)
-class Attention:
+class PendingWork:
     """The UIDs to enqueue after a graph change, for an attempt to delete or to orphan."""
 
     delete: list[str] = field(default_factory=list)
@@ -65,9 +65,9 @@ class Graph:
             if any(ref["uid"] == node.uid and ref.get("blockOwnerDeletion") for ref in dependent.owners)
         ]
 
-    def upsert(self, obj: JSONObject) -> Attention:
+    def upsert(self, obj: JSONObject) -> PendingWork:
         """Add or update an object in the graph."""
-        attention = Attention()
+        attention = PendingWork()
         metadata = obj["metadata"]
         uid = metadata["uid"]
         node = self._nodes.get(uid)
@@ -80,9 +80,9 @@ class Graph:
         self._transitions(node, metadata, attention)
         return attention
 
-    def remove(self, uid: str) -> Attention:
+    def remove(self, uid: str) -> PendingWork:
         """Remove an object from the graph; return its dependents and the owners that may have been waiting for it."""
-        attention = Attention()
+        attention = PendingWork()
         node = self._nodes.pop(uid, None)
         if node is None:
             return attention
@@ -103,7 +103,7 @@ class Graph:
         self._nodes[fresh.uid] = fresh
         return fresh
 
-    def _link(self, node: Node, old_owners: list[JSONObject], attention: Attention) -> None:
+    def _link(self, node: Node, old_owners: list[JSONObject], attention: PendingWork) -> None:
         before = {reference["uid"]: reference for reference in old_owners}
         after = {reference["uid"]: reference for reference in node.owners}
         for uid in before.keys() - after.keys():
@@ -140,7 +140,7 @@ class Graph:
         if node.is_virtual and not node.dependents:
             self._nodes.pop(node.uid, None)
 
-    def _transitions(self, node: Node, metadata: JSONObject, attention: Attention) -> None:
+    def _transitions(self, node: Node, metadata: JSONObject, attention: PendingWork) -> None:
         finalizers: list[str] = metadata.get("finalizers") or []
         node.is_deleting = bool(metadata.get("deletionTimestamp"))
         was_orphaning, node.is_orphaning = node.is_orphaning, node.is_deleting and ORPHAN in finalizers

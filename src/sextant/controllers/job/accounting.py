@@ -11,7 +11,7 @@ FINALIZER = "batch.kubernetes.io/job-tracking"
 
 
 @dataclass(slots=True)
-class Ledger:
+class PodCounters:
     """A Job's succeeded and failed counters, and its uncounted terminated pods."""
 
     succeeded: int = 0
@@ -59,7 +59,7 @@ def is_failed(job: JSONObject, pod: JSONObject) -> bool:
     return not replaces_only_ended(job) and pods.is_terminating(pod) and pods.phase(pod) != "Succeeded"
 
 
-def take_stock(job: JSONObject, owned: Pods, ignored: set[str]) -> Ledger:
+def update_counters(job: JSONObject, owned: Pods, ignored: set[str]) -> PodCounters:
     """Return the Job's updated counters.
 
     Uncounted pods whose finalizer is gone are added to the counters, and terminated pods that still have it are
@@ -72,7 +72,7 @@ def take_stock(job: JSONObject, owned: Pods, ignored: set[str]) -> Ledger:
     def is_pending(uid: str) -> bool:
         return uid in by_uid and has_finalizer(by_uid[uid])
 
-    ledger = Ledger(status.get("succeeded") or 0, status.get("failed") or 0)
+    ledger = PodCounters(status.get("succeeded") or 0, status.get("failed") or 0)
     for uid in uncounted.get("succeeded") or ():
         if is_pending(uid):
             ledger.uncounted_succeeded.append(uid)
@@ -87,7 +87,7 @@ def take_stock(job: JSONObject, owned: Pods, ignored: set[str]) -> Ledger:
     return ledger
 
 
-def _note_ended(job: JSONObject, owned: Pods, ignored: set[str], ledger: Ledger) -> None:
+def _note_ended(job: JSONObject, owned: Pods, ignored: set[str], ledger: PodCounters) -> None:
     known = {*ledger.uncounted_succeeded, *ledger.uncounted_failed}
     for pod in owned:
         uid = pod["metadata"]["uid"]

@@ -13,8 +13,14 @@ from sextant.client.rest import STRATEGIC_PATCH
 from sextant.controllers import pods
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.job import perindex, planning, success
-from sextant.controllers.job.accounting import FINALIZER, Ledger, has_finalizer, take_stock
-from sextant.controllers.job.failures import Ending, apply_policy, backoff_left, ending_of, seconds_to_deadline
+from sextant.controllers.job.accounting import FINALIZER, PodCounters, has_finalizer, update_counters
+from sextant.controllers.job.failures import (
+    FinishedCondition,
+    apply_policy,
+    backoff_left,
+    ending_of,
+    seconds_to_deadline,
+)
 from sextant.controllers.job.perindex import IndexFailures
 from sextant.controllers.own_writes import RETRY_SECONDS, OwnWrites
 from sextant.controllers.ownership import CONTROLLER_INDEX
@@ -28,17 +34,17 @@ MANAGER = "kubernetes.io/job-controller"
 
 
 @dataclass(slots=True)
-class _Look:
+class _SyncContext:
     """What one sync sees of a job."""
 
     job: JSONObject
     owned: Pods
     active: Pods
-    ledger: Ledger
+    ledger: PodCounters
     done: set[int]
     failures: IndexFailures
     ignored: set[str]
-    ending: Ending | None
+    ending: FinishedCondition | None
     now: float
 
     def pod_for(self, index: int | None) -> JSONObject:
@@ -84,13 +90,15 @@ class JobController:
         await self._free_counted(job, look)
         return Result(after=_earliest(wait, seconds_to_deadline(job, look.now)))
 
-    def _look(self, job: JSONObject, owned: Pods) -> _Look:
+    def _look(self, job: JSONObject, owned: Pods) -> _SyncContext:
         active = [pod for pod in owned if pods.is_active(pod)]
         policy = apply_policy(job, owned)
         done = planning.completed_indexes(job, [pod for pod in owned if pods.phase(pod) == "Succeeded"])
-        failures = perindex.look_at(job, [pod for pod in owned if has_finalizer(pod) or pods.is_active(pod)], done)
+        failures = perindex.index_failures(
+            job, [pod for pod in owned if has_finalizer(pod) or pods.is_active(pod)], done
+        )
         now = self._clock.now()
-        ledger = take_stock(job, owned, policy.ignored)
+        ledger = update_counters(job, owned, policy.ignored)
         ending = (
             planning.noted_ending(job)
             or policy.ending
@@ -104,10 +112,10 @@ class JobController:
             # nothing will be replaced any more: no pod waits for that
             failures = replace(failures, held={})
         elif failures.held:
-            ledger = take_stock(job, owned, policy.ignored | failures.held_uids)
-        return _Look(job, owned, active, ledger, done, failures, policy.ignored, ending, now)
+            ledger = update_counters(job, owned, policy.ignored | failures.held_uids)
+        return _SyncContext(job, owned, active, ledger, done, failures, policy.ignored, ending, now)
 
-    async def _manage(self, look: _Look) -> float:
+    async def _manage(self, look: _SyncContext) -> float:
         """Create or delete pods. Returns how long to wait before failed pods may be replaced."""
         if look.ending is not None:
             if look.ending.is_success:  # those that are no longer needed have not failed
@@ -137,7 +145,7 @@ class JobController:
             await self._control.create(look.job, numbers, look.pod_for)
         return wait
 
-    async def _write_status(self, key: str, look: _Look) -> JSONObject:
+    async def _write_status(self, key: str, look: _SyncContext) -> JSONObject:
         job = look.job
         status = planning.next_status(job, look.owned, look.ledger, look.done, look.now, look.failures.failed)
         status = planning.with_suspension(job, status, look.now)
@@ -153,13 +161,13 @@ class JobController:
         self._writes.record(key, written)
         return written
 
-    def _tell(self, job: JSONObject, ending: Ending) -> None:
+    def _tell(self, job: JSONObject, ending: FinishedCondition) -> None:
         if ending.is_success:
             self._recorder.normal(job, "Completed", "Job completed")
         else:
             self._recorder.warning(job, ending.reason, ending.message)
 
-    async def _free_counted(self, job: JSONObject, look: _Look) -> None:
+    async def _free_counted(self, job: JSONObject, look: _SyncContext) -> None:
         """Remove the tracking finalizer from pods recorded in the written status, and from ignored pods."""
         uncounted = (job.get("status") or {}).get("uncountedTerminatedPods") or {}
         noted = {*(uncounted.get("succeeded") or ()), *(uncounted.get("failed") or ()), *look.ignored}

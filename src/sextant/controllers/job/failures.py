@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.controllers import pods
-from sextant.controllers.job.accounting import Ledger, is_failed
+from sextant.controllers.job.accounting import PodCounters, is_failed
 from sextant.foundation.jsonio import JSONObject
 
 Pods = list[JSONObject]
@@ -14,7 +14,7 @@ BACKOFF_MAXIMUM = 600.0
 
 
 @dataclass(frozen=True, slots=True)
-class Ending:
+class FinishedCondition:
     """The reason for which a Job finishes; a failure by default."""
 
     reason: str
@@ -34,7 +34,7 @@ class MatchingRule:
 class PolicyOutcome:
     """The result of applying the pod failure policy: whether the Job fails, and which failures are ignored."""
 
-    ending: Ending | None = None
+    ending: FinishedCondition | None = None
     ignored: set[str] = field(default_factory=set)
 
 
@@ -46,7 +46,7 @@ def apply_policy(job: JSONObject, owned: Pods) -> PolicyOutcome:
         if rule is None:
             continue
         if rule.action == "FailJob" and outcome.ending is None:
-            outcome.ending = Ending("PodFailurePolicy", rule.message)
+            outcome.ending = FinishedCondition("PodFailurePolicy", rule.message)
         elif rule.action == "Ignore":
             outcome.ignored.add(pod["metadata"]["uid"])
     return outcome
@@ -62,14 +62,14 @@ def matching_rule(job: JSONObject, pod: JSONObject) -> MatchingRule | None:
     return None
 
 
-def ending_of(job: JSONObject, active: Pods, ledger: Ledger, now: float) -> Ending | None:
+def ending_of(job: JSONObject, active: Pods, ledger: PodCounters, now: float) -> FinishedCondition | None:
     """Return why the job must end as failed, by its limits."""
     spec = job["spec"]
     limit = spec.get("backoffLimit", 6)
     if ledger.total_failed > limit or _restarts_exceed(job, active, limit):
-        return Ending("BackoffLimitExceeded", "Job has reached the specified backoff limit")
+        return FinishedCondition("BackoffLimitExceeded", "Job has reached the specified backoff limit")
     if seconds_to_deadline(job, now) == 0:
-        return Ending("DeadlineExceeded", "Job was active longer than specified deadline")
+        return FinishedCondition("DeadlineExceeded", "Job was active longer than specified deadline")
     return None
 
 

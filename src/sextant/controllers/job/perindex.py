@@ -10,7 +10,7 @@ from sextant.apimachinery.meta import annotations
 from sextant.controllers import pods
 from sextant.controllers.job import indexes
 from sextant.controllers.job.accounting import is_failed
-from sextant.controllers.job.failures import Ending, delay_after, finished_at, matching_rule
+from sextant.controllers.job.failures import FinishedCondition, delay_after, finished_at, matching_rule
 from sextant.foundation.jsonio import JSONObject
 
 Pods = list[JSONObject]
@@ -36,7 +36,7 @@ def is_per_index(job: JSONObject) -> bool:
     return job["spec"].get("backoffLimitPerIndex") is not None
 
 
-def look_at(job: JSONObject, owned: Pods, done: set[int]) -> IndexFailures:
+def index_failures(job: JSONObject, owned: Pods, done: set[int]) -> IndexFailures:
     """Compute the per-index failures. The result is empty for a Job without backoffLimitPerIndex."""
     if not is_per_index(job):
         return IndexFailures()
@@ -59,15 +59,15 @@ def look_at(job: JSONObject, owned: Pods, done: set[int]) -> IndexFailures:
     return IndexFailures(failed, held)
 
 
-def ending_of(job: JSONObject, failures: IndexFailures, done: set[int]) -> Ending | None:
+def ending_of(job: JSONObject, failures: IndexFailures, done: set[int]) -> FinishedCondition | None:
     """Why failed indexes end the job, if they do."""
     spec, count = job["spec"], len(failures.failed)
     most = spec.get("maxFailedIndexes")
     if most is not None and count > most:
         text = "Job has exceeded the specified maximal number of failed indexes"
-        return Ending("MaxFailedIndexesExceeded", text)
+        return FinishedCondition("MaxFailedIndexesExceeded", text)
     if count and count + len(done) >= (spec.get("completions") or 0):
-        return Ending("FailedIndexes", "Job has failed indexes")
+        return FinishedCondition("FailedIndexes", "Job has failed indexes")
     return None
 
 

@@ -6,8 +6,8 @@ from sextant.apimachinery.meta import rfc3339
 from sextant.client.resources import JOBS
 from sextant.controllers import conditions, pods
 from sextant.controllers.job import indexes
-from sextant.controllers.job.accounting import FINALIZER, Ledger, replaces_only_ended
-from sextant.controllers.job.failures import Ending
+from sextant.controllers.job.accounting import FINALIZER, PodCounters, replaces_only_ended
+from sextant.controllers.job.failures import FinishedCondition
 from sextant.controllers.job.perindex import is_per_index
 from sextant.controllers.ownership import controller_reference
 from sextant.foundation.jsonio import JSONObject
@@ -15,7 +15,9 @@ from sextant.foundation.jsonio import JSONObject
 Pods = list[JSONObject]
 
 MAX_GENERATED_PREFIX = 58
-COMPLETIONS_REACHED = Ending("CompletionsReached", "Reached expected number of succeeded pods", is_success=True)
+COMPLETIONS_REACHED = FinishedCondition(
+    "CompletionsReached", "Reached expected number of succeeded pods", is_success=True
+)
 
 
 def is_finished(job: JSONObject) -> bool:
@@ -35,7 +37,7 @@ def completed_indexes(job: JSONObject, newly_succeeded: Pods) -> set[int]:
     return {index for index in known | fresh if index < limit}
 
 
-def is_complete(job: JSONObject, active: Pods, ledger: Ledger, done: set[int]) -> bool:
+def is_complete(job: JSONObject, active: Pods, ledger: PodCounters, done: set[int]) -> bool:
     """Whether the job has reached its goal."""
     completions = job["spec"].get("completions")
     if is_indexed(job):
@@ -46,7 +48,7 @@ def is_complete(job: JSONObject, active: Pods, ledger: Ledger, done: set[int]) -
     return bool(ledger.total_succeeded >= completions)
 
 
-def wanted_active(job: JSONObject, active: Pods, ledger: Ledger, done: set[int]) -> int:
+def wanted_active(job: JSONObject, active: Pods, ledger: PodCounters, done: set[int]) -> int:
     """Return how many pods should run now."""
     spec = job["spec"]
     parallelism: int = spec.get("parallelism", 1)
@@ -125,7 +127,7 @@ def _give_index(pod: JSONObject, job_name: str, index: int) -> None:
 
 
 def next_status(
-    job: JSONObject, owned: Pods, ledger: Ledger, done: set[int], now: float, failed: set[int] | None = None
+    job: JSONObject, owned: Pods, ledger: PodCounters, done: set[int], now: float, failed: set[int] | None = None
 ) -> JSONObject:
     """Return the status with its counts; conditions stay as they were."""
     old = job.get("status") or {}
@@ -163,7 +165,7 @@ def with_suspension(job: JSONObject, status: JSONObject, now: float) -> JSONObje
     return {**status, "conditions": conditions.with_condition(found, _probed(fresh))}
 
 
-def with_ending(status: JSONObject, ending: Ending, *, is_over: bool, now: float) -> JSONObject:
+def with_ending(status: JSONObject, ending: FinishedCondition, *, is_over: bool, now: float) -> JSONObject:
     """Set the condition that the Job is finishing and, once all pods are gone, the terminal condition."""
     found = status.get("conditions")
     first, last = ("SuccessCriteriaMet", "Complete") if ending.is_success else ("FailureTarget", "Failed")
@@ -181,13 +183,13 @@ def has_succeeded(job: JSONObject) -> bool:
     return conditions.is_true((job.get("status") or {}).get("conditions"), "SuccessCriteriaMet")
 
 
-def noted_ending(job: JSONObject) -> Ending | None:
+def noted_ending(job: JSONObject) -> FinishedCondition | None:
     """Return the outcome that an earlier sync already declared, if any. Later events do not change it."""
     found = (job.get("status") or {}).get("conditions")
     for kind in ("SuccessCriteriaMet", "FailureTarget"):
         condition = conditions.find(found, kind)
         if condition is not None and condition["status"] == "True":
-            return Ending(condition["reason"], condition["message"], is_success=kind == "SuccessCriteriaMet")
+            return FinishedCondition(condition["reason"], condition["message"], is_success=kind == "SuccessCriteriaMet")
     return None
 
 

@@ -1,16 +1,16 @@
 """The success policy of Indexed Jobs, by which a Job succeeds before all its indexes have."""
 
 from sextant.controllers.job import indexes
-from sextant.controllers.job.failures import Ending
+from sextant.controllers.job.failures import FinishedCondition
 from sextant.foundation.jsonio import JSONObject
 
 
-def ending_of(job: JSONObject, done: set[int]) -> Ending | None:
+def ending_of(job: JSONObject, done: set[int]) -> FinishedCondition | None:
     """The success that the first matching rule of the job's success policy declares."""
     rules = (job["spec"].get("successPolicy") or {}).get("rules") or ()
     for position, rule in enumerate(rules if done else ()):
         if _matches(rule, done, job["spec"].get("completions") or 0):
-            return Ending("SuccessPolicy", f"Matched rules at index {position}", is_success=True)
+            return FinishedCondition("SuccessPolicy", f"Matched rules at index {position}", is_success=True)
     return None
 
 

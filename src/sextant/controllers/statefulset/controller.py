@@ -9,13 +9,13 @@ from sextant.client.response_status import is_already_exists, is_namespace_termi
 from sextant.client.rest import DeleteOptions
 from sextant.controllers import pods
 from sextant.controllers.context import ControllerContext
-from sextant.controllers.history import HASH_LABEL, REVISION_HASH_LABEL, History, hash_of
+from sextant.controllers.history import HASH_LABEL, REVISION_HASH_LABEL, ControllerHistory, hash_of
 from sextant.controllers.own_writes import RETRY_SECONDS, OwnWrites
-from sextant.controllers.ownership import CONTROLLER_INDEX, Claimer, by_controller, candidates
+from sextant.controllers.ownership import CONTROLLER_INDEX, ControllerRefManager, by_controller, candidates
 from sextant.controllers.statefulset import claims
 from sextant.controllers.statefulset.planning import (
-    Situation,
-    Step,
+    StatefulSetPlan,
+    StatefulSetState,
     make_claims,
     make_pod,
     next_status,
@@ -35,7 +35,7 @@ class StatefulSetController:
         self._client = context.client
         self._clock = context.clock
         self._recorder = context.recorder
-        self._claimer = Claimer(context.client, STATEFULSETS, PODS)
+        self._claimer = ControllerRefManager(context.client, STATEFULSETS, PODS)
         informers = context.informers
         sets, pod_informer = informers.informer(STATEFULSETS), informers.informer(PODS)
         revisions = informers.informer(CONTROLLERREVISIONS)
@@ -44,7 +44,7 @@ class StatefulSetController:
         self._pods.add_index("claim", claims_of_pod)
         claim_informer = informers.informer(PERSISTENTVOLUMECLAIMS)
         self._claims = claim_informer.store
-        self._history = History(context.client, STATEFULSETS, revisions.store, REVISION_HASH_LABEL)
+        self._history = ControllerHistory(context.client, STATEFULSETS, revisions.store, REVISION_HASH_LABEL)
         self._writes = OwnWrites(self._pods)
         self.runner = Runner("statefulset", self.sync, context.clock, concurrency=context.concurrency("statefulset"))
         self.runner.watch(sets)
@@ -68,7 +68,9 @@ class StatefulSetController:
         owned = await self._claimer.claim(stateful_set, selector, found)
         self.runner.pace(key, len(owned))
         update = await self._history.current(stateful_set)
-        at = Situation(stateful_set, owned, self._current_revision(stateful_set, update), update, self._clock.now())
+        at = StatefulSetState(
+            stateful_set, owned, self._current_revision(stateful_set, update), update, self._clock.now()
+        )
         await self._assign_claims(at)
         step = next_step(at)
         if any(self._has_stale_claim(at, number) for number in step.create):
@@ -95,7 +97,7 @@ class StatefulSetController:
         known = self._history.of(stateful_set)
         return next((revision for revision in known if revision["metadata"]["name"] == name), update)
 
-    async def _assign_claims(self, at: Situation) -> None:
+    async def _assign_claims(self, at: StatefulSetState) -> None:
         """Update the owner references of all pods' claims according to the retention policy."""
         for number, pod in at.by_ordinal().items():
             for claim in self._claims_of(at, number):
@@ -105,14 +107,14 @@ class StatefulSetController:
                     metadata = {**claim["metadata"], "ownerReferences": references}
                     await self._client.update(PERSISTENTVOLUMECLAIMS, {**claim, "metadata": metadata})
 
-    def _has_stale_claim(self, at: Situation, number: int) -> bool:
+    def _has_stale_claim(self, at: StatefulSetState, number: int) -> bool:
         """Whether a claim of this ordinal is about to be deleted with its former pod."""
         pod = {"metadata": {"name": f"{at.stateful_set['metadata']['name']}-{number}"}}
         if claims.keeps_all(at.stateful_set):
             return False
         return any(claims.is_stale(claim, pod, PODS) for claim in self._claims_of(at, number))
 
-    def _claims_of(self, at: Situation, number: int) -> list[JSONObject]:
+    def _claims_of(self, at: StatefulSetState, number: int) -> list[JSONObject]:
         namespace = at.stateful_set["metadata"]["namespace"]
         names = [
             claims.claim_name(at.stateful_set, volume_claim_template, number)
@@ -120,13 +122,13 @@ class StatefulSetController:
         ]
         return [found for name in names if (found := self._claims.get(f"{namespace}/{name}")) is not None]
 
-    async def _take(self, key: str, at: Situation, step: Step) -> None:
+    async def _take(self, key: str, at: StatefulSetState, step: StatefulSetPlan) -> None:
         for number in step.create:
             await self._create(key, at, number)
         for pod in step.delete:
             await self._delete(key, at, pod)
 
-    async def _restore_claims(self, at: Situation) -> None:
+    async def _restore_claims(self, at: StatefulSetState) -> None:
         """Recreate a claim that was still being deleted when its pod was recreated."""
         for number, pod in at.by_ordinal().items():
             if number in at.wanted and pods.phase(pod) == "Pending" and not pods.is_terminating(pod):
@@ -142,7 +144,7 @@ class StatefulSetController:
                 if not is_already_exists(exc) and not is_namespace_terminating(exc):
                     raise
 
-    async def _create(self, key: str, at: Situation, number: int) -> None:
+    async def _create(self, key: str, at: StatefulSetState, number: int) -> None:
         await self._create_claims(make_claims(at, number))
         name = f"{at.stateful_set['metadata']['name']}-{number}"
         try:
@@ -154,7 +156,7 @@ class StatefulSetController:
             raise
         self._recorder.normal(at.stateful_set, "SuccessfulCreate", f"create Pod {name} successful")
 
-    async def _delete(self, key: str, at: Situation, pod: JSONObject) -> None:
+    async def _delete(self, key: str, at: StatefulSetState, pod: JSONObject) -> None:
         metadata = pod["metadata"]
         options = DeleteOptions(uid=metadata["uid"])
         try:

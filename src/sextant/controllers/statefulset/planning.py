@@ -19,7 +19,7 @@ INDEX_LABEL = "apps.kubernetes.io/pod-index"
 
 
 @dataclass(slots=True)
-class Step:
+class StatefulSetPlan:
     """The actions of one sync. ``create`` holds ordinals; ``wait`` is the requeue delay."""
 
     create: list[int] = field(default_factory=list)
@@ -28,7 +28,7 @@ class Step:
 
 
 @dataclass(slots=True)
-class Situation:
+class StatefulSetState:
     """A StatefulSet, its pods by ordinal, and its current and update revisions."""
 
     stateful_set: JSONObject
@@ -88,13 +88,13 @@ def is_of(pod: JSONObject, revision: JSONObject) -> bool:
     return labels(pod).get(HASH_LABEL) in {revision["metadata"]["name"], hash_of(revision)}
 
 
-def next_step(at: Situation) -> Step:
+def next_step(at: StatefulSetState) -> StatefulSetPlan:
     """Plan one sync: create missing pods, delete excess ones, then update from the highest ordinal down.
 
     With OrderedReady, one pod changes at a time, and only while all its predecessors are ready.
     """
     found = at.by_ordinal()
-    step = Step(wait=pods.seconds_to_available(found.values(), at.spec.get("minReadySeconds") or 0, at.now))
+    step = StatefulSetPlan(wait=pods.seconds_to_available(found.values(), at.spec.get("minReadySeconds") or 0, at.now))
     for number in at.wanted:
         pod = found.get(number)
         if pod is not None and pods.is_finished(pod) and not pods.is_terminating(pod):
@@ -116,7 +116,7 @@ def next_step(at: Situation) -> Step:
     return step
 
 
-def _scale_down_ordered(at: Situation, condemned: Pods) -> Pods:
+def _scale_down_ordered(at: StatefulSetState, condemned: Pods) -> Pods:
     """Return the highest condemned pod to delete, unless both it and a predecessor are unhealthy."""
     last, *before = condemned
     if any(map(pods.is_terminating, condemned)):
@@ -124,7 +124,7 @@ def _scale_down_ordered(at: Situation, condemned: Pods) -> Pods:
     return [last] if at.is_available(last) or all(map(at.is_available, before)) else []
 
 
-def _next_update(at: Situation, found: dict[int, JSONObject]) -> Pods:
+def _next_update(at: StatefulSetState, found: dict[int, JSONObject]) -> Pods:
     """Return the outdated pods to replace now: those that are down anyway, and others within maxUnavailable."""
     down = {number for number, pod in found.items() if pods.is_terminating(pod) or not at.is_available(pod)}
     allowed = max(1, resolve(at.rolling_update.get("maxUnavailable", 1), len(at.wanted), round_up=False))
@@ -137,7 +137,7 @@ def _next_update(at: Situation, found: dict[int, JSONObject]) -> Pods:
     return [found[number] for number in outdated if number in down] + serving[: max(0, allowed - len(down))]
 
 
-def make_pod(at: Situation, number: int) -> JSONObject:
+def make_pod(at: StatefulSetState, number: int) -> JSONObject:
     """Make the pod of an ordinal, of the revision it is due."""
     revision = at.revision_for(number)
     metadata = at.stateful_set["metadata"]
@@ -158,7 +158,7 @@ def make_pod(at: Situation, number: int) -> JSONObject:
     return pod
 
 
-def make_claims(at: Situation, number: int) -> list[JSONObject]:
+def make_claims(at: StatefulSetState, number: int) -> list[JSONObject]:
     """Make the claims that the pod of an ordinal needs; they outlive it, and the set unless its policy says otherwise."""
     metadata = at.stateful_set["metadata"]
     selected = (at.spec.get("selector") or {}).get("matchLabels") or {}
@@ -177,11 +177,11 @@ def make_claims(at: Situation, number: int) -> list[JSONObject]:
     return claims
 
 
-def _claim_templates(at: Situation) -> list[JSONObject]:
+def _claim_templates(at: StatefulSetState) -> list[JSONObject]:
     return at.spec.get("volumeClaimTemplates") or []
 
 
-def next_status(at: Situation) -> JSONObject:
+def next_status(at: StatefulSetState) -> JSONObject:
     """Count for the status; when all pods are of the new revision, it becomes the current one."""
     found = list(at.by_ordinal().values())
     alive = [pod for pod in found if pods.is_active(pod)]

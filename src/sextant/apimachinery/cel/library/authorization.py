@@ -43,14 +43,14 @@ class Authorizer:
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class PendingCheck:
     """An authorization check under construction, before ``check()`` is called."""
 
     authorizer: Authorizer
     attributes: Mapping[str, Any]
     cel_type: str
 
-    def narrowed(self, cel_type: str, **attributes: str) -> "Question":
+    def narrowed(self, cel_type: str, **attributes: str) -> "PendingCheck":
         return replace(self, attributes={**self.attributes, **attributes}, cel_type=cel_type)
 
 
@@ -69,13 +69,13 @@ def _named(value: str, what: str) -> str:
 
 
 @define(f"({KIND}).path(string) {PATH}")
-def path(one: Authorizer, value: str) -> Question:
-    return Question(one, {**one.attributes, "path": _named(value, "path")}, PATH)
+def path(one: Authorizer, value: str) -> PendingCheck:
+    return PendingCheck(one, {**one.attributes, "path": _named(value, "path")}, PATH)
 
 
 @define(f"({KIND}).group(string) {GROUP}")
-def group(one: Authorizer, value: str) -> Question:
-    return Question(one, {**one.attributes, "group": value}, GROUP)
+def group(one: Authorizer, value: str) -> PendingCheck:
+    return PendingCheck(one, {**one.attributes, "group": value}, GROUP)
 
 
 @define(f"({KIND}).serviceAccount(string,string) {KIND}")
@@ -84,33 +84,33 @@ def service_account(one: Authorizer, namespace: str, name: str) -> Authorizer:
 
 
 @define(f"({GROUP}).resource(string) {RESOURCE}")
-def resource(one: Question, value: str) -> Question:
+def resource(one: PendingCheck, value: str) -> PendingCheck:
     return one.narrowed(RESOURCE, resource=_named(value, "resource"))
 
 
 @define(f"({RESOURCE}).subresource(string) {RESOURCE}")
-def subresource(one: Question, value: str) -> Question:
+def subresource(one: PendingCheck, value: str) -> PendingCheck:
     return one.narrowed(RESOURCE, subresource=value)
 
 
 @define(f"({RESOURCE}).namespace(string) {RESOURCE}")
-def namespace(one: Question, value: str) -> Question:
+def namespace(one: PendingCheck, value: str) -> PendingCheck:
     return one.narrowed(RESOURCE, namespace=value)
 
 
 @define(f"({RESOURCE}).name(string) {RESOURCE}")
-def name(one: Question, value: str) -> Question:
+def name(one: PendingCheck, value: str) -> PendingCheck:
     return one.narrowed(RESOURCE, name=value)
 
 
 @define(f"({RESOURCE}).fieldSelector(string) {RESOURCE}", f"({RESOURCE}).labelSelector(string) {RESOURCE}")
-def selector(one: Question, _value: str) -> Question:
+def selector(one: PendingCheck, _value: str) -> PendingCheck:
     """Ignore the selector: no authorizer here grants more for a selection than for the whole collection."""
     return one
 
 
 @define(f"({PATH}).check(string) {DECISION}", f"({RESOURCE}).check(string) {DECISION}", cost=lambda *_: CHECK_COST)
-def check(one: Question, verb: str) -> Decision:
+def check(one: PendingCheck, verb: str) -> Decision:
     return Decision(one.authorizer.decide({**one.attributes, "verb": verb}))
 
 

@@ -6,7 +6,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from sextant.apimachinery import status
-from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.request.authorization import Attributes, Authorizer
 from sextant.foundation.jsonio import JSONObject
 
@@ -17,7 +17,7 @@ MASTERS = "system:masters"
 _FILLED = ("username", "uid", "groups", "extra")
 
 
-class CertificateRequester(PassivePlugin):
+class CertificateRequester(BasePlugin):
     """Records the requesting user in a certificate request. Upstream does this in the kind's strategy."""
 
     name = "CertificateRequester"
@@ -37,7 +37,7 @@ class CertificateRequester(PassivePlugin):
         spec |= {key: value for key, value in found.items() if value}
 
 
-class SignerPermission(PassivePlugin):
+class SignerPermission(BasePlugin):
     """Requires the approve or sign verb on the signer, and rejects certificate requests for system:masters.
 
     Upstream: the plug-ins CertificateApproval, CertificateSigning, ClusterTrustBundleAttest and

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from sextant.apimachinery import meta
-from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.listers import LiveObjects
 from sextant.foundation.jsonio import JSONObject
 
@@ -16,7 +16,7 @@ _INGRESS_DEFAULTS = ("ingressclass.kubernetes.io/is-default-class",)
 _INGRESS_ANNOTATION = "kubernetes.io/ingress.class"
 
 
-class DefaultStorageClass(PassivePlugin):
+class DefaultStorageClass(BasePlugin):
     name = "DefaultStorageClass"
 
     def __init__(self, live: LiveObjects) -> None:
@@ -33,7 +33,7 @@ class DefaultStorageClass(PassivePlugin):
             request.spec()["storageClassName"] = chosen
 
 
-class DefaultIngressClass(PassivePlugin):
+class DefaultIngressClass(BasePlugin):
     name = "DefaultIngressClass"
 
     def __init__(self, live: LiveObjects) -> None:

@@ -3,14 +3,14 @@
 from sextant.api.podresources import parse_list
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
-from sextant.apiserver.admission.chain import UPDATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import UPDATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.listers import LiveObjects
 from sextant.foundation.jsonio import JSONObject
 
 _CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 
 
-class PersistentVolumeClaimResize(PassivePlugin):
+class PersistentVolumeClaimResize(BasePlugin):
     name = "PersistentVolumeClaimResize"
 
     def __init__(self, live: LiveObjects) -> None:

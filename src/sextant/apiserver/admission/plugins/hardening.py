@@ -2,13 +2,13 @@
 
 from sextant.apimachinery import field, meta, status
 from sextant.apimachinery.gvk import GroupKind, parse_api_version
-from sextant.apiserver.admission.chain import AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import AdmissionRequest, BasePlugin
 from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.apiserver.request.authorization import Attributes, Authorizer
 from sextant.foundation.jsonio import JSONObject
 
 
-class AlwaysPullImages(PassivePlugin):
+class AlwaysPullImages(BasePlugin):
     """Forces imagePullPolicy Always, so that a pod cannot use an image pulled with another user's credentials."""
 
     name = "AlwaysPullImages"
@@ -24,7 +24,7 @@ class AlwaysPullImages(PassivePlugin):
                 raise status.forbidden(request.group_resource, request.name, field.aggregate([error]))
 
 
-class DenyPrivileged(PassivePlugin):
+class DenyPrivileged(BasePlugin):
     """Rejects privileged containers, like kube-apiserver without ``--allow-privileged``."""
 
     name = "DenyPrivileged"
@@ -38,7 +38,7 @@ class DenyPrivileged(PassivePlugin):
             raise status.invalid(GroupKind("", "Pod"), request.name, errors)
 
 
-class DenyServiceExternalIPs(PassivePlugin):
+class DenyServiceExternalIPs(BasePlugin):
     """Rejects new ``externalIPs``, with which a Service could intercept any traffic. Existing ones may stay."""
 
     name = "DenyServiceExternalIPs"
@@ -49,7 +49,7 @@ class DenyServiceExternalIPs(PassivePlugin):
             raise status.forbidden(request.group_resource, request.name, text)
 
 
-class OwnerReferencesPermissionEnforcement(PassivePlugin):
+class OwnerReferencesPermissionEnforcement(BasePlugin):
     """Requires permission to set owner references, which can delete an object or block its owner's deletion."""
 
     name = "OwnerReferencesPermissionEnforcement"

@@ -6,13 +6,13 @@ from typing import Any
 from sextant.api.podresources import ResourceList, container_resources, parse_list, pod_resources
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
-from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.listers import LiveObjects
 
 ANNOTATION = "kubernetes.io/limit-ranger"
 
 
-class LimitRanger(PassivePlugin):
+class LimitRanger(BasePlugin):
     name = "LimitRanger"
 
     def __init__(self, live: LiveObjects) -> None:

@@ -2,14 +2,14 @@
 
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
-from sextant.apiserver.admission.chain import CREATE, DELETE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, DELETE, AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.listers import LiveObjects
 
 IMMORTAL = frozenset({"default", "kube-system", "kube-public"})
 NAMESPACES = GroupResource("", "namespaces")
 
 
-class NamespaceLifecycle(PassivePlugin):
+class NamespaceLifecycle(BasePlugin):
     name = "NamespaceLifecycle"
 
     def __init__(self, live: LiveObjects) -> None:

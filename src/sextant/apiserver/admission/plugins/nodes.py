@@ -2,14 +2,14 @@
 
 from typing import Any
 
-from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
 
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
 DEFAULT_TOLERATION_SECONDS = 300
 
 
-class TaintNodesByCondition(PassivePlugin):
+class TaintNodesByCondition(BasePlugin):
     """Taints a new node as not ready until the node lifecycle controller sees it ready."""
 
     name = "TaintNodesByCondition"
@@ -22,7 +22,7 @@ class TaintNodesByCondition(PassivePlugin):
             taints.append({"key": NOT_READY, "effect": "NoSchedule"})
 
 
-class DefaultTolerationSeconds(PassivePlugin):
+class DefaultTolerationSeconds(BasePlugin):
     """Adds five-minute tolerations of the not-ready and unreachable taints to pods that have none."""
 
     name = "DefaultTolerationSeconds"

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from sextant.api.podresources import parse_list, pod_resources
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import ZERO, Quantity
-from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.listers import LiveObjects
 from sextant.apiserver.configfiles import Section, read_section
 from sextant.foundation.jsonio import JSONObject
@@ -14,7 +14,7 @@ _TOPOLOGY = ("topology.kubernetes.io/zone", "topology.kubernetes.io/region")
 _NODE_SELECTOR = "scheduler.alpha.kubernetes.io/node-selector"
 
 
-class PodTopologyLabels(PassivePlugin):
+class PodTopologyLabels(BasePlugin):
     """Copies the node's zone and region labels to a pod when it is bound."""
 
     name = "PodTopologyLabels"
@@ -34,7 +34,7 @@ class PodTopologyLabels(PassivePlugin):
             request.subject.setdefault("metadata", {})["labels"] = meta.labels(request.subject) | copied
 
 
-class PodResizeValidator(PassivePlugin):
+class PodResizeValidator(BasePlugin):
     """Refuses a resize that the pod's node could not hold even when empty."""
 
     name = "PodResizeValidator"
@@ -61,7 +61,7 @@ class PodResizeValidator(PassivePlugin):
             raise error
 
 
-class NodeDeclaredFeatureValidator(PassivePlugin):
+class NodeDeclaredFeatureValidator(BasePlugin):
     """Rejects a resize that needs a feature which the pod's node does not declare."""
 
     name = "NodeDeclaredFeatureValidator"
@@ -105,7 +105,7 @@ class _SelectorSettings(Section):
     pod_node_selector_plugin_config: dict[str, str] | None = None
 
 
-class PodNodeSelector(PassivePlugin):
+class PodNodeSelector(BasePlugin):
     """Keeps a namespace's pods on the nodes that its annotation, or the cluster's default, selects."""
 
     name = "PodNodeSelector"

@@ -4,7 +4,7 @@ from typing import Any
 
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
-from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.listers import LiveObjects
 
 _GROUP, _PLURAL = "scheduling.k8s.io", "priorityclasses"
@@ -13,7 +13,7 @@ SYSTEM_CLASSES = {"system-node-critical": 2_000_001_000, "system-cluster-critica
 _PODS = GroupResource("", "pods")
 
 
-class Priority(PassivePlugin):
+class Priority(BasePlugin):
     name = "Priority"
 
     def __init__(self, live: LiveObjects) -> None:

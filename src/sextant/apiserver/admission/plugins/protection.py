@@ -1,13 +1,13 @@
 """StorageObjectInUseProtection: adds the finalizer that delays deleting a claim or volume while it is in use."""
 
 from sextant.apimachinery.meta import finalizers
-from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
 
 FINALIZER = "kubernetes.io/pvc-protection"
 _FINALIZERS = {"persistentvolumeclaims": FINALIZER, "persistentvolumes": "kubernetes.io/pv-protection"}
 
 
-class StorageObjectInUseProtection(PassivePlugin):
+class StorageObjectInUseProtection(BasePlugin):
     name = "StorageObjectInUseProtection"
 
     async def mutate(self, request: AdmissionRequest) -> None:

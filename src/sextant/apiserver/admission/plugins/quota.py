@@ -11,7 +11,7 @@ from sextant.api.podresources import ResourceList, parse_list
 from sextant.api.usage import counted_kind, in_scope, missing_compute, usage_of
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
-from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.listers import LiveObjects
 from sextant.apiserver.admission.plugins.running_usage import RunningUsage
 from sextant.apiserver.objects.resources import ResourceRegistry
@@ -24,7 +24,7 @@ _RESERVATION_SECONDS = 10.0
 _ZERO = Quantity.of(0)
 
 
-class ResourceQuota(PassivePlugin):
+class ResourceQuota(BasePlugin):
     name = "ResourceQuota"
 
     def __init__(self, live: LiveObjects, registry: ResourceRegistry, clock: Clock) -> None:

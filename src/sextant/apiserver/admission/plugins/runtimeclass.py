@@ -4,7 +4,7 @@ from typing import Any
 
 from sextant.api.podresources import parse_list
 from sextant.apimachinery import status
-from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.listers import LiveObjects
 from sextant.foundation.jsonio import JSONObject
 
@@ -12,7 +12,7 @@ _UNLIKE = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Ove
 _UNFOUNDED = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
 
 
-class RuntimeClass(PassivePlugin):
+class RuntimeClass(BasePlugin):
     name = "RuntimeClass"
 
     def __init__(self, live: LiveObjects) -> None:

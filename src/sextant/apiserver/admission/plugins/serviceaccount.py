@@ -6,7 +6,7 @@ from typing import Any
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apimachinery.names import ALPHABET
-from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, PassivePlugin
+from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.listers import LiveObjects
 from sextant.foundation.clock import Clock, SystemClock
 
@@ -22,7 +22,7 @@ _VOLUME_PREFIX = "kube-api-access-"
 _LOOKS, _SECONDS_BETWEEN_LOOKS = 10, 0.15
 
 
-class ServiceAccount(PassivePlugin):
+class ServiceAccount(BasePlugin):
     name = "ServiceAccount"
 
     def __init__(self, live: LiveObjects, clock: Clock | None = None) -> None:
