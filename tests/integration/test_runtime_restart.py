@@ -13,6 +13,7 @@ import pytest
 
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import SystemClock
+from sextant.runtime.tasks.monitor_link import running_monitors
 from sextant.wire.http.messages import TransportError
 from tests.support.runtimes import Cri, CRICallError, busybox_archive, config_for, needs_containers, runtime
 from tests.support.waits import until
@@ -211,3 +212,24 @@ async def test_containers_of_the_last_release_are_taken_over(daemon: Daemon, tmp
         assert (await cri.finished(await cri.run(sandbox, "new", ["sh", "-c", "exit 4"])))["exitCode"] == 4
         await cri.call("StopContainer", containerId=old)
         assert (await cri.status(old))["exitCode"] == 137
+
+
+@pytest.mark.parametrize("is_boot_known", [True, False])
+async def test_files_that_a_power_cut_left_empty_block_nothing(daemon: Daemon, tmp_path: Path, is_boot_known) -> None:
+    root = daemon.config.root
+    with daemon.up() as cri:
+        await load(cri, tmp_path)
+        sandbox = await cri.sandbox("p")
+        container = await cri.run(sandbox, "c", ["sleep", "1000"])
+    for pid, _ in running_monitors(root / "sandboxes"):
+        os.kill(pid, signal.SIGKILL)
+    CgroupTree().kill(daemon.group)
+    for path in (root / "runc" / container / "state.json", root / "containers" / container / "exit.json"):
+        path.write_bytes(b"")
+    if is_boot_known:
+        (root / "boot-id").write_text("an earlier one")
+    with daemon.up() as cri:
+        assert (await cri.status(container))["exitCode"] == 255
+        assert not list((root / "runc").iterdir())
+        await cri.call("RemovePodSandbox", podSandboxId=sandbox)
+        assert (await cri.finished(await cri.run(await cri.sandbox("p"), "c", ["true"])))["exitCode"] == 0

@@ -40,7 +40,9 @@ def write_payload(target: Path, files: Mapping[str, PayloadFile], group: int | N
     target.mkdir(parents=True, exist_ok=True, mode=0o755)
     link = target / DATA_LINK
     old = link.resolve() if link.is_symlink() else None
+    names = {path.split("/", 1)[0] for path in files}
     if old is not None and _holds(old, files):
+        _link_names(target, names)  # a crash may have come between the swap and the links
         return False
     fresh = target / f"..{secrets.token_hex(6)}"
     _write_set(fresh, files, group)
@@ -48,7 +50,7 @@ def write_payload(target: Path, files: Mapping[str, PayloadFile], group: int | N
     staged.unlink(missing_ok=True)
     staged.symlink_to(fresh.name)
     staged.rename(link)
-    _link_names(target, {path.split("/", 1)[0] for path in files})
+    _link_names(target, names)
     _drop_old_sets(target, fresh.name)
     return True
 

@@ -1,6 +1,7 @@
 """Resource usage of containers and pods, from their cgroups and network links."""
 
 import contextlib
+import os
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +13,8 @@ from sextant.runtime.net.netns import link_counters
 from sextant.runtime.pods.state import RUNNING, Container, Sandbox, State
 
 _LAYER_SECONDS = 60.0
+_LAYER_DRIFT = 0.001
+"""A writable layer is measured again early when the file system's usage has moved by this fraction."""
 # Columns of /proc/net/dev.
 _INTERFACE_COUNTERS = (("rxBytes", 0), ("rxErrors", 2), ("txBytes", 8), ("txErrors", 10))
 
@@ -25,7 +28,7 @@ class StatsService:
         self._snapshotter = snapshotter
         self._clock = clock
         self._samples: dict[str, tuple[float, int, int]] = {}
-        self._layers: dict[str, tuple[float, int, int]] = {}
+        self._layers: dict[str, tuple[float, int, int, tuple[float, float]]] = {}
 
     def container(self, container: Container) -> dict[str, Any]:
         """Render a ``ContainerStats``; of a container that does not run only its disk usage is known."""
@@ -81,10 +84,13 @@ class StatsService:
 
     def _layer(self, container: Container) -> dict[str, Any]:
         now = self._clock.monotonic()
-        at, size, inodes = self._layers.get(container.id, (-_LAYER_SECONDS, 0, 0))
-        if now - at >= _LAYER_SECONDS and self._snapshotter.get(container.id):
+        free = _free_fractions(self._snapshotter.directory)
+        at, size, inodes, free_then = self._layers.get(container.id, (-_LAYER_SECONDS, 0, 0, free))
+        # Eviction ranks pods by these numbers: a stale one would spare the pod that is filling the disk.
+        has_drifted = any(abs(before - after) >= _LAYER_DRIFT for before, after in zip(free_then, free, strict=True))
+        if (now - at >= _LAYER_SECONDS or has_drifted) and self._snapshotter.get(container.id):
             size, inodes = self._snapshotter.usage(container.id)
-            self._layers[container.id] = (now, size, inodes)
+            self._layers[container.id] = (now, size, inodes, free)
         return {
             "timestamp": self.now(),
             "fsId": {"mountpoint": str(self._snapshotter.directory)},
@@ -126,6 +132,12 @@ class StatsService:
 
     def now(self) -> int:
         return int(self._clock.now() * 1e9)
+
+
+def _free_fractions(directory: Path) -> tuple[float, float]:
+    """Return the fractions of a file system's blocks and inodes that are free."""
+    disk = os.statvfs(directory)
+    return disk.f_bfree / (disk.f_blocks or 1), disk.f_ffree / (disk.f_files or 1)
 
 
 def _links(sandbox: Sandbox) -> dict[str, list[int]]:

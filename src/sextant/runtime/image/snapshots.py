@@ -169,9 +169,9 @@ class Snapshotter:
             return
         path = self.directory / str(snapshot.number)
         unmount(path / "rootfs")
-        doomed = self.directory / f"new-{snapshot.number}"
-        path.rename(doomed)
-        shutil.rmtree(doomed)
+        # Without its metadata the directory is removed at the next start. Unlike a rename, this needs no free space.
+        (path / "meta.json").unlink(missing_ok=True)
+        shutil.rmtree(path)
 
     def usage(self, key: str) -> tuple[int, int]:
         """Return the bytes and inodes that a writable snapshot uses, none if it has gone; walks it."""

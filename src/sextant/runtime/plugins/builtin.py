@@ -27,7 +27,7 @@ from sextant.runtime.net.cni import CNINetwork
 from sextant.runtime.plugins.graph import KIND_PREFIX, Context, Loader, PluginError, SkipPlugin
 from sextant.runtime.pods.containers import ContainerService
 from sextant.runtime.pods.execs import ExecService
-from sextant.runtime.pods.recovery import recover
+from sextant.runtime.pods.recovery import discard_earlier_boot, recover
 from sextant.runtime.pods.sandboxes import SandboxService
 from sextant.runtime.pods.state import State
 from sextant.runtime.shim.handler import ShimHandler, shim_program
@@ -174,6 +174,7 @@ async def _pods(_: JSONObject, deps: Deps) -> Pods:
     )
     containers.run_in(context.host)
     if not context.findings.problem:
+        await discard_earlier_boot(config.root, state, containers)
         await recover(state, sandboxes, containers, network, metadata.snapshotter)
     return Pods(sandboxes, containers, ExecService(state, containers, default, clock))
 

@@ -391,12 +391,13 @@ class ContainerService:
     async def _lost(self, container: Container) -> None:
         if self._cgroups.exists(container.cgroups_path):
             self._cgroups.kill(container.cgroups_path)
-        exit_file = self._state.directory(container) / "exit.json"
-        if exit_file.exists():
-            await self.on_exit(container, orjson.loads(exit_file.read_bytes()))
-            return
-        self._finish(container, LOST_CODE, self._now(), "Unknown", "the exit status is not known: its monitor died")
-        await self._delete_task(container)
+        try:
+            status = orjson.loads((self._state.directory(container) / "exit.json").read_bytes())
+        except (FileNotFoundError, orjson.JSONDecodeError):  # not written, or lost in a power cut
+            self._finish(container, LOST_CODE, self._now(), "Unknown", "the exit status is not known: its monitor died")
+            await self._delete_task(container)
+        else:
+            await self.on_exit(container, status)
 
     # --- stop and remove ------------------------------------------------------------------------------------------
 

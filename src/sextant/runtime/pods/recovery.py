@@ -6,6 +6,8 @@ import logging
 import os
 import shutil
 import signal
+from collections.abc import Iterator
+from pathlib import Path
 
 from sextant.runtime.errors import CRIError
 from sextant.runtime.image.snapshots import Snapshotter
@@ -14,9 +16,31 @@ from sextant.runtime.net.network import PodNetwork
 from sextant.runtime.pods.containers import ContainerService
 from sextant.runtime.pods.sandboxes import SandboxService, unmount_sandbox
 from sextant.runtime.pods.state import CREATED, READY, State
+from sextant.runtime.system.boot import has_rebooted, record_boot
 from sextant.runtime.tasks.monitor_link import running_monitors
 
 logger = logging.getLogger("sextant.runtime")
+
+
+async def discard_earlier_boot(root: Path, state: State, containers: ContainerService) -> None:
+    """After a reboot, drop the OCI runtimes' state, which containerd keeps in /run: its process ids mean nothing now."""
+    if has_rebooted(root):
+        logger.info("the machine has restarted: the state of its former containers' processes is discarded")
+        for handler in containers.handlers.values():
+            for name in await handler.list_ids():
+                with _best_effort(f"the state of container {name}"):
+                    handler.discard(name)
+        state.discard_debris()
+    record_boot(root)
+
+
+@contextlib.contextmanager
+def _best_effort(what: str) -> Iterator[None]:
+    """Log a failed clean-up: one leftover must not keep the runtime, and so every pod, from starting."""
+    try:
+        yield
+    except (CRIError, OSError) as error:
+        logger.warning("%s was not removed: %s", what, error)
 
 
 async def recover(
@@ -31,17 +55,21 @@ async def recover(
     for container in list(state.containers.values()):
         is_half_made = container.state == CREATED and not container.cgroups_path
         if is_half_made or container.sandbox_id not in state.sandboxes or not state.directory(container).exists():
-            await containers.remove(container)
+            with _best_effort(f"container {container.id}"):
+                await containers.remove(container)
     for handler in containers.handlers.values():
         for name in await handler.list_ids():
             if name not in state.containers:
-                await handler.delete(name)
+                with _best_effort(f"the state of container {name}"):
+                    await handler.delete(name)
     for snapshot in snapshotter.all():
         if snapshot.kind == "active" and owner_of(snapshot.key) not in state.containers:
-            await asyncio.to_thread(snapshotter.remove, snapshot.key)
+            with _best_effort(f"snapshot {snapshot.key}"):
+                await asyncio.to_thread(snapshotter.remove, snapshot.key)
     for directory in state.container_directory.iterdir():
         if directory.name not in state.containers:
-            shutil.rmtree(directory)
+            with _best_effort(str(directory)):
+                shutil.rmtree(directory)
     await _clear_sandboxes(state, sandboxes, network)
 
 
@@ -55,11 +83,13 @@ async def _clear_sandboxes(state: State, sandboxes: SandboxService, network: Pod
     for sandbox in [s for s in state.sandboxes.values() if not s.monitor_pid and s.state != READY and not s.namespaces]:
         # its making was cut short: nobody has learnt of it
         if not state.containers_of(sandbox.id):
-            await sandboxes.discard(sandbox)
+            with _best_effort(f"sandbox {sandbox.id}"):
+                await sandboxes.discard(sandbox)
     for directory in state.sandbox_directory.iterdir():
         if directory.name not in state.sandboxes:
-            unmount_sandbox(directory)
-            shutil.rmtree(directory)
+            with _best_effort(str(directory)):
+                unmount_sandbox(directory)
+                shutil.rmtree(directory)
     for owner in network.pods() - state.sandboxes.keys():
         try:
             await network.detach(owner)

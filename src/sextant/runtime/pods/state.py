@@ -2,6 +2,8 @@
 
 import asyncio
 import dataclasses
+import errno
+import logging
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -10,6 +12,8 @@ from typing import Any, TypeVar
 from sextant.runtime.errors import AlreadyExistsError, NotFoundError
 from sextant.runtime.pods.events import EventHub
 from sextant.runtime.system.records import RecordStore
+
+logger = logging.getLogger("sextant.runtime.state")
 
 T = TypeVar("T")
 READY, NOT_READY = "SANDBOX_READY", "SANDBOX_NOTREADY"
@@ -95,12 +99,24 @@ class State:
         return (self.sandbox_directory if isinstance(item, Sandbox) else self.container_directory) / item.id
 
     def save(self, item: Sandbox | Container) -> None:
+        """Store an item. A full disk refuses new items only: stopping the known ones is what frees space."""
+        is_new = item.id not in self.sandboxes and item.id not in self.containers
+        records = self._sandbox_records if isinstance(item, Sandbox) else self._container_records
+        try:
+            records.put(item.id, _record(item))
+        except OSError as error:
+            if is_new or error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            logger.warning("the record of %s is out of date: %s", item.id, error)
         if isinstance(item, Sandbox):
             self.sandboxes[item.id] = item
-            self._sandbox_records.put(item.id, _record(item))
         else:
             self.containers[item.id] = item
-            self._container_records.put(item.id, _record(item))
+
+    def discard_debris(self) -> None:
+        """Delete the half-written and damaged records of an earlier boot."""
+        self._sandbox_records.discard_debris()
+        self._container_records.discard_debris()
 
     def forget(self, item: Sandbox | Container) -> None:
         if isinstance(item, Sandbox):

@@ -50,6 +50,12 @@ class RecordStore:
 
     def delete(self, key: str) -> None:
         self._path(key).unlink(missing_ok=True)
+        self._path(key).with_suffix(".new").unlink(missing_ok=True)
+
+    def discard_debris(self) -> None:
+        """Delete half-written records and those that ``load`` has set aside."""
+        for path in (*self.directory.glob("*.new"), *self.directory.glob("*.damaged")):
+            path.unlink()
 
     def _path(self, key: str) -> Path:
         name = key.replace(":", "-")

@@ -1,5 +1,8 @@
 """The OCI runtime's command line, called without blocking the event loop."""
 
+import contextlib
+import logging
+import shutil
 from pathlib import Path
 from typing import Any
 
@@ -9,6 +12,8 @@ from sextant.foundation.programs import run_program
 from sextant.images.oci.platform import Platform
 from sextant.runtime.errors import CRIError, InternalError, InvalidArgumentError, NotFoundError
 from sextant.runtime.system.keyed_lock import KeyedLocks
+
+logger = logging.getLogger("sextant.runtime.runc")
 
 
 class Runc:
@@ -34,8 +39,8 @@ class Runc:
         return spec
 
     def _argv(self, log: Path | None, *rest: str) -> list[str]:
-        logging = ["--log", str(log), "--log-format", "json"] if log else []
-        return [self.binary, "--root", str(self._root), *logging, *rest]
+        log_flags = ["--log", str(log), "--log-format", "json"] if log else []
+        return [self.binary, "--root", str(self._root), *log_flags, *rest]
 
     def create_argv(self, container: str, bundle: Path, console: Path | None) -> list[str]:
         socket = ["--console-socket", str(console)] if console else []
@@ -60,8 +65,18 @@ class Runc:
             if not (self._root / container).exists():
                 return
             outcome = await run_program(*self._argv(None, "delete", "--force", container))
-            if outcome.code and b"does not exist" not in outcome.err:
-                raise InternalError(f"runc delete: {outcome.err.decode(errors='replace').strip()}")
+            if not outcome.code or b"does not exist" in outcome.err:
+                return
+            problem = f"runc delete: {outcome.err.decode(errors='replace').strip()}"
+            if not _is_torn(self._root / container / "state.json"):
+                raise InternalError(problem)
+            logger.warning("container=%s its state is damaged and is discarded: %s", container, problem)
+            self.discard(container)
+
+    def discard(self, container: str) -> None:
+        """Delete a container's state without running the OCI runtime: its processes are known to be gone."""
+        with contextlib.suppress(FileNotFoundError):
+            shutil.rmtree(self._root / container)
 
     async def update(self, container: str, resources: dict[str, Any]) -> None:
         argv = self._argv(None, "update", "--resources", "-", container)
@@ -85,12 +100,23 @@ class Runc:
         return first[0].split()[-1] if first else "unknown"
 
 
+def _is_torn(state_file: Path) -> bool:
+    """Runc does not sync its state, so a power cut can leave the file empty; runc then refuses every command."""
+    try:
+        orjson.loads(state_file.read_bytes())
+    except orjson.JSONDecodeError:
+        return True
+    except FileNotFoundError:
+        return False
+    return False
+
+
 def runtime_error(action: str, log: Path, fallback: bytes | str) -> CRIError:
     """Make runc's own last error the message; its text is what users search for."""
     text = fallback.decode(errors="replace") if isinstance(fallback, bytes) else fallback
     if log.exists():
         for line in reversed(log.read_bytes().splitlines()):
-            entry = orjson.loads(line) if line.startswith(b"{") else {}
+            entry = orjson.loads(line) if line.startswith(b"{") and line.endswith(b"}") else {}
             if entry.get("level") in ("error", "fatal"):
                 text = str(entry.get("msg", ""))
                 break

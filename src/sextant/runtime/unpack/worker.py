@@ -4,6 +4,7 @@ Reads a request as JSON from standard input, writes a result or ``{"error": …}
 """
 
 import ctypes
+import os
 import struct
 import sys
 from collections.abc import Iterator
@@ -34,7 +35,18 @@ def unpack_layer(blob: Path, target: Path, diff_id: str, pieces: Iterator[bytes]
             raise ImageError(f"layer: its uncompressed digest is {stream.digest()}, the image config says {diff_id}")
     finally:
         stream.stop()
+    sync_file_system(target)
     return {"entries": applied.entries, "size": applied.size, "implied": applied.implied}
+
+
+def sync_file_system(path: Path) -> None:
+    """Flush the layer with one syncfs(2): after a power cut a committed snapshot must not hold empty files."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(path))
+    finally:
+        os.close(descriptor)
 
 
 def drop_capabilities() -> None:

@@ -1,0 +1,28 @@
+"""Reboot detection: whether the runtime's state was written before the machine last started."""
+
+import logging
+from pathlib import Path
+
+from sextant.foundation.files import write_atomic
+
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+
+logger = logging.getLogger("sextant.runtime")
+
+
+def has_rebooted(root: Path) -> bool:
+    """Return whether ``record_boot`` last ran in an earlier boot; False if it never ran."""
+    recorded = root / "boot-id"
+    return recorded.exists() and recorded.read_bytes() != BOOT_ID.read_bytes()
+
+
+def record_boot(root: Path) -> None:
+    """Note that the state below ``root`` belongs to this boot."""
+    if (root / "boot-id").exists() and not has_rebooted(root):
+        return
+    try:
+        write_atomic(root / "boot-id", BOOT_ID.read_bytes())
+    except OSError as error:
+        # A stale id would make the next start discard the state of running containers.
+        (root / "boot-id").unlink(missing_ok=True)
+        logger.warning("the boot id was not recorded: %s", error)
