@@ -8,7 +8,7 @@ from sextant.foundation.clock import Clock
 from sextant.store.engine import Alarm
 
 LOOK_SECONDS: Final = 5.0
-ENOUGH_BYTES: Final = 64 << 20
+ENOUGH_BYTES: Final = 4 << 20
 
 
 async def disarm_when_there_is_room(clock: Clock, directory: Path, alarms: set[Alarm]) -> None:

@@ -24,12 +24,14 @@ from sextant.store.engine import (
     EventType,
     RangeRequest,
     RangeResponse,
+    StoreError,
     Watch,
     WatchBatch,
     WatchClosedError,
     WatchRequest,
     prefix_end,
 )
+from sextant.store.errors import LogFailedError
 
 if TYPE_CHECKING:
     from sextant.wire.http.messages import SharedChunk
@@ -225,17 +227,32 @@ class WatchCache:
 
     # --------------------------------------------------------------------------------------------------------- feeding
     async def _run(self) -> None:
-        try:
-            while True:
-                try:
-                    await self._follow()
-                except CompactedError:
-                    logger.warning("watch cache restarts after a compaction prefix=%s", self._prefix.decode())
-                    self._reset()
-                except status.StatusError as exc:  # an object cannot be converted or decrypted
-                    await self._recover(exc)
-        except WatchClosedError as exc:
-            self._fail(exc)
+        while True:
+            try:
+                await self._follow()
+            except CompactedError:
+                logger.warning("watch cache restarts after a compaction prefix=%s", self._prefix.decode())
+                self._reset()
+            except status.StatusError as exc:  # an object cannot be converted or decrypted
+                await self._recover(exc)
+            except (WatchClosedError, LogFailedError) as exc:
+                self._fail(exc)
+                if self._closed:
+                    return
+                await self._resume()
+
+    async def _resume(self) -> None:
+        """Wait until the store serves again: it closes its watches when a write fails, then reopens its log."""
+        while not self._closed:
+            await self._clock.sleep(RESTART_SECONDS)
+            try:
+                await latest_revision(self._engine)
+            except StoreError as exc:
+                self._failure = exc
+            else:
+                self._history, self._failure = 0, None
+                self._reset()
+                return
 
     async def _recover(self, exc: status.StatusError) -> None:
         """The first time, start again at once without history, which may need a key or a version that is gone."""
